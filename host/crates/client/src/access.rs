@@ -1,4 +1,4 @@
-//! Who may do what: access tokens and their roles.
+//! Access tokens and their roles.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,27 +8,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FSM_NAME_PATTERN, NAME_PATTERN};
 
-/// What a token lets its bearer do. Each role includes those before it.
+/// The permissions of an access token. Each role includes the permissions of the preceding roles.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Look, and query fsms.
+    /// View information and query fsms.
     Read,
     /// Apply commands.
     Write,
     /// Create, upgrade, restore and remove fsms.
     Deploy,
-    /// Everything.
+    /// Perform any operation.
     Admin,
 }
 
 impl Role {
-    /// Every one there is, the least first.
+    /// All roles, from the least to the most privileged.
     pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Deploy, Self::Admin];
 
-    /// Its word, in JSON and on the command line.
+    /// Returns the role's name, as used in JSON and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -45,7 +45,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// Error for a word that is no role.
+/// The error from parsing an unknown role name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no role: want read, write, deploy or admin")]
 pub struct UnknownRole(String);
@@ -59,42 +59,42 @@ impl FromStr for Role {
     }
 }
 
-/// Body of `POST /v1/access`: a token for a client. It may do no more than the one it is asked with.
+/// Body of `POST /v1/access`, which creates an access token. The token's permissions cannot exceed the caller's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateAccess {
-    /// Whom it names.
+    /// The name of the user or service that the token identifies.
     #[schemars(regex(pattern = NAME_PATTERN))]
     pub principal: String,
-    /// What it lets its bearer do.
+    /// The token's role.
     pub role: Role,
-    /// The only fsm for which it is good; none for the whole cluster.
+    /// Restricts the token to this fsm. Without `fsm` and `tenant`, the token covers the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = FSM_NAME_PATTERN))]
     pub fsm: Option<String>,
-    /// The only tenant for which it is good, if no fsm is named.
+    /// Restricts the token to this tenant, if `fsm` is not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = NAME_PATTERN))]
     pub tenant: Option<String>,
-    /// Seconds until it ends; none if it does not.
+    /// The token's lifetime in seconds. By default, the token does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3_153_600_000_u64))]
     pub ttl_seconds: Option<u64>,
-    /// A certificate request (PKCS#10 in PEM): a certificate for its key takes the place of the token.
+    /// A certificate signing request (PKCS#10 in PEM). If set, a client certificate is issued instead of a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 8192))]
     pub csr: Option<String>,
 }
 
-/// Reply of `POST /v1/access`: the new token, which is not shown again, or the certificate.
+/// Response to `POST /v1/access`: the new token or certificate. The token cannot be retrieved again.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessCreated {
-    /// Its id, 16 hex digits.
+    /// The credential's id, as 16 hex digits.
     pub id: String,
-    /// What its bearer sends: `Authorization: Bearer TOKEN`.
+    /// The secret to send in the header `Authorization: Bearer TOKEN`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// What its bearer shows at `https://`, in PEM.
+    /// The client certificate for HTTPS connections, in PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
 }
@@ -110,34 +110,34 @@ impl fmt::Debug for AccessCreated {
 /// An access token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessInfo {
-    /// Its id, 16 hex digits.
+    /// The token's id, as 16 hex digits.
     pub id: String,
-    /// Whom it names.
+    /// The name of the user or service that the token identifies.
     pub principal: String,
-    /// What it lets its bearer do.
+    /// The token's role.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub role: Role,
-    /// The only fsm for which it is good; none for the whole cluster.
+    /// The fsm to which the token is restricted, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsm: Option<String>,
-    /// The only tenant for which it is good.
+    /// The tenant to which the token is restricted, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// Time at which it ends, in seconds since the Unix epoch; none if it does not.
+    /// The expiry time in seconds since the Unix epoch. Absent if the token does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
 }
 
-/// Reply of `GET /v1/access`.
+/// Response to `GET /v1/access`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessList {
     /// The tokens, sorted by id.
     pub tokens: Vec<AccessInfo>,
 }
 
-/// Reply of `DELETE /v1/access/{id}`.
+/// Response to `DELETE /v1/access/{id}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessRevoked {
-    /// The id of the token that is revoked.
+    /// The id of the revoked token.
     pub id: String,
 }

@@ -1,14 +1,14 @@
-//! The authority by whose certificates clients know the nodes.
+//! The certificate authority (CA) with which clients authenticate nodes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Reply of `GET /v1/authority`, and of the steps of its replacement.
+/// Response to `GET /v1/authority`, and to the requests that replace the certificate authority (CA).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuthorityInfo {
-    /// What clients need as `ca.crt`, in PEM. While an authority is replaced, it has the certificates of both.
+    /// The contents of `ca.crt` for clients, in PEM. Contains both the old and the new CA during a replacement.
     pub certificates: String,
-    /// Whether the authority is being replaced.
+    /// Whether the CA is being replaced.
     pub replacing: bool,
 }
 
@@ -16,7 +16,7 @@ pub struct AuthorityInfo {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FinishAuthority {
-    /// Also if nodes do not answer. They have to join anew then.
+    /// Finish even if some nodes are unreachable. Those nodes must then join the cluster again.
     #[serde(default)]
     pub force: bool,
 }

@@ -22,11 +22,11 @@ impl Client {
     }
 }
 
-/// Reply to `GET /v1/availability`.
+/// Response to `GET /v1/availability`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct AvailabilityList {
-    /// Sorted by name. Fsms that are being removed are not listed.
+    /// The fsms, sorted by name. Fsms that are being removed are not listed.
     pub fsms: Vec<FsmAvailability>,
 }
 
@@ -53,11 +53,11 @@ pub struct FsmAvailability {
     pub name: String,
     /// Whether the fsm accepts commands.
     pub availability: Availability,
-    /// An explanation for people, unless the fsm is `available`.
+    /// A human-readable explanation. Absent if the fsm is `available`.
     pub reason: Option<String>,
-    /// The nodes of the voting replicas, whether or not they answer. Witnesses are not included.
+    /// The nodes with voting replicas, including unreachable nodes but excluding witnesses.
     pub nodes: Vec<u64>,
-    /// How many of these replicas answer, are up to date and can store commands.
+    /// The number of voting replicas that are reachable, up to date and able to store commands.
     pub replicas: u64,
     /// How many voting replicas the fsm should have.
     pub wanted_replicas: u64,

@@ -3,14 +3,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Body of `POST /v1/backups/inventory`. With neither field, it is all that the token is good for.
+/// Body of `POST /v1/backups/inventory`. An empty object selects everything that the caller's token covers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct BackupOf {
-    /// Only this tenant.
+    /// Restricts the backup to this tenant.
     pub tenant: Option<String>,
-    /// Only this fsm.
+    /// Restricts the backup to this fsm.
     pub fsm: Option<String>,
 }
 
@@ -18,24 +18,26 @@ pub struct BackupOf {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BackupSchedule {
-    /// `s3://BUCKET/PREFIX`, or the whole path of a folder that all nodes share.
+    /// The destination: `s3://BUCKET/PREFIX`, or the absolute path of a directory that all nodes share.
     pub to: String,
-    /// From the beginning of one backup to that of the next.
+    /// The interval between the starts of consecutive backups.
     #[schemars(range(min = 1))]
     pub every_seconds: u64,
-    /// How many of its backups stay.
+    /// The number of scheduled backups to retain.
     #[schemars(range(min = 1))]
     pub keep: u32,
-    /// The whole path of the file with the key, on every node. Without it nothing is encrypted.
+    /// The absolute path of the encryption key file, which must exist on every node. If absent, backups are not
+    /// encrypted.
     pub key_file: Option<String>,
-    /// The time between two trial restores of the newest backup; a day without it. It takes the feature `verified-backups`.
+    /// The interval between test restores of the newest backup. The default is one day. Requires the feature
+    /// `verified-backups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub verify_every_seconds: Option<u64>,
 }
 
 impl BackupSchedule {
-    /// One without a key.
+    /// Creates a schedule without encryption.
     pub fn new(to: &str, every_seconds: u64, keep: u32) -> Self {
         Self {
             to: to.to_owned(),
@@ -47,54 +49,56 @@ impl BackupSchedule {
     }
 }
 
-/// Reply of `GET /v1/backups`.
+/// Response to `GET /v1/backups`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BackupStatus {
-    /// None if the cluster takes no backups by itself.
+    /// The backup schedule, if one is set.
     pub schedule: Option<BackupSchedule>,
-    /// The node that takes one now.
+    /// The node that is currently taking a backup, if any.
     pub running_on: Option<u64>,
-    /// When the next one is due.
+    /// The due time of the next backup, in seconds since the Unix epoch.
     pub next: Option<u64>,
-    /// Of the last good one.
+    /// The age of the last successful backup.
     pub age_seconds: Option<u64>,
-    /// Runs that have failed in a row.
+    /// The number of consecutive failed runs.
     pub failures: u32,
-    /// The last runs, the newest first. Their backups may have been pruned since.
+    /// The most recent runs, newest first. Their backups may have been pruned since.
     pub runs: Vec<BackupRun>,
-    /// Of the newest backup that was restored on trial. This and the next two take the feature `verified-backups`.
+    /// The age of the newest backup that passed a test restore. Requires the feature `verified-backups`.
     #[serde(default)]
     pub verified_age_seconds: Option<u64>,
-    /// Backups of the schedule that are known not to restore, and manifests that cannot be read.
+    /// The number of damaged backups: scheduled backups that are known not to restore, and unreadable manifests.
+    /// Requires the feature `verified-backups`.
     #[serde(default)]
     pub hurt: u32,
-    /// Old backups stay, since the credentials may not delete.
+    /// Whether old backups cannot be pruned because the credentials lack permission to delete. Requires the feature
+    /// `verified-backups`.
     #[serde(default)]
     pub may_not_delete: bool,
-    /// Old backups stay after a recovery, until the schedule is set again.
+    /// Whether pruning is suspended after a recovery. Setting the schedule again resumes pruning.
     #[serde(default)]
     pub pruning_suspended: bool,
 }
 
-/// One run of the schedule.
+/// One run of the backup schedule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BackupRun {
-    /// When it began.
+    /// The start time, in seconds since the Unix epoch.
     pub began: u64,
-    /// When it ended.
+    /// The end time, in seconds since the Unix epoch.
     pub ended: u64,
-    /// Where it ran.
+    /// The node that performed the run.
     pub node: u64,
     /// The id of the backup, if one was written.
     pub backup: Option<String>,
-    /// How many fsms that holds.
+    /// The number of fsms in the backup.
     pub fsms: u64,
-    /// Of their states.
+    /// The total size of the fsms' states.
     pub bytes: u64,
-    /// What had to be written for it.
+    /// The number of bytes that the run wrote to the backup location.
     pub written_bytes: u64,
-    /// What went wrong, for people.
+    /// A human-readable description of the failure, if any.
     pub error: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The client: a handle on a cluster with any number of endpoints.
+//! The client, its builder, and the basic requests for fsms and plugins.
 
 mod access;
 mod authority;
@@ -71,45 +71,47 @@ pub use watch::{Watch, WatchFrom};
 
 /// How long an idle connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Default for applies and queries, all attempts together.
+/// The default timeout for commands and queries, including all retries.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Default for uploads, creation and upgrades, which compile a plugin on every node.
+/// The default timeout for uploads, fsm creation and upgrades, which compile a plugin on every node.
 const DEFAULT_ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A handle on a cluster. Cheap to clone; clones share connections.
+/// A client for a cluster. Cloning is cheap, and clones share connections.
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<Inner>,
-    /// Apart from the rest, which their tasks hold: they end with the last clone. None if everything goes by HTTP.
+    /// The batching tasks of the native protocol, or `None` if only HTTP is used. The tasks hold `inner`, so their
+    /// queues are stored outside it. Dropping the last clone then stops the tasks.
     lanes: Option<Arc<Lanes>>,
 }
 
 #[derive(Debug)]
 struct Inner {
     http: Pool,
-    /// Those at the beginning. The links follow the members.
+    /// The initial endpoints. `links` has the current ones, which change with the cluster's membership.
     endpoints: Vec<Endpoint>,
     links: Links,
     leaders: Leaders,
-    /// Whether requests go to the leaders. That takes the native protocol, in which nodes say who they are, and a retry if
-    /// the leader is gone.
+    /// Whether requests are sent directly to leaders. This requires the native protocol, in which nodes report their
+    /// ids, and retries, in case the leader has failed.
     seeks_leaders: bool,
-    /// Goes with every request.
+    /// The `Authorization` header of every HTTP request.
     authorization: Option<HeaderValue>,
-    /// Position of the endpoint that answered last.
+    /// The index of the endpoint to use when no leader is known.
     current: AtomicUsize,
     timeout: Duration,
     admin_timeout: Duration,
     retries: bool,
-    /// Each open watch and wait has a clone, so that the members are asked for more often.
+    /// Counts the open watches and waits, each of which holds a clone. The member list is refreshed more often while
+    /// any exist.
     followed: Arc<()>,
-    /// A request has begun since they were last asked for. They are asked for more often then, too.
+    /// Whether a request has started since the member list was last refreshed. This shortens the refresh interval.
     is_busy: AtomicBool,
-    /// The task that asks for them, which ends with this.
+    /// The task that refreshes the member list. Dropping the set aborts the task.
     follower: OnceLock<JoinSet<Option<()>>>,
 }
 
-/// Settings of a [`Client`].
+/// Configures and creates a [`Client`].
 #[derive(Debug, Clone)]
 pub struct ClientBuilder {
     endpoints: Vec<Endpoint>,
@@ -121,7 +123,7 @@ pub struct ClientBuilder {
     native: bool,
 }
 
-/// An access token, which no log may show.
+/// An access token, redacted in `Debug` output.
 #[derive(Clone)]
 struct Token(String);
 
@@ -132,29 +134,28 @@ impl fmt::Debug for Token {
 }
 
 impl ClientBuilder {
-    /// The access token that says who asks.
+    /// Sets the access token that authenticates requests.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(Token(token.into()));
         self
     }
 
-    /// Certificates in PEM of those whose word is taken for who a node is, if it is reached by HTTPS: the file `ca.crt` of
-    /// the cluster.
+    /// Sets the CA certificates, in PEM, that are trusted for HTTPS. Pass the contents of the cluster's `ca.crt`.
     #[must_use]
     pub fn authority(mut self, pem: impl Into<String>) -> Self {
         self.authority = Some(pem.into());
         self
     }
 
-    /// Time for an apply or a query, all attempts together. Default 10 s.
+    /// Sets the timeout for a command or query, including all retries. The default is 10 seconds.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Time for uploads, creation, upgrades and snapshots. Default 5 minutes.
+    /// Sets the timeout for uploads, fsm creation, upgrades and snapshots. The default is 5 minutes.
     ///
     /// Unless retries are off, an upgrade or rollback that converts tables times out only after this long without
     /// progress.
@@ -164,27 +165,27 @@ impl ClientBuilder {
         self
     }
 
-    /// Whether to ask again where that is safe. Default on.
+    /// Sets whether failed requests are retried when that is safe. Enabled by default.
     #[must_use]
     pub fn retries(mut self, retries: bool) -> Self {
         self.retries = retries;
         self
     }
 
-    /// Whether commands and queries go by the native protocol where an endpoint speaks it. Otherwise each is a request of
-    /// HTTP. Default on.
+    /// Sets whether commands and queries use the native protocol if the endpoint supports it. Otherwise, each is sent
+    /// as an HTTP request. Enabled by default.
     #[must_use]
     pub fn native(mut self, native: bool) -> Self {
         self.native = native;
         self
     }
 
-    /// Builds a client that asks only these endpoints, and connects when it is first used. One of [`connect`](Self::connect)
-    /// follows the members.
+    /// Builds a client that uses only the configured endpoints, and connects on first use. To discover the cluster's
+    /// other members, use [`connect`](Self::connect) instead.
     ///
     /// # Errors
     ///
-    /// If there is no endpoint, or the token is none; if an endpoint is reached by HTTPS, and no authority is known.
+    /// Fails if there are no endpoints, the token is malformed, or an HTTPS endpoint is given without a CA certificate.
     pub fn build(self) -> Result<Client, ClientError> {
         if self.endpoints.is_empty() {
             return Err(ClientError::Request("no endpoint is given".into()));
@@ -221,25 +222,25 @@ impl ClientBuilder {
     }
 }
 
-/// How fresh a query's answer is.
+/// The consistency level of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Consistency {
-    /// The answer reflects everything acknowledged before the query was sent. Any node answers.
+    /// The result reflects every command that was acknowledged before the query was sent. Any node can serve the query.
     #[default]
     Linearizable,
-    /// Like `Linearizable`, but the leader answers.
+    /// Like `Linearizable`, but the leader serves the query.
     Leader,
-    /// Like `Linearizable`, as long as the clocks of the nodes drift no more than they may. Faster.
+    /// Faster than `Linearizable`, with the same guarantee provided that clock drift stays within the configured bound.
     Lease,
-    /// The answer reflects what the asked node has applied so far.
+    /// The result reflects the commands that the contacted node has applied so far, and may be out of date.
     Stale,
 }
 
 impl Consistency {
-    /// Every one there is.
+    /// All consistency levels.
     pub const ALL: [Self; 4] = [Self::Linearizable, Self::Leader, Self::Lease, Self::Stale];
 
-    /// Its word in the header `Coracle-Consistency`.
+    /// Returns the level's name, as used in the `Coracle-Consistency` header.
     pub fn word(self) -> &'static str {
         match self {
             Self::Linearizable => "linearizable",
@@ -250,14 +251,14 @@ impl Consistency {
     }
 }
 
-/// Settings of one query.
+/// The options of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QueryOptions {
-    /// How fresh the answer must be.
+    /// The required consistency level.
     pub consistency: Consistency,
-    /// Answer only once this index is applied: read your own writes on any node.
+    /// Waits until this log index is applied. Pass a command's index to read your own write on any node.
     pub min_index: Option<u64>,
-    /// A stale query is refused if the state is older than this.
+    /// Rejects a stale query if the state is older than this.
     pub max_staleness: Option<Duration>,
 }
 
@@ -266,29 +267,29 @@ pub struct QueryOptions {
 pub struct Applied {
     /// The log index of the command.
     pub index: u64,
-    /// The fsm's answer.
+    /// The fsm's reply.
     pub reply: Bytes,
-    /// True if an earlier attempt, or an earlier request with the same key, did it.
+    /// Whether this is the recorded result of an earlier attempt, or of an earlier request with the same key.
     pub replayed: bool,
 }
 
-/// The answer to a query.
+/// The result of a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queried {
-    /// The last log index that the answer reflects.
+    /// The last log index that the result reflects.
     pub index: u64,
-    /// The node whose state it was.
+    /// The node whose state was read.
     pub node: Option<u64>,
-    /// The term of the group, as far as that node knew.
+    /// The group's Raft term, as known to the node whose state was read.
     pub term: Option<u64>,
-    /// How old the state may have been, where that is known.
+    /// An upper bound on the age of the state, if known.
     pub staleness: Option<Duration>,
-    /// The fsm's answer.
+    /// The fsm's reply.
     pub reply: Bytes,
 }
 
 impl Client {
-    /// Begins to build a client of these nodes.
+    /// Returns a builder for a client that uses `endpoints`.
     pub fn builder(endpoints: Vec<Endpoint>) -> ClientBuilder {
         ClientBuilder {
             endpoints,
@@ -301,22 +302,23 @@ impl Client {
         }
     }
 
-    /// The endpoints, in the order given.
+    /// Returns the initial endpoints, in the order given.
     pub fn endpoints(&self) -> &[Endpoint] {
         &self.inner.endpoints
     }
 
-    /// Applies a command, exactly once if retries are on, else at most once. Commands that tasks give at the same time
-    /// travel together, in no order that is promised; a [`Session`] keeps their order.
+    /// Applies a command: exactly once if retries are enabled, otherwise at most once.
+    ///
+    /// Concurrent commands are batched and may be applied in any order. Use a [`Session`] to preserve their order.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; a refusal is a [`ClientError::Problem`] with the fsm's bytes.
+    /// See [`ClientError`]. If the fsm refuses the command, a [`ClientError::Problem`] contains its reply.
     pub async fn apply(&self, fsm: &str, command: Bytes) -> Result<Applied, ClientError> {
         self.apply_until(fsm, command, None).await
     }
 
-    /// With `until`, a command that may have been applied is repeated for so long.
+    /// Applies a command. If `until` is set, retries for an unknown outcome continue until that time.
     async fn apply_until(
         &self,
         fsm: &str,
@@ -328,7 +330,7 @@ impl Client {
         {
             return applied;
         }
-        // Boxed, so that the usual way does not carry the size of this one.
+        // Boxing the fallback keeps the future small in the common case.
         Box::pin(self.apply_by_http(fsm, command, until)).await
     }
 
@@ -345,7 +347,7 @@ impl Client {
         self.apply_call(fsm, command, Some(&key), until).await
     }
 
-    /// Applies a command exactly once under the caller's own key.
+    /// Applies a command exactly once, using the caller's idempotency key.
     ///
     /// # Errors
     ///
@@ -432,8 +434,8 @@ impl Client {
         })
     }
 
-    /// Uploads a plugin. `on_progress` is called with the number of bytes sent so far, which begins
-    /// at zero again if the upload has to be repeated.
+    /// Uploads a plugin. `on_progress` receives the number of bytes sent so far, which restarts at zero if the upload
+    /// is retried.
     ///
     /// # Errors
     ///
@@ -448,7 +450,7 @@ impl Client {
             .await
     }
 
-    /// Vouches for a plugin that the cluster has.
+    /// Adds a signature to an uploaded plugin.
     ///
     /// # Errors
     ///
@@ -462,7 +464,7 @@ impl Client {
         self.send_json(Method::POST, path, signature).await
     }
 
-    /// How far the nodes are with a plugin, also while it is uploaded.
+    /// Returns each node's progress in storing and compiling a plugin. Can be called during the upload.
     ///
     /// # Errors
     ///
@@ -480,7 +482,7 @@ impl Client {
         self.get("/v1/plugins".into()).await
     }
 
-    /// Creates an fsm; returns when it serves. If just such an fsm exists, nothing changes.
+    /// Creates an fsm and waits until it is ready. Does nothing if the fsm exists with the same specification.
     ///
     /// # Errors
     ///
@@ -519,7 +521,7 @@ impl Client {
         self.remove_at(name, "").await
     }
 
-    /// Removes an fsm by a route below its own.
+    /// Removes an fsm by sending `DELETE` to its path with `route` appended.
     async fn remove_at(&self, name: &str, route: &str) -> Result<Removed, ClientError> {
         let mut call = Call::new(
             Method::DELETE,
@@ -529,7 +531,7 @@ impl Client {
         (call.repeatable, call.long) = (true, true);
         let mut tries = call.tries(&self.inner);
         match self.repeat(&call, &mut tries).await {
-            // An attempt whose answer was lost has removed it.
+            // Assume that an earlier attempt removed the fsm, and that its response was lost.
             Err(error) if tries.in_doubt && error.code() == Some(Code::NotFound) => {
                 Ok(Removed { name: name.into() })
             }
@@ -537,7 +539,7 @@ impl Client {
         }
     }
 
-    /// Replaces the plugin of a running fsm; returns when the new one serves.
+    /// Replaces the plugin of a running fsm, and waits until the new plugin serves requests.
     ///
     /// # Errors
     ///
@@ -547,8 +549,8 @@ impl Client {
         Ok(self.send_upgrade(name, plugin, path, &body).await?.done)
     }
 
-    /// Changes limits of a running fsm, by name; returns when they are in force. [`get_fsm`](Self::get_fsm) shows all of
-    /// them.
+    /// Changes the named limits of a running fsm, and waits until they take effect. [`get_fsm`](Self::get_fsm) returns
+    /// all limits.
     ///
     /// # Errors
     ///
@@ -564,7 +566,7 @@ impl Client {
             .await
     }
 
-    /// Skips an entry at which an fsm stands still; returns when it goes on.
+    /// Skips a log entry at which an fsm is stuck, and waits until the fsm resumes.
     ///
     /// # Errors
     ///
@@ -576,7 +578,8 @@ impl Client {
             .await
     }
 
-    /// Has the state of one node count, where the replicas of an fsm have diverged; returns when it goes on there.
+    /// Resolves a divergence between an fsm's replicas in favour of `node`, and waits until the fsm resumes on that
+    /// node.
     ///
     /// # Errors
     ///
@@ -587,7 +590,7 @@ impl Client {
             .await
     }
 
-    /// Has every node of an fsm take a snapshot; returns when the leader has it.
+    /// Takes a snapshot on every replica of an fsm, and waits for the leader's snapshot.
     ///
     /// # Errors
     ///
@@ -599,7 +602,7 @@ impl Client {
             .json()
     }
 
-    /// Like [`snapshot`](Self::snapshot), for one that other plugins can restore.
+    /// Takes a portable [snapshot](Self::snapshot), which other plugins can restore.
     ///
     /// # Errors
     ///
@@ -611,7 +614,7 @@ impl Client {
             .await
     }
 
-    /// Asks the first node that answers how it sees the cluster.
+    /// Returns the cluster's status, as seen by the first node that responds.
     ///
     /// # Errors
     ///
@@ -620,16 +623,16 @@ impl Client {
         self.get("/v1/status".into()).await
     }
 
-    /// Asks the first node that answers whether it is ready.
+    /// Returns the readiness of the first node that responds.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; a node that is not ready answers with a [`Probe`], not an error.
+    /// See [`ClientError`]. A node that is not ready returns a [`Probe`], not an error.
     pub async fn ready(&self) -> Result<Probe, ClientError> {
         self.get("/readyz".into()).await
     }
 
-    /// Looks up how the whole cluster is. Nodes of earlier releases answer `not-found`.
+    /// Returns the health of the whole cluster. Nodes of earlier releases return `not-found`.
     ///
     /// # Errors
     ///
@@ -655,7 +658,7 @@ impl Client {
             .await
     }
 
-    /// Like `send_json`, for what may take longer than a command, for instance to compile.
+    /// Sends a JSON request with the timeout `limit`, for slow operations such as compilation.
     pub(crate) async fn send_json_within<T: DeserializeOwned>(
         &self,
         limit: Duration,
@@ -674,12 +677,12 @@ impl Inner {
         self.current.load(Ordering::Relaxed) % self.links.count()
     }
 
-    /// Moves on from `failed`, once however many requests have seen it fail.
+    /// Switches to the endpoint after `failed`. Concurrent failures of the same endpoint cause only one switch.
     fn move_on(&self, failed: usize) {
         self.links.shun(failed);
         let count = self.links.count();
         let next = |now| (now % count == failed).then_some((failed + 1) % count);
-        // Otherwise another request has moved on already.
+        // The update fails if another request has already switched.
         let _ = self
             .current
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
@@ -688,7 +691,7 @@ impl Inner {
 
 fn fsm_path(name: &str, rest: &str) -> Result<String, ClientError> {
     check_fsm_name(name).map_err(|e| ClientError::Request(e.to_string()))?;
-    // The tenant's name is in the same part of the path.
+    // `tenant/fsm` is a single path segment.
     let name = name.replace('/', "%2F");
     Ok(format!("/v1/fsms/{name}{rest}"))
 }

@@ -1,19 +1,19 @@
-//! Durations as text, in headers and on the command line.
+//! Parses the durations used in headers and on the command line.
 
 use std::time::Duration;
 
-/// Error for a text that is no duration.
+/// The error from parsing an invalid duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a duration: want a whole number and a unit, like 500ms, 5s, 2m, 1h or 7d")]
 pub struct InvalidDuration {
     text: String,
 }
 
-/// Reads `500ms`, `5s`, `2m`, `1h`, `7d`.
+/// Parses a duration such as `500ms`, `5s`, `2m`, `1h` or `7d`.
 ///
 /// # Errors
 ///
-/// If it is anything else, or too long to count in milliseconds.
+/// Fails if `text` has another format, or if the number of milliseconds overflows a `u64`.
 pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);

@@ -13,7 +13,7 @@ pub struct Endpoint {
     authority: Authority,
 }
 
-/// Error for a text that is no URL of a node.
+/// The error from parsing an invalid endpoint URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not an endpoint: {reason}; want http://HOST:PORT or https://HOST:PORT")]
 pub struct InvalidEndpoint {
@@ -22,19 +22,19 @@ pub struct InvalidEndpoint {
 }
 
 impl Endpoint {
-    /// Whether what is sent there is encrypted.
+    /// Returns whether connections to the endpoint use TLS.
     pub fn is_https(&self) -> bool {
         self.scheme == Scheme::HTTPS
     }
 
-    /// Host and port.
+    /// Returns the host and port.
     pub(crate) fn address(&self) -> (&str, u16) {
         let usual = if self.is_https() { 443 } else { 80 };
         let host = self.authority.host().trim_matches(['[', ']']);
         (host, self.authority.port_u16().unwrap_or(usual))
     }
 
-    /// The URL of a path below this endpoint.
+    /// Returns the URL of `path` on this endpoint.
     pub(crate) fn uri(&self, path: &PathAndQuery) -> Uri {
         let mut parts = http::uri::Parts::default();
         parts.scheme = Some(self.scheme.clone());
@@ -49,7 +49,7 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Self, InvalidEndpoint> {
         let invalid = |reason| InvalidEndpoint {
-            // A password may stand before an @.
+            // The text before an `@` may contain a password.
             text: text
                 .rsplit_once('@')
                 .map_or_else(|| text.to_owned(), |(_, rest)| format!("...@{rest}")),

@@ -4,12 +4,12 @@ use std::fmt;
 
 use crate::{Code, Endpoint, Outcome, Problem};
 
-/// Why one attempt at one endpoint gave no answer.
+/// The failure of one attempt to send a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptError {
-    /// The endpoint that was asked.
+    /// The endpoint that was tried.
     pub endpoint: Endpoint,
-    /// What happened.
+    /// A description of the failure.
     pub reason: String,
 }
 
@@ -19,34 +19,34 @@ impl fmt::Display for AttemptError {
     }
 }
 
-/// Why a request has failed.
+/// The error from a failed request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The request itself is impossible; nothing was sent.
+    /// The request or the client's configuration is invalid. Nothing was sent.
     #[error("{0}")]
     Request(String),
-    /// No endpoint took a connection; nothing was sent.
+    /// No endpoint accepted a connection. Nothing was sent.
     #[error("no endpoint can be reached: {}", list(.0))]
     Unreachable(Vec<AttemptError>),
-    /// A node has answered with an error.
+    /// A node returned an error.
     #[error("{}", describe(.0))]
     Problem(Box<Problem>),
-    /// The request was sent and not answered. It was only reading, so nothing has changed.
+    /// A read-only request was sent, but no response arrived. Nothing has changed.
     #[error("no answer: {}", list(.0))]
     NoAnswer(Vec<AttemptError>),
-    /// The request was sent, and no answer says whether it was carried out.
+    /// The request was sent, and may or may not have been applied.
     #[error("outcome unknown: {}", list(.0))]
     Unknown(Vec<AttemptError>),
-    /// The answer does not follow the interface, or a result is not of the type that was asked for.
+    /// The response is malformed, or a result does not match the requested type.
     #[error("the answer cannot be read: {0}")]
     Protocol(AttemptError),
-    /// The command had its turn earlier in its session and is not run again; its answer is no longer kept.
+    /// The command was already processed in this session and is not run again, but its result is no longer stored.
     #[error("the command had its turn before, and its answer is no longer kept")]
     Forgotten,
 }
 
 impl ClientError {
-    /// Whether what was asked for has happened.
+    /// Returns whether the request was applied.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Request(_) | Self::Unreachable(_) | Self::NoAnswer(_) => Outcome::NotApplied,
@@ -55,7 +55,7 @@ impl ClientError {
         }
     }
 
-    /// The node's code, if a node has answered.
+    /// Returns the error code, if a node returned the error.
     pub fn code(&self) -> Option<Code> {
         match self {
             Self::Problem(problem) => Some(problem.code),
@@ -63,12 +63,13 @@ impl ClientError {
         }
     }
 
-    /// The node's own word for what is wrong, if it has answered: a [`Code`], or one of [`exact_code`](crate::exact_code).
+    /// Returns the most specific code that the node sent, if any: the name of a [`Code`], or a constant in
+    /// [`exact_code`](crate::exact_code).
     pub fn exact_code(&self) -> Option<&str> {
         self.problem().map(Problem::exact_code)
     }
 
-    /// The node's problem, if a node has answered.
+    /// Returns the problem details, if a node returned the error.
     pub fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Problem(problem) => Some(problem),

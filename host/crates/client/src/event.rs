@@ -1,4 +1,4 @@
-//! Events of nodes.
+//! Operational events of nodes, such as leader changes and snapshots.
 
 mod heard;
 
@@ -10,28 +10,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::Deed;
 
-/// Something that has happened on one node.
+/// An operational event on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Event {
-    /// A number that rises from event to event of a node, also over restarts. A follower that was
-    /// cut off continues after the last one that it has seen.
+    /// The event's id. A node's ids increase, even across restarts, so a subscriber can resume after the last id that
+    /// it received.
     pub id: u64,
-    /// Milliseconds since 1970, by that node's clock.
+    /// The time on the node's clock, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The node on which it happened.
+    /// The node on which the event occurred.
     pub node: u64,
-    /// The group it is about.
+    /// The affected Raft group, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<u64>,
     /// The name of the group's fsm, if the node knows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsm: Option<String>,
-    /// The event itself.
+    /// The event's type and details.
     #[serde(flatten)]
     pub what: Happening,
 }
 
-/// The kinds of events, with their details.
+/// The type and details of a node event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Happening {
@@ -44,32 +44,32 @@ pub enum Happening {
         /// Whether this node leads now.
         leads: bool,
     },
-    /// A configuration was committed.
+    /// A group's membership configuration was committed.
     ConfigurationChanged {
         /// A log index at which the configuration is in force.
         index: u64,
-        /// Nodes that vote.
+        /// The voting nodes.
         voters: Vec<u64>,
-        /// Nodes that follow without a vote.
+        /// The nodes that replicate the log without voting.
         learners: Vec<u64>,
     },
-    /// A snapshot was taken here.
+    /// This node took a snapshot.
     SnapshotTaken {
         /// Last log index in the snapshot.
         index: u64,
     },
-    /// A snapshot was sent to another node and has arrived.
+    /// This node finished sending a snapshot.
     SnapshotSent {
-        /// The other node.
+        /// The receiving node.
         to: u64,
         /// Last log index in the snapshot.
         index: u64,
-        /// Its size.
+        /// The snapshot's size.
         bytes: u64,
     },
-    /// A snapshot of another node has arrived.
+    /// This node received a snapshot.
     SnapshotReceived {
-        /// The other node.
+        /// The sending node.
         from: u64,
         /// Last log index in the snapshot.
         index: u64,
@@ -79,39 +79,40 @@ pub enum Happening {
         /// Last log index in the snapshot.
         index: u64,
     },
-    /// This node begins to run an fsm.
+    /// This node started hosting an fsm.
     FsmHosted,
     /// The state machine has started on this node.
     FsmStarted {
-        /// SHA-256 of its plugin, in hex.
+        /// The SHA-256 of the fsm's plugin, in hex.
         plugin: String,
     },
-    /// An fsm runs another plugin now.
+    /// An fsm switched to another plugin.
     FsmUpgraded {
-        /// The plugin before.
+        /// The previous plugin.
         from: String,
         /// The new plugin.
         plugin: String,
-        /// The log index from which on it runs.
+        /// The log index at which the new plugin took over.
         index: u64,
     },
-    /// This node does not run the fsm any more.
+    /// This node no longer hosts the fsm.
     FsmRemoved,
     /// A fault has stopped the fsm on this node.
     FsmHalted {
-        /// The reason, for people.
+        /// A human-readable reason.
         reason: String,
     },
-    /// The replica on this node has stopped, because its outcome chain differs from that of another.
+    /// This node's replica stopped because its outcome chain (a running hash of command results) differs from another
+    /// replica's.
     FsmQuarantined {
         /// The log index at which the chains were compared.
         index: u64,
-        /// Whether another state counts. If not, the whole fsm stands still.
+        /// Whether another replica's state was accepted as correct. Otherwise, the whole fsm is stopped.
         outvoted: bool,
     },
-    /// The replica on this node serves again.
+    /// This node's replica left quarantine and is serving requests again.
     FsmQuarantineEnded,
-    /// This node has a connection to another one.
+    /// This node connected to another node.
     PeerUp {
         /// The other node.
         peer: u64,
@@ -123,32 +124,34 @@ pub enum Happening {
     },
     /// A setting was changed at run time.
     ConfigChanged {
-        /// Its key.
+        /// The setting's name.
         key: String,
-        /// Its value.
+        /// The new value.
         value: String,
     },
-    /// The node is drained (it hands its leaderships over), or takes part again.
+    /// The node was drained or undrained. A drained node transfers its leaderships to other nodes.
     Draining {
-        /// Whether it is drained.
+        /// Whether the node is now drained.
         on: bool,
     },
-    /// Somebody wants to change something, or it is known what came of it. Only for admins of the cluster.
+    /// An audited operation started or completed. Only cluster admins receive this event.
     Administered(Deed),
-    /// This follower missed events: it was too slow, or was away for too long. It also stands for one event
-    /// that is newer than this crate, see [`EventStream::next_exact`](crate::EventStream::next_exact).
+    /// The subscriber missed events because it was too slow or was disconnected for too long.
+    ///
+    /// An event type that is newer than this crate is also reported as one missed event. See
+    /// [`EventStream::next_exact`](crate::EventStream::next_exact).
     Lagged {
         /// Number of missed events, if known.
         missed: Option<u64>,
     },
 }
 
-/// Kinds of events that can be selected.
+/// A category of events, for filtering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EventKind {
     /// Leaders and terms.
     Leader,
-    /// Configurations of groups.
+    /// Changes to group membership.
     Membership,
     /// Snapshots taken, sent, received, installed.
     Snapshot,
@@ -158,12 +161,12 @@ pub enum EventKind {
     Peer,
     /// The node itself: settings, draining.
     Node,
-    /// The audit trail. Each node tells it.
+    /// Audit records, which every node publishes.
     Audit,
 }
 
 impl EventKind {
-    /// Every kind.
+    /// All event kinds.
     pub const ALL: [Self; 7] = [
         Self::Leader,
         Self::Membership,
@@ -174,7 +177,7 @@ impl EventKind {
         Self::Audit,
     ];
 
-    /// Its word on the wire and on the command line.
+    /// Returns the kind's name, as used in the API and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -194,7 +197,7 @@ impl fmt::Display for EventKind {
     }
 }
 
-/// Error for a text that names no kind of events.
+/// The error from parsing an unknown event kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{text:?} is no kind of event: want leader, membership, snapshot, fsm, peer, node or audit"
@@ -215,7 +218,7 @@ impl FromStr for EventKind {
 }
 
 impl Happening {
-    /// The kind of the event; none for events that everybody receives.
+    /// Returns the event's kind, or `None` for events that cannot be filtered out.
     pub fn kind(&self) -> Option<EventKind> {
         Some(match self {
             Self::LeaderChanged { .. } => EventKind::Leader,
@@ -239,17 +242,17 @@ impl Happening {
     }
 }
 
-/// A selection of events.
+/// A filter for node events.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EventFilter {
-    /// Kinds of events; all if it is empty.
+    /// The kinds to receive. An empty set selects all kinds.
     pub kinds: BTreeSet<EventKind>,
     /// Name of an fsm, to receive only its events.
     pub fsm: Option<String>,
 }
 
 impl EventFilter {
-    /// Whether an event is selected. [`Happening::Lagged`] always is.
+    /// Returns whether `event` matches the filter. [`Happening::Lagged`] always matches.
     pub fn wants(&self, event: &Event) -> bool {
         let Some(kind) = event.what.kind() else {
             return true;

@@ -1,15 +1,15 @@
-//! A reply with all that the node has said, also what this release does not know.
+//! A response that preserves the node's original JSON, including values that this release does not know.
 
 use std::ops::Deref;
 
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _};
 use serde_json::Value;
 
-/// A reply or an event, and the JSON that it was read from.
+/// A response or event, together with its original JSON.
 ///
-/// The enums of this crate are closed. A state, role or event that is newer than they are is the nearest old one in `T`,
-/// and [`word`](Self::word) says which it is. [`Client::exact`](crate::Client::exact) and
-/// [`EventStream::next_exact`](crate::EventStream::next_exact) give these.
+/// This crate's enums cannot represent states, roles or events from newer releases. `T` contains the closest known
+/// variant, and [`word`](Self::word) returns the original value. See [`Client::exact`](crate::Client::exact) and
+/// [`EventStream::next_exact`](crate::EventStream::next_exact).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Exact<T> {
@@ -18,22 +18,22 @@ pub struct Exact<T> {
 }
 
 impl<T> Exact<T> {
-    /// The node's own word at a JSON pointer: `/fsms/0/state` of a status, `/type` of an event.
+    /// Returns the original string at a JSON pointer, such as `/fsms/0/state` in a status or `/type` in an event.
     ///
-    /// A node sends a word that older clients would fail on beside the nearest one that they know: `exact_state` beside
-    /// `state`. This prefers it.
+    /// If older clients cannot parse a value, the node sends a fallback in the usual field, such as `state`, and the
+    /// actual value in `exact_state`. This method prefers the `exact_` field.
     pub fn word(&self, pointer: &str) -> Option<&str> {
         let (parent, field) = pointer.rsplit_once('/')?;
         let exact = self.json.pointer(&format!("{parent}/exact_{field}"));
         exact.or_else(|| self.json.pointer(pointer))?.as_str()
     }
 
-    /// All of it, with the fields that `T` does not have.
+    /// Returns the complete JSON, including fields that `T` lacks.
     pub fn json(&self) -> &Value {
         &self.json
     }
 
-    /// What this release knows of it.
+    /// Returns the deserialized value and discards the JSON.
     pub fn into_known(self) -> T {
         self.known
     }

@@ -1,4 +1,4 @@
-//! The names of earlier releases, in which a ticket was a token and an upload an image.
+//! Deprecated names from earlier releases, which called tickets "tokens" and uploads "images".
 
 use bytes::Bytes;
 use schemars::JsonSchema;
@@ -29,7 +29,7 @@ pub type TokenRevoked = TicketRevoked;
 #[deprecated(since = "0.2.0", note = "use `UploadReceived`")]
 pub type ImageReceived = UploadReceived;
 
-/// Reply of `GET /v1/tokens`.
+/// Response to `GET /v1/tokens`.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(extend("deprecated" = true))]

@@ -1,4 +1,4 @@
-//! Access tokens of any role, also of those that the closed [`Role`] lacks.
+//! Access tokens with any role, including roles that cannot be added to the exhaustive enum [`Role`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,25 +8,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CreateAccess, FSM_NAME_PATTERN, NAME_PATTERN, Role};
 
-/// What a token lets its bearer do. Each role includes those before it.
+/// The permissions of an access token. Each role includes the permissions of the preceding roles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum AccessRole {
-    /// Metrics, health and status of the whole cluster, and no data of any fsm.
+    /// View the cluster's metrics, health and status, but no fsm data.
     Monitor,
-    /// Look, and query fsms.
+    /// View information and query fsms.
     Read,
     /// Apply commands.
     Write,
     /// Create, upgrade, restore and remove fsms.
     Deploy,
-    /// Everything.
+    /// Perform any operation.
     Admin,
 }
 
 impl AccessRole {
-    /// Every one there is, the least first.
+    /// All roles, from the least to the most privileged.
     pub const ALL: &[Self] = &[
         Self::Monitor,
         Self::Read,
@@ -35,7 +35,7 @@ impl AccessRole {
         Self::Admin,
     ];
 
-    /// Its word, in JSON and on the command line.
+    /// Returns the role's name, as used in JSON and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Self::Monitor => "monitor",
@@ -64,7 +64,7 @@ impl fmt::Display for AccessRole {
     }
 }
 
-/// Error for a word that is no [`AccessRole`].
+/// The error from parsing an unknown [`AccessRole`] name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no role: want monitor, read, write, deploy or admin")]
 #[non_exhaustive]
@@ -81,37 +81,37 @@ impl FromStr for AccessRole {
     }
 }
 
-/// Body of `POST /v1/access`: a token for a client. It may do no more than the one it is asked with.
+/// Body of `POST /v1/access`, which creates an access token. The token's permissions cannot exceed the caller's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "CreateAccess")]
 #[non_exhaustive]
 pub struct Grant {
-    /// Whom it names.
+    /// The name of the user or service that the token identifies.
     #[schemars(regex(pattern = NAME_PATTERN))]
     pub principal: String,
-    /// What it lets its bearer do.
+    /// The token's role.
     pub role: AccessRole,
-    /// The only fsm for which it is good; none for the whole cluster.
+    /// Restricts the token to this fsm. Without `fsm` and `tenant`, the token covers the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = FSM_NAME_PATTERN))]
     pub fsm: Option<String>,
-    /// The only tenant for which it is good, if no fsm is named.
+    /// Restricts the token to this tenant, if `fsm` is not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = NAME_PATTERN))]
     pub tenant: Option<String>,
-    /// Seconds until it ends; none if it does not.
+    /// The token's lifetime in seconds. By default, the token does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3_153_600_000_u64))]
     pub ttl_seconds: Option<u64>,
-    /// A certificate request (PKCS#10 in PEM): a certificate for its key takes the place of the token.
+    /// A certificate signing request (PKCS#10 in PEM). If set, a client certificate is issued instead of a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 8192))]
     pub csr: Option<String>,
 }
 
 impl Grant {
-    /// A token for the whole cluster that does not end.
+    /// Creates a request for a cluster-wide token that does not expire.
     pub fn new(principal: impl Into<String>, role: AccessRole) -> Self {
         Self {
             principal: principal.into(),

@@ -1,47 +1,47 @@
-//! How a cluster is.
+//! The cluster health report.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Reply of `GET /v1/health`: what the asked node finds when it asks all the others. Needs no leader.
+/// Response to `GET /v1/health`. The responding node collects the report from all nodes, and needs no leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Health {
-    /// The node that was asked.
+    /// The responding node.
     pub node: u64,
-    /// The worst of the findings.
+    /// The most severe condition among the findings.
     pub condition: Condition,
-    /// How many more nodes may fail, whichever they are, before the directory or any fsm stands still.
+    /// The number of additional node failures that the cluster directory and all fsms can tolerate in the worst case.
     pub survives: u64,
-    /// The nodes of the cluster.
+    /// The number of nodes in the cluster.
     pub nodes: u64,
-    /// Those of them that have answered.
+    /// The number of nodes that responded.
     pub answering: u64,
     /// The numbers of fsms by availability. Nodes before 0.4.0 do not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsms: Option<crate::FsmCounts>,
-    /// What is wrong, the worst first.
+    /// The detected problems, most severe first.
     pub findings: Vec<Finding>,
-    /// The age of the newest scheduled backup that was restored on trial.
+    /// The age of the newest scheduled backup that passed a test restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_verified_age_seconds: Option<u64>,
 }
 
-/// How bad something is, from the best to the worst.
+/// A health level, ordered from best to worst.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Condition {
-    /// Nothing is wrong.
+    /// No problems were found.
     #[default]
     Healthy,
-    /// Everything serves, and something is wrong.
+    /// The cluster serves all requests, but has a problem.
     Degraded,
-    /// The directory or an fsm takes no commands.
+    /// The cluster directory or an fsm cannot accept commands.
     #[serde(other)]
     Unavailable,
 }
@@ -56,23 +56,24 @@ impl fmt::Display for Condition {
     }
 }
 
-/// Something that is wrong with a cluster.
+/// A problem detected by the health check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Finding {
-    /// What it makes of the cluster.
+    /// The problem's severity.
     pub condition: Condition,
-    /// What it is, for people.
+    /// A human-readable description of the problem.
     pub problem: String,
-    /// What to do about it.
+    /// The recommended action.
     pub remedy: String,
-    /// The finding is about an application or a backup, and says nothing of whether a node may be stopped.
+    /// Whether the problem concerns an application or a backup, and so does not affect whether a node can be stopped
+    /// safely.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lasting: bool,
 }
 
 impl Finding {
-    /// A problem and its remedy.
+    /// Creates a finding with `lasting` set to `false`.
     pub fn new(
         condition: Condition,
         problem: impl Into<String>,

@@ -1,4 +1,4 @@
-//! The history of an fsm, the plan of an upgrade, and the ways back from one.
+//! Types for fsm histories, upgrade plans and rollbacks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,30 +8,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::{TableWork, Verification};
 
-/// A way back from an upgrade.
+/// A rollback option: how an upgrade is undone.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Way {
-    /// The old code with today's state.
+    /// Run the old plugin on the current state.
     #[default]
     Code,
-    /// The old state, with the commands since then applied by the old code.
+    /// Restore the state from before the upgrade, and replay the later commands with the old plugin.
     Replay,
 }
 
-/// Reply of `GET /v1/fsms/{fsm}/history`.
+/// Response to `GET /v1/fsms/{fsm}/history`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmHistory {
-    /// Its name.
+    /// The name of the fsm.
     pub fsm: String,
-    /// The latest upgrades, restores and rollbacks, the oldest first.
+    /// The latest upgrades, restores and rollbacks, oldest first.
     pub changes: Vec<FsmChange>,
-    /// What is kept from before the last upgrade.
+    /// The data that is retained for rolling back the last upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<KeptState>,
-    /// Whether each way back works, as a trial on a copy has shown.
+    /// The availability of each rollback option, determined by a dry run on a copy of the state.
     pub ways: Vec<WayBack>,
 }
 
@@ -39,38 +39,38 @@ pub struct FsmHistory {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmChange {
-    /// Its entry in the log.
+    /// The log index of the change.
     pub index: u64,
-    /// Milliseconds since 1970.
+    /// The time of the change, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The principal who asked for it, or `(probation)`. Empty if that is not known.
+    /// The principal that requested the change, or `(probation)` for an automatic rollback. Empty if unknown.
     pub by: String,
     /// `upgrade`, `restore`, `rollback_code` or `rollback_replay`.
     pub kind: String,
-    /// The plugin before it.
+    /// The plugin before the change.
     pub from: PluginName,
-    /// The plugin after it.
+    /// The plugin after the change.
     pub to: PluginName,
-    /// The fields and timers that a rollback has dropped, for people.
+    /// Human-readable descriptions of the fields and timers that a rollback dropped.
     pub dropped: Vec<String>,
-    /// The probation of an upgrade.
+    /// The upgrade's probation (automatic rollback period), if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation: Option<ProbationInfo>,
 }
 
-/// A plugin. Name and version are empty once the cluster has forgotten it.
+/// The identity of a plugin. The name and version are empty if the cluster no longer has the plugin.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PluginName {
-    /// Its SHA-256, in hex.
+    /// The plugin's SHA-256, in hex.
     pub digest: String,
-    /// What it calls itself.
+    /// The name that the plugin declares.
     pub name: String,
-    /// Its version.
+    /// The version that the plugin declares.
     pub version: String,
 }
 
-/// What is kept from before an upgrade.
+/// The data that is retained for rolling back an upgrade.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct KeptState {
@@ -78,28 +78,28 @@ pub struct KeptState {
     pub upgrade: u64,
     /// The old plugin.
     pub plugin: PluginName,
-    /// When all of it goes, in milliseconds since 1970.
+    /// The expiry time of the retained data, in milliseconds since the Unix epoch.
     pub until_ms: u64,
-    /// Of the old state and the commands since, on each node.
+    /// The size of the old state and the later commands, per node.
     pub bytes: u64,
-    /// Beyond this, only the plugin stays.
+    /// The limit on `bytes`. Above the limit, only the old plugin is retained.
     pub max_bytes: u64,
-    /// The nodes that answer, and have state and commands.
+    /// The reachable nodes that have the old state and the later commands.
     pub nodes: Vec<u64>,
 }
 
-/// Whether a way back is open.
+/// The availability of a rollback option.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct WayBack {
-    /// Which way back it is.
+    /// The rollback option.
     pub way: Way,
-    /// Whether the way is open.
+    /// Whether the option is available.
     pub open: bool,
-    /// The way was not tried, and only therefore is not called open. A rollback may well succeed.
+    /// Whether `open` is false only because the option was not tested. A rollback may still succeed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub untried: bool,
-    /// Why not, for people.
+    /// A human-readable explanation if `open` is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Future events that prevent this rollback, such as the first write to a table.
@@ -110,78 +110,79 @@ pub struct WayBack {
     pub losses: Vec<String>,
 }
 
-/// An upgrade is undone with the old code if too many calls trap or exceed a limit, or if a timer becomes dormant.
+/// The conditions for automatic rollback. The old plugin is restored, with the current state, if too many calls trap or
+/// exceed a limit, or if a timer fails and becomes dormant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Probation {
-    /// The share of commands and timers that may fail.
+    /// The percentage of commands and timers that may fail.
     #[schemars(range(max = 99))]
     pub percent: u8,
-    /// How long calls are counted.
+    /// How long after the upgrade calls are counted.
     #[serde(default = "ten_minutes")]
     pub duration_ms: u64,
-    /// Nothing is decided on fewer calls.
+    /// The minimum number of calls before the failure rate is evaluated.
     #[serde(default = "twenty")]
     pub min_calls: u64,
 }
 
-/// The terms of a probation, and what has become of it.
+/// The conditions and state of an upgrade's probation (automatic rollback period).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ProbationInfo {
-    /// The share of calls that may fail.
+    /// The percentage of calls that may fail.
     pub percent: u8,
-    /// How long calls are counted.
+    /// How long after the upgrade calls are counted.
     pub duration_ms: u64,
-    /// Nothing is decided on fewer calls.
+    /// The minimum number of calls before the failure rate is evaluated.
     pub min_calls: u64,
-    /// `running`, `passed`, `rolled_back`, `failed` (the way back did), or `ended` (by another change).
+    /// `running`, `passed`, `rolled_back`, `failed` (the rollback failed), or `ended` (superseded by another change).
     pub state: String,
-    /// Why the way back failed. Only for those who may deploy the fsm.
+    /// Why the rollback failed. Shown only to callers with the role `deploy` on the fsm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Reply of `POST /v1/fsms/{fsm}/upgrade/plan`.
+/// Response to `POST /v1/fsms/{fsm}/upgrade/plan`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct UpgradePlan {
-    /// The plugin that runs.
+    /// The current plugin.
     pub from: PluginName,
-    /// The new one.
+    /// The new plugin.
     pub to: PluginName,
-    /// Those that come, go or change.
+    /// The added, removed and changed methods.
     pub methods: Vec<MethodChange>,
-    /// The topics that come or go, or whose events change their type.
+    /// The added and removed topics, and those whose event type changes.
     #[serde(default)]
     pub events: Vec<MethodChange>,
-    /// The types that come, go or change, of those that topics and methods name: each field of a record, and any other
-    /// type as a whole.
+    /// The added, removed and changed types that methods and topics use. Records are compared field by field, and other
+    /// types as a whole.
     #[serde(default)]
     pub types: Vec<MethodChange>,
-    /// The paths of the fields that come, if the state is JSON.
+    /// The paths of the added state fields, if the state is JSON.
     pub added_fields: Vec<String>,
-    /// Those that go.
+    /// The paths of the removed state fields, if the state is JSON.
     pub removed_fields: Vec<String>,
-    /// The values that the new plugin changes when it takes the state over.
+    /// The values that the new plugin changes when it restores the state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_values: Option<Differences>,
-    /// How much of its limits the fsm needs. The limits themselves stay.
+    /// The fsm's resource usage relative to its limits. The upgrade does not change the limits.
     pub limits: Vec<LimitUse>,
     /// Why the upgrade would be refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
-    /// What the rehearsal has shown.
+    /// The result of the dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<Verification>,
-    /// What the new plugin makes of the latest commands.
+    /// The result of replaying recent commands with the new plugin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replayed>,
-    /// Why there is no replay.
+    /// Why no commands were replayed, if `replay` is absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_replay: Option<String>,
-    /// Whether the old code could take the state back at once, as a probation requires.
+    /// Whether a code rollback would succeed immediately after the upgrade, which probation requires.
     pub way_back: WayBack,
     /// Whether a rollback by replay is possible after the upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -189,7 +190,7 @@ pub struct UpgradePlan {
     /// The tables that the upgrade converts, indexes or drops.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<TableWork>,
-    /// Whether the rehearsal checked only some of the rows. Any other row can still abort the upgrade.
+    /// Whether the dry run checked only some of the rows. Any other row can still abort the upgrade.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sampled: bool,
 }
@@ -198,62 +199,64 @@ pub struct UpgradePlan {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct MethodChange {
-    /// Its name.
+    /// The name of the method, topic or type.
     pub name: String,
-    /// Its kind and signature, unless it is new.
+    /// The kind and signature in the current plugin. Absent if the item is added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// Its kind and signature in the new plugin, unless it is gone. Both are equal if only a type has changed that they name.
+    /// The kind and signature in the new plugin. Absent if the item is removed. Equal to `before` if only a type that
+    /// the signature refers to has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
 
-/// How much of a limit an fsm needs.
+/// An fsm's usage of one limit, before and after an upgrade.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct LimitUse {
     /// The name of the limit.
     pub name: String,
-    /// Its value.
+    /// The value of the limit.
     pub limit: u64,
-    /// With the plugin that runs.
+    /// The usage with the current plugin.
     pub before: u64,
-    /// With the new one.
+    /// The usage with the new plugin.
     pub after: u64,
 }
 
-/// What another plugin makes of commands that were acknowledged.
+/// The result of replaying acknowledged commands with a different plugin.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Replayed {
-    /// The first log index.
+    /// The first replayed log index.
     pub from: u64,
-    /// The last one.
+    /// The last replayed log index.
     pub through: u64,
-    /// The last index of the log, if the replay has run out of time before it. Nothing after `through` is compared.
+    /// The last index of the log, if the replay timed out before reaching it. Entries after `through` were not
+    /// compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_end: Option<u64>,
-    /// How many it has applied.
+    /// The number of replayed commands.
     pub commands: u64,
-    /// Those that had failed or were told to wait, and stay without effect.
+    /// The number of commands that were skipped because they originally failed or returned "not yet".
     pub left_out: u64,
-    /// How many answers differ.
+    /// The number of commands whose result differs.
     pub differences: u64,
-    /// The first of them.
+    /// The first commands whose result differs.
     pub examples: Vec<OtherAnswer>,
-    /// The timers that fire with another outcome, or in only one of the plugins.
+    /// The timers that fire with a different outcome, or with only one of the plugins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fired_timers: Option<Differences>,
-    /// The timers that are set otherwise at the end.
+    /// The differences in pending timers at the end of the replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_timers: Option<Differences>,
     /// The events that differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<Differences>,
-    /// The messages that are sent otherwise, if there are any. They rule a rollback by replay out.
+    /// The differences in sent messages, if any. A difference prevents a rollback by replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sends: Option<Differences>,
-    /// How many of the answers that differ went to other fsms, if any. They rule it out too.
+    /// The number of differing results that were returned to other fsms, if any. These prevent a rollback by replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u64>,
     /// The values of the state that differ at the end.
@@ -264,17 +267,17 @@ pub struct Replayed {
     pub no_state: Option<String>,
 }
 
-/// The things of one kind that another plugin makes otherwise.
+/// The differences of one kind between two plugins.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Differences {
-    /// How many they are.
+    /// The total number of differences.
     pub count: u64,
-    /// The first of them.
+    /// The first differences.
     pub examples: Vec<OtherValue>,
 }
 
-/// A timer, an event or a value that another plugin makes otherwise. The texts are shortened, for people.
+/// A timer, event or value that differs between two plugins. The strings are truncated for display.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct OtherValue {
@@ -283,58 +286,58 @@ pub struct OtherValue {
     pub index: Option<u64>,
     /// The timer's command, the event's topic, or the value's path.
     pub name: String,
-    /// What the fsm has, if anything.
+    /// The fsm's actual value, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub was: Option<String>,
-    /// What the other plugin has, if anything.
+    /// The value with the other plugin, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub would_be: Option<String>,
 }
 
-/// A command that another plugin answers otherwise. The texts are shortened, for people.
+/// A command whose result differs between two plugins. The strings are truncated for display.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct OtherAnswer {
-    /// Its log index.
+    /// The command's log index.
     pub index: u64,
     /// The command.
     pub command: String,
-    /// The answer that was acknowledged.
+    /// The result that the client received.
     pub was: String,
-    /// That of the other plugin.
+    /// The result with the other plugin.
     pub would_be: String,
 }
 
-/// Reply of `POST /v1/fsms/{fsm}/rollback/plan`: what a way back loses.
+/// Response to `POST /v1/fsms/{fsm}/rollback/plan`: what a rollback would change or lose.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RollbackPlan {
-    /// Which way back it is.
+    /// The rollback option.
     pub way: Way,
-    /// The log index of the upgrade that it undoes.
+    /// The log index of the upgrade to undo.
     pub upgrade: u64,
-    /// The plugin that runs.
+    /// The current plugin.
     pub from: PluginName,
-    /// The old one.
+    /// The old plugin, to which the rollback returns.
     pub to: PluginName,
     /// The paths of the fields that the old plugin does not have.
     pub dropped_fields: Vec<String>,
-    /// Those that only the old plugin has, which get their defaults.
+    /// The paths of the fields that only the old plugin has. These fields get their default values.
     pub reset_fields: Vec<String>,
-    /// The values that the old plugin changes when it takes today's state over.
+    /// The values that the old plugin changes when it restores the current state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_values: Option<Differences>,
-    /// How many timers go, by the method that the old plugin does not have.
+    /// The number of dropped timers for each method that the old plugin lacks.
     pub dropped_timers: BTreeMap<String, u64>,
-    /// What the old plugin makes of the commands since, if the way is a replay.
+    /// The result of replaying the commands since the upgrade. Present only for a rollback by replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replayed>,
-    /// All that has to be accepted, for people.
+    /// Human-readable descriptions of the losses that the caller must accept.
     pub losses: Vec<String>,
     /// Future events that prevent this rollback, such as the first write to a table.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closes_when: Vec<String>,
-    /// Whether the trial checked only some of the rows. Any other row can still abort the rollback.
+    /// Whether the dry run checked only some of the rows. Any other row can still abort the rollback.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sampled: bool,
 }
@@ -344,32 +347,32 @@ pub struct RollbackPlan {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Rollback {
-    /// Which way to take.
+    /// The rollback option to use.
     pub way: Way,
-    /// Without this, a rollback that loses anything is refused.
+    /// Allows a rollback that loses data, which is otherwise rejected.
     #[serde(default)]
     pub accept_losses: bool,
-    /// Refuse it unless the last upgrade has this log index.
+    /// Rejects the rollback unless the last upgrade has this log index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<u64>,
-    /// Refuse a replay if commands came after this log index.
+    /// Rejects a rollback by replay if there are commands after this log index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub through: Option<u64>,
 }
 
-/// Reply to a rollback that is in force.
+/// The response to a completed rollback.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RolledBack {
     /// The log index from which the old plugin serves.
     pub index: u64,
-    /// What it has lost.
+    /// The executed plan, which lists the losses.
     #[serde(flatten)]
     pub plan: RollbackPlan,
 }
 
 impl Probation {
-    /// Allows this share of failures among 20 calls or more, for ten minutes.
+    /// Creates a ten-minute probation that allows `percent` of calls to fail, evaluated from 20 calls on.
     pub fn new(percent: u8) -> Self {
         Self {
             percent,
@@ -388,7 +391,7 @@ fn twenty() -> u64 {
 }
 
 impl WayBack {
-    /// One that is open unless there is a reason.
+    /// Describes a rollback option that is available if `reason` is `None`.
     pub fn new(way: Way, reason: Option<String>) -> Self {
         Self {
             way,
@@ -398,7 +401,7 @@ impl WayBack {
         }
     }
 
-    /// One that was not tried, for this reason.
+    /// Describes a rollback option that was not tested. `reason` explains why.
     pub fn untried(way: Way, reason: String) -> Self {
         Self {
             untried: true,
@@ -408,7 +411,7 @@ impl WayBack {
 }
 
 impl Rollback {
-    /// One that takes this way.
+    /// Creates a rollback request without conditions on log indexes.
     pub fn new(way: Way, accept_losses: bool) -> Self {
         Self {
             way,
@@ -419,7 +422,7 @@ impl Rollback {
 }
 
 impl RollbackPlan {
-    /// The rollback that accepts this plan.
+    /// Returns a request that executes this plan and accepts its losses.
     pub fn accept(&self) -> Rollback {
         Rollback {
             upgrade: Some(self.upgrade),

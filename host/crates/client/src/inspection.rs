@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use crate::FsmTable;
 
-/// Reply to `GET /v1/fsms/{fsm}/tables`.
+/// Response to `GET /v1/fsms/{fsm}/tables`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TableList {
@@ -30,21 +30,21 @@ pub struct StoredRow {
     )]
     #[schemars(with = "Option<Value>")]
     pub value: Option<Box<RawValue>>,
-    /// The mark of a value with tags, which holds the objects that `~#ref` refers to.
+    /// The metadata of a value with type tags. Contains the shared objects that `~#ref` tags refer to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Value>")]
     pub mark: Option<Box<RawValue>>,
-    /// Any other value that is valid UTF-8.
+    /// The value as text, if it was not written by an SDK and is valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// Any other value, in base64.
+    /// The value in base64, if it was not written by an SDK and is not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
     /// The number that the plugin has stored with the row. SDKs use a new number for each row type.
     pub layout: u32,
 }
 
-/// Keeps a JSON `null`, which is a valid row.
+/// Deserializes JSON `null` as `Some`, because `null` is a valid row value.
 fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Deserialize::deserialize(from).map(Some)
 }
@@ -65,7 +65,7 @@ pub struct ScanOptions {
     pub view: Option<String>,
 }
 
-/// Reply to `GET /v1/fsms/{fsm}/tables/{table}/rows`.
+/// Response to `GET /v1/fsms/{fsm}/tables/{table}/rows`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RowPage {
@@ -83,7 +83,7 @@ pub struct RowPage {
     pub view: Option<String>,
 }
 
-/// A timer that is set.
+/// A pending timer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PendingTimer {
@@ -93,11 +93,11 @@ pub struct PendingTimer {
     pub method: String,
     /// The text of the arguments, which SDKs write as JSON.
     pub arguments: String,
-    /// Whether the timer waits for an upgrade, new limits or room on a link.
+    /// Whether the timer has failed and waits for an upgrade, new limits or space in a link's queue.
     pub dormant: bool,
 }
 
-/// Reply to `GET /v1/fsms/{fsm}/timers/pending`.
+/// Response to `GET /v1/fsms/{fsm}/timers/pending`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TimerPage {

@@ -1,11 +1,10 @@
-//! The client library of Coracle: applies commands, queries and administers a cluster.
+//! The Rust client for Coracle. Applies commands, runs queries and administers a cluster.
 //!
-//! Commands and queries go by the native protocol ([`wire`]), everything else by HTTP. What many tasks ask of one
-//! [`Client`] at the same time travels together. A [`Session`] applies any number of commands in their order.
+//! Commands and queries use the native protocol ([`wire`]), and all other requests use HTTP. Concurrent calls on one
+//! [`Client`] are batched automatically. Use a [`Session`] to apply a stream of commands in order.
 //!
-//! Bodies, headers and errors of the interface are defined here only; the server uses the same
-//! types.
-//! `docs/reference/http.md` describes the interface for other languages.
+//! This crate defines the API's bodies, headers and errors, which the server also uses.
+//! `docs/reference/http.md` describes the API for other languages.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -25,9 +24,9 @@
 //!
 //! # Newer nodes
 //!
-//! Fields and frames that this crate does not know are passed over. An unknown word becomes the nearest one that it has:
+//! Unknown fields and frames are ignored. An unknown enum value is mapped to the closest known variant:
 //!
-//! | unknown | is read as | the node's own word |
+//! | unknown | is read as | original value |
 //! |---|---|---|
 //! | code | the [`Code`] that fits its outcome and status | [`Problem::exact_code`] |
 //! | outcome | [`Outcome::Unknown`] | |
@@ -36,7 +35,7 @@
 //! | role of a node, of a token | [`MemberRole::Learner`], [`Role::Read`] | [`Client::exact`] |
 //! | event | [`Happening::Lagged`], with one missed | [`EventStream::next_exact`] |
 
-// Its users read the documentation outside this repository.
+// Every public item needs documentation, because this crate is used outside this repository.
 #![warn(missing_docs)]
 
 mod access;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! overrides {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// Limits of one fsm that differ from the defaults. `.into()` makes [`CreateFsm::limits`](crate::CreateFsm::limits)
-        /// of them.
+        /// Overrides for an fsm's default limits. Convert with `.into()` to get
+        /// [`CreateFsm::limits`](crate::CreateFsm::limits).
         #[deprecated(since = "0.2.0", note = "`CreateFsm::limits` is a map by name; `.into()` makes one of this")]
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
         #[serde(deny_unknown_fields, default)]
@@ -31,9 +31,9 @@ macro_rules! overrides {
 }
 
 overrides! {
-    /// Linear memory, bytes.
+    /// The maximum size of linear memory.
     memory_bytes,
-    /// Elements over all tables.
+    /// The maximum total number of elements in WebAssembly tables.
     table_elements,
     /// Fuel for one command.
     command_fuel,
@@ -56,9 +56,10 @@ overrides! {
 }
 
 impl LimitOverrides {
-    /// No overrides, as this struct or as a map, whichever is wanted. So `limits: LimitOverrides::default()` fits
-    /// [`CreateFsm`](crate::CreateFsm). Where nothing says which is wanted, name the type:
-    /// `let mut limits: LimitOverrides = LimitOverrides::default();`.
+    /// Returns empty overrides, either as this struct or as a map, so that `limits: LimitOverrides::default()` compiles
+    /// in a [`CreateFsm`](crate::CreateFsm).
+    ///
+    /// If the type cannot be inferred, annotate it: `let mut limits: LimitOverrides = LimitOverrides::default();`.
     #[allow(
         clippy::should_implement_trait,
         reason = "it does, for one of the types"

@@ -1,4 +1,4 @@
-//! Links, on which an fsm sends messages to another fsm or to a hook.
+//! Types for links, over which an fsm sends messages to another fsm or to a hook (webhook).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,40 +6,41 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Body of `PUT /v1/fsms/{fsm}/links/{link}`. What is left out keeps its value.
+/// Body of `PUT /v1/fsms/{fsm}/links/{link}`. Omitted fields keep their values.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SetLink {
-    /// The receiver, an fsm of the sender's tenant. A new link without this and `url` leads to the fsm of its own name.
+    /// The receiving fsm, in the sender's tenant. For a new link without `url`, the default is the link's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// The address of a hook. Only its scheme, host and port are shown again.
+    /// The webhook's URL. Responses show only its scheme, host and port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// What a hook signs with: `whsec_` and base64. It is never shown again.
+    /// The webhook's signing secret: `whsec_` followed by base64. Responses never include the secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
-    /// Whether a hook gets one request at a time, in order.
+    /// Whether the webhook receives one request at a time, in order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordered: Option<bool>,
-    /// How long a hook retries a message that gets 404, 405, 407 or 421. At most three days; 15 minutes for a new hook.
+    /// How long the webhook is retried after status 404, 405, 407 or 421. The default is 15 minutes, and the maximum is
+    /// three days.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_not_found_ms: Option<u64>,
-    /// How many bytes its queue holds.
+    /// The capacity of the link's queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue_bytes: Option<u64>,
-    /// A held link sends its backlog, even if some of that may have been applied.
+    /// Resumes a held (paused) link and sends its pending messages, even if some may already have been applied.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resend: bool,
-    /// The backlog is answered `unknown`, and the link goes on without it.
+    /// Resumes the link without its pending messages, which get the outcome `unknown`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub give_up: bool,
 }
 
 impl fmt::Debug for SetLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The path of an address may be a secret too.
+        // A URL's path may also contain a secret.
         let redacted = |it: &Option<String>| it.as_ref().map(|_| "(redacted)");
         f.debug_struct("SetLink")
             .field("to", &self.to)
@@ -58,16 +59,16 @@ impl fmt::Debug for SetLink {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmLinks {
-    /// Its name.
+    /// The name of the fsm.
     pub fsm: String,
-    /// Those on which it sends, sorted by name.
+    /// The links on which the fsm sends, sorted by name.
     pub outgoing: Vec<OutgoingLink>,
-    /// Those that lead to it, sorted by sender and name.
+    /// The links on which the fsm receives, sorted by sender and name.
     pub incoming: Vec<IncomingLink>,
 }
 
 impl FsmLinks {
-    /// The link of this name on which it sends.
+    /// Looks up an outgoing link by name.
     pub fn link(&self, name: &str) -> Option<&OutgoingLink> {
         self.outgoing.iter().find(|it| it.name == name)
     }
@@ -78,80 +79,83 @@ impl FsmLinks {
     }
 }
 
-/// A link as its sender has it.
+/// The sender's view of a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct OutgoingLink {
-    /// The name by which the machine sends on it.
+    /// The link name that the sender's code uses.
     pub name: String,
-    /// Whether messages leave.
+    /// The state of the link at the sender.
     pub state: LinkState,
-    /// The receiver, with its tenant. None for a hook, in a copy of an fsm, or if the caller may not know it.
+    /// The receiver's name, including its tenant. Absent for a webhook, in a copy of an fsm, or if the caller may not
+    /// see the receiver.
     pub to: Option<String>,
-    /// Whether the link leads to an HTTP address.
+    /// Whether the link is a webhook.
     pub hook: bool,
-    /// The scheme, host and port of that address.
+    /// The scheme, host and port of the webhook's URL.
     pub origin: Option<String>,
-    /// Whether the hook gets one request at a time.
+    /// Whether the webhook receives one request at a time.
     pub ordered: bool,
-    /// How long the hook retries a message that gets 404, 405, 407 or 421.
+    /// How long the webhook is retried after status 404, 405, 407 or 421.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_not_found_ms: Option<u64>,
-    /// Why it is held: the sender was `restored`, or the receiver has `rejected` it. Later releases may have more.
+    /// Why the link is held (paused): the sender was `restored`, or the receiver `rejected` the link. Later releases
+    /// may add reasons.
     pub hold_reason: Option<String>,
-    /// How many messages wait for their outcome.
+    /// The number of messages awaiting an outcome.
     pub backlog: u64,
-    /// What they take of the queue.
+    /// The queue space that the backlog uses.
     pub backlog_bytes: u64,
-    /// How many bytes the queue holds.
+    /// The capacity of the queue.
     pub queue_bytes: u64,
-    /// A command or timer has found no room, and the queue has not drained since.
+    /// Whether a command or timer found the queue full, and the queue has not drained since.
     pub full: bool,
     /// The age of the oldest message in the backlog.
     pub age_ms: Option<u64>,
-    /// How many messages the machine has sent.
+    /// The number of messages that the fsm has sent.
     pub sent: u64,
-    /// How many have ended as `ok`, `refused`, `failed` and `unknown`.
+    /// The number of completed messages by outcome: `ok`, `refused`, `failed` or `unknown`.
     pub outcomes: BTreeMap<String, u64>,
-    /// What holds it up, if the last try has failed. Only the fsm's leader knows.
+    /// The error from the last delivery attempt, if that failed. Only the fsm's leader reports the error.
     pub last_error: Option<String>,
-    /// The last reason for which a message was not `ok`. A status leaves it out, since a machine may have written it.
+    /// The reason for the most recent outcome other than `ok`. Omitted from `GET /v1/status`, because the text may
+    /// contain application data.
     pub last_reason: Option<String>,
-    /// How many answers wait for their method to succeed.
+    /// The number of answers whose callback has not succeeded yet.
     pub answers: u64,
-    /// Those of them whose method has run without success.
+    /// The number of answers whose callback has failed. These are included in `answers`.
     pub dormant_answers: u64,
 }
 
-/// A link as its receiver has it.
+/// The receiver's view of a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct IncomingLink {
-    /// The sender, with its tenant. None if the caller may not know it.
+    /// The sender's name, including its tenant. Absent if the caller may not see the sender.
     pub from: Option<String>,
-    /// The name that it has at the sender.
+    /// The link name that the sender uses.
     pub name: String,
-    /// Whether messages are taken.
+    /// The state of the link at the receiver.
     pub state: LinkState,
-    /// How many messages have arrived.
+    /// The number of messages received.
     pub received: u64,
 }
 
-/// Whether a link carries messages.
+/// The state of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum LinkState {
-    /// The link carries messages as soon as both ends know of it.
+    /// The link is being set up, and will carry messages once both ends have registered it.
     #[default]
     Opening,
     /// The link carries messages.
     Open,
-    /// One end may have gone back in time, so it waits until somebody links again.
+    /// The link is paused because one end may have reverted to an earlier state. Link the fsms again to resume.
     Held,
-    /// The link was removed, and only answers are left.
+    /// The link was removed, but some answers have not been processed yet.
     Closed,
-    /// The fsm's leader does not answer, or names a state of a later release.
+    /// The fsm's leader is unreachable, or reported a state from a later release.
     #[serde(other)]
     Unknown,
 }
@@ -168,16 +172,16 @@ impl fmt::Display for LinkState {
     }
 }
 
-/// Where the hooks of a tenant may lead.
+/// The hosts that a tenant's webhooks may call.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HookHosts {
-    /// Each is `HOST` or `HOST:PORT`. An address that is not global must be there as `IP:PORT`.
+    /// The allowed hosts, each as `HOST` or `HOST:PORT`. A non-public address must be listed as `IP:PORT`.
     pub hosts: Vec<String>,
 }
 
 impl HookHosts {
-    /// These hosts, and no others.
+    /// Creates a list that allows only `hosts`.
     pub fn new(hosts: Vec<String>) -> Self {
         Self { hosts }
     }

@@ -1,4 +1,4 @@
-//! Request and reply bodies about nodes of the cluster and tokens for new ones.
+//! Request and response types for cluster members and tickets (join tokens).
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +28,7 @@ impl fmt::Display for MemberRole {
     }
 }
 
-/// Error for a text that is no role.
+/// The error from parsing an unknown member role.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is no role: want voter, learner or witness")]
 pub struct InvalidRole {
@@ -53,22 +53,22 @@ impl FromStr for MemberRole {
 /// A node of the cluster, as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberInfo {
-    /// Its id; never used again.
+    /// The node's id, which is never reused.
     pub node: u64,
-    /// Its name, if it has one.
+    /// The node's name, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The role that it has now.
+    /// The node's current role.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub role: MemberRole,
-    /// The role that it gets once it has caught up.
+    /// The role that the node will have once it has caught up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "crate::nearest::optional")]
     pub becomes: Option<MemberRole>,
-    /// The node that it replaces then.
+    /// The member that this node will replace once it has caught up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
-    /// Whether it is being removed.
+    /// Whether the node is being removed.
     #[serde(default)]
     pub leaving: bool,
     /// Address for other nodes.
@@ -77,91 +77,92 @@ pub struct MemberInfo {
     pub http: String,
     /// Election priority; the default is 4.
     pub priority: u8,
-    /// Whether it leads group 0.
+    /// Whether the node leads the cluster directory (group 0).
     pub leads: bool,
-    /// Whether the node that answers has a connection to it.
+    /// Whether the responding node is connected to this node.
     pub reachable: bool,
-    /// Last index of group 0's log that it is known to have; only the leader of group 0 knows.
+    /// The last index of the cluster directory's log that the node is known to have. Only the directory's leader
+    /// reports this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched: Option<u64>,
-    /// Number of entries of group 0 that it is behind.
+    /// The number of entries by which the node lags in the cluster directory's log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
-    /// Number of fsms that run on it.
+    /// The number of fsms on the node.
     pub fsms: u64,
 }
 
-/// Reply of `GET /v1/members`: the nodes as one node sees them. Needs no leader.
+/// Response to `GET /v1/members`: the nodes as one node sees them. Works without a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberList {
-    /// The node that answers.
+    /// The responding node.
     pub view: u64,
     /// The cluster's name.
     pub cluster: String,
-    /// Leader of group 0, if known.
+    /// The leader of the cluster directory (group 0), if known.
     pub leader: Option<u64>,
-    /// Term of group 0.
+    /// The term of the cluster directory (group 0).
     pub term: u64,
-    /// Index of the last change of the members, for `if_index`.
+    /// The index of the last membership change, for use as `if_index`.
     pub index: u64,
-    /// Number of voters that may still fail before nothing can be decided; none without a leader.
+    /// The number of additional voter failures that the cluster can tolerate. Absent if there is no leader.
     pub tolerance: Option<u64>,
-    /// Groups that have not yet followed the last changes: names of fsms, and `group 0`.
+    /// The groups that have not applied the latest changes yet: fsm names, or `group 0` for the cluster directory.
     pub pending: Vec<String>,
     /// The nodes, sorted by id.
     pub members: Vec<MemberInfo>,
 }
 
-/// A change of a node: `POST /v1/members/{node}/{operation}` or `DELETE /v1/members/{node}`.
+/// A membership change: `POST /v1/members/{node}/{operation}` or `DELETE /v1/members/{node}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeMember {
     /// The change.
     pub change: MemberChange,
-    /// The value that [`MemberList::index`] must still have, or the change is refused.
+    /// Rejects the change unless [`MemberList::index`] still has this value.
     pub if_index: Option<u64>,
-    /// Whether to make the change although no majority of the remaining voters answers.
+    /// Makes the change even if no majority of the remaining voters is reachable.
     pub force: bool,
 }
 
-/// The kinds of changes of a node.
+/// The kind of a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Give it a vote once it has caught up.
+    /// Give the node a vote once it has caught up.
     Promote {
-        /// Voter or witness.
+        /// The new role: voter or witness.
         role: MemberRole,
     },
-    /// Take its vote.
+    /// Make the node a non-voting learner.
     Demote,
-    /// Remove it, for good.
+    /// Remove the node permanently.
     Remove,
-    /// Let another node take its role, once that has caught up; then remove it.
+    /// Transfer the node's role to a replacement once that has caught up, then remove the node.
     Replace {
-        /// The other node.
+        /// The replacement node.
         by: u64,
     },
-    /// Change its addresses.
+    /// Change the node's addresses.
     Address {
-        /// Its QUIC address.
+        /// The new QUIC address, for other nodes.
         quic: String,
-        /// Its HTTP address.
+        /// The new HTTP address, for clients.
         http: String,
     },
-    /// Change its election priority.
+    /// Change the node's election priority.
     Priority {
-        /// The priority; nodes with a higher one lead rather.
+        /// The new priority. Nodes with a higher priority are preferred as leaders.
         priority: u8,
     },
 }
 
-/// JSON body of a change. Which fields are required depends on the operation.
+/// The JSON body of a membership change. The required fields depend on the operation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ChangeParameters {
-    /// The new role, for `promote`; voter unless given.
+    /// The new role, for `promote`. The default is `voter`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<MemberRole>,
-    /// The node that comes, for `replace`.
+    /// The replacement node, for `replace`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<u64>,
     /// The new address for other nodes, for `address`.
@@ -173,16 +174,16 @@ pub struct ChangeParameters {
     /// The new priority, for `priority`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
-    /// The value that [`MemberList::index`] must still have, or the change is refused.
+    /// Rejects the change unless [`MemberList::index`] still has this value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub if_index: Option<u64>,
-    /// Whether to make the change although no majority of the remaining voters answers.
+    /// Makes the change even if no majority of the remaining voters is reachable.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
 
 impl MemberChange {
-    /// The last part of the path; empty for a removal, which is a `DELETE`.
+    /// Returns the last segment of the request path. The segment is empty for a removal, which uses `DELETE`.
     pub fn operation(&self) -> &'static str {
         match self {
             Self::Promote { .. } => "promote",
@@ -196,11 +197,11 @@ impl MemberChange {
 }
 
 impl ChangeMember {
-    /// The change that an operation and a body ask for.
+    /// Builds a change from a request's operation name and body.
     ///
     /// # Errors
     ///
-    /// Names the operation or field that is missing or unknown.
+    /// Fails if the operation is unknown, or a required field is missing or invalid.
     pub fn new(operation: &str, given: ChangeParameters) -> Result<Self, String> {
         let missing = |what: &str| format!("{operation} needs {what}");
         let change = match operation {
@@ -235,7 +236,7 @@ impl ChangeMember {
         })
     }
 
-    /// The body of the request for this change.
+    /// Returns the request body for this change.
     pub fn parameters(&self) -> ChangeParameters {
         let common = ChangeParameters {
             if_index: self.if_index,
@@ -265,29 +266,29 @@ impl ChangeMember {
     }
 }
 
-/// Reply to a change that is recorded. The groups follow, see [`MemberList::pending`].
+/// The response to a recorded membership change. Groups apply the change asynchronously; see [`MemberList::pending`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberChanged {
     /// The new value of [`MemberList::index`].
     pub index: u64,
-    /// [`MemberList::tolerance`] before.
+    /// [`MemberList::tolerance`] before the change.
     pub tolerance_before: Option<u64>,
-    /// [`MemberList::tolerance`] once the groups have followed.
+    /// [`MemberList::tolerance`] once the groups have applied the change.
     pub tolerance_after: Option<u64>,
 }
 
-/// Body of `POST /v1/tickets`: a ticket with which new nodes join.
+/// Body of `POST /v1/tickets`, which creates a ticket (join token) for new nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateTicket {
-    /// The role of nodes that join with it.
+    /// The role of nodes that join with the ticket.
     #[serde(default = "voter")]
     pub role: MemberRole,
-    /// Seconds until it expires.
+    /// The ticket's lifetime.
     #[serde(default = "hour")]
     #[schemars(range(min = 1, max = 2_592_000))]
     pub ttl_seconds: u64,
-    /// Number of nodes that may join with it.
+    /// The number of nodes that may join with the ticket.
     #[serde(default = "once")]
     #[schemars(range(min = 1, max = 64))]
     pub uses: u32,
@@ -305,19 +306,19 @@ fn once() -> u32 {
     1
 }
 
-/// Reply of `POST /v1/tickets`: the new ticket. It is not shown again.
+/// Response to `POST /v1/tickets`. The ticket cannot be retrieved again.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TicketCreated {
-    /// Its id, 16 hex digits.
+    /// The ticket's id, as 16 hex digits.
     pub id: String,
-    /// The ticket for `coracle start --join`. Secret: whoever has it can become a node.
+    /// The value for `coracle start --join`. Keep the ticket secret, because anyone who has it can add a node.
     pub ticket: String,
-    /// The role of nodes that join with it.
+    /// The role of nodes that join with the ticket.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub role: MemberRole,
-    /// When it expires, seconds since the Unix epoch.
+    /// The expiry time, in seconds since the Unix epoch.
     pub expires: u64,
-    /// Number of nodes that may join with it.
+    /// The number of nodes that may join with the ticket.
     pub uses: u32,
 }
 
@@ -330,18 +331,18 @@ impl fmt::Debug for TicketCreated {
 /// A ticket, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TicketInfo {
-    /// Its id, 16 hex digits.
+    /// The ticket's id, as 16 hex digits.
     pub id: String,
-    /// The role of nodes that join with it.
+    /// The role of nodes that join with the ticket.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub role: MemberRole,
-    /// When it expires, seconds since the Unix epoch.
+    /// The expiry time, in seconds since the Unix epoch.
     pub expires: u64,
-    /// Number of nodes that may still join with it.
+    /// The number of nodes that may still join with the ticket.
     pub uses_left: u32,
 }
 
-/// Reply of `GET /v1/tickets`.
+/// Response to `GET /v1/tickets`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TicketList {
@@ -349,10 +350,10 @@ pub struct TicketList {
     pub tickets: Vec<TicketInfo>,
 }
 
-/// Reply of `DELETE /v1/tickets/{id}`.
+/// Response to `DELETE /v1/tickets/{id}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TicketRevoked {
-    /// The id of the ticket that is revoked.
+    /// The id of the revoked ticket.
     pub id: String,
 }
 
@@ -360,21 +361,21 @@ pub struct TicketRevoked {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlaceFsm {
-    /// The nodes; none for all, also those that join later.
+    /// The nodes. If absent, the fsm runs on all nodes, including nodes that join later.
     #[schemars(length(min = 1))]
     pub nodes: Option<Vec<u64>>,
 }
 
-/// Reply to a placement that is recorded. The group follows, see [`MemberList::pending`].
+/// The response to a recorded placement. Replicas move asynchronously; see [`MemberList::pending`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Placed {
     /// The fsm.
     pub name: String,
-    /// The nodes; none for all.
+    /// The nodes. Absent if the fsm runs on all nodes.
     pub nodes: Option<Vec<u64>>,
 }
 
-/// The id of a node as people write it: `4` or `n4`.
+/// Parses a node id such as `4` or `n4`.
 pub fn node_id(text: &str) -> Option<u64> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,4 +1,4 @@
-//! What the interface says of machines with methods: their timers, their events, and waiting.
+//! Types for fsms with methods: error codes, events, waits, timers and tables.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,17 +6,18 @@ use serde_json::Value;
 
 /// The [exact codes](crate::Problem::exact_code) of problems with methods and events.
 pub mod exact_code {
-    /// The method has refused for now. The problem's `reply` is the topic to wait for, from its `index` on.
+    /// The method cannot proceed yet. Wait for an event on the topic in the problem's `reply`, starting from its
+    /// `index`.
     pub const NOT_YET: &str = "not-yet";
-    /// The arguments do not fit the method.
+    /// The arguments do not match the method's signature.
     pub const BAD_CALL: &str = "bad-call";
     /// The fsm has no such method.
     pub const UNKNOWN_METHOD: &str = "unknown-method";
     /// The fsm has no methods, and so no events.
     pub const NO_METHODS: &str = "no-methods";
-    /// What a watcher has heard is not of the fsm's present history. It must query again.
+    /// The watch's position is not in the fsm's current history. The client must query the state again.
     pub const RESET: &str = "reset";
-    /// The events that a watcher would get next are no longer kept. It must query again.
+    /// The watch's next events are no longer retained. The client must query the state again.
     pub const COMPACTED: &str = "compacted";
     /// The request timed out, but its upgrade or rollback continues. The problem's `index` is the operation's id.
     pub const UPGRADE_PENDING: &str = "upgrade-pending";
@@ -28,50 +29,52 @@ pub mod exact_code {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FsmEvent {
-    /// What it is about.
+    /// The event's topic.
     pub topic: String,
-    /// What the machine says. Half a surrogate pair is U+FFFD here.
+    /// The event's payload. Unpaired surrogates are replaced with U+FFFD.
     #[serde(default)]
     pub data: Value,
-    /// Its bytes instead, if they are no JSON, or nested too deep for a `Value`, or have too large a number.
+    /// The payload in base64, used instead of `data` if the payload is not JSON, is nested too deeply, or contains a
+    /// number that is too large.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_base64: Option<String>,
-    /// The log index of the command or timer that has emitted it.
+    /// The log index of the command or timer that emitted the event.
     pub index: u64,
-    /// The time of that, in milliseconds since the Unix epoch.
+    /// The time of the emitting command or timer, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Where to go on behind it.
+    /// The position from which a watch resumes after this event.
     #[serde(default)]
     pub cursor: String,
-    /// The text of the data, where a `Value` may not hold all of it.
+    /// The payload's original JSON text, if a `Value` may not represent it exactly.
     #[serde(skip)]
     pub(crate) exact: Option<String>,
 }
 
-/// Reply of `GET /v1/fsms/{fsm}/wait`.
+/// Response to `GET /v1/fsms/{fsm}/wait`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Woken {
-    /// Whether the command is worth another try. If not, the time is up and nothing has happened.
+    /// Whether to retry the call. False means that the wait timed out.
     pub woken: bool,
 }
 
-/// Reply of `GET /v1/fsms/{fsm}/timers`.
+/// Response to `GET /v1/fsms/{fsm}/timers`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmTimers {
-    /// Its name.
+    /// The name of the fsm.
     pub fsm: String,
-    /// How many timers are set.
+    /// The number of pending timers.
     pub pending: u64,
-    /// When the first is due, in milliseconds since the Unix epoch.
+    /// The due time of the next timer, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_ms: Option<u64>,
-    /// Timers whose method has trapped or is gone. They are due again after an upgrade or a change of limits.
+    /// The number of timers whose method trapped or no longer exists. They are retried after an upgrade or a change of
+    /// limits.
     pub dormant: u64,
-    /// How many timers have fired without success since then.
+    /// The number of timers that have failed since the last upgrade or change of limits.
     pub failed: u64,
-    /// The last of those, oldest first.
+    /// The most recent timer failures, oldest first.
     pub failures: Vec<FailedTimer>,
 }
 
@@ -79,26 +82,26 @@ pub struct FsmTimers {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmTable {
-    /// Its name.
+    /// The name of the table or index.
     pub name: String,
-    /// How many rows it has.
+    /// The number of rows.
     pub rows: u64,
-    /// What they count toward the limit `store_bytes`.
+    /// The size of the rows, as counted against the limit `store_bytes`.
     pub bytes: u64,
 }
 
-/// A timer that has fired without success.
+/// A timer whose method failed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FailedTimer {
-    /// The name of its method.
+    /// The name of the timer's method.
     pub method: String,
-    /// When it was due, in milliseconds since the Unix epoch.
+    /// The due time, in milliseconds since the Unix epoch.
     pub due_ms: u64,
-    /// The code that a client would have got, such as `trap`, `refused` or `bad-call`.
+    /// The error code, such as `trap`, `refused` or `bad-call`.
     pub code: String,
-    /// The machine's words. `GET /v1/status` leaves them out. Those of a trap are only for whoever may deploy the fsm, from a
-    /// node that has seen it since its start.
+    /// The plugin's error message. Omitted from `GET /v1/status`. The message of a trap requires the role `deploy`, and
+    /// is available only if the node has not restarted since the trap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

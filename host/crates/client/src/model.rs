@@ -1,4 +1,4 @@
-//! Request and reply bodies about fsms, plugins and the state of a node.
+//! Request and response types for fsms, plugins and node status.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[schemars(with = "String", extend("pattern" = "^[0-9a-f]{64}$"))]
 pub struct DigestHex(pub [u8; 32]);
 
-/// Error for a text that is no SHA-256 in hex.
+/// The error from parsing an invalid SHA-256 digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a sha-256: want 64 lower-case hex digits")]
 pub struct InvalidDigest {
@@ -62,16 +62,16 @@ impl From<DigestHex> for String {
     }
 }
 
-/// Longest name of an fsm, without that of its tenant.
+/// The maximum length of an fsm name, excluding the tenant prefix.
 const MAX_NAME: usize = 63;
 
-/// Names of tenants and principals, as a pattern for the description of the interface.
+/// The regular expression for tenant and principal names in the OpenAPI document.
 pub const NAME_PATTERN: &str = "^[a-z][a-z0-9_-]{0,62}$";
 
-/// What [`check_fsm_name`] accepts, likewise.
+/// The regular expression for the names that [`check_fsm_name`] accepts.
 pub const FSM_NAME_PATTERN: &str = "^([a-z][a-z0-9_-]{0,62}/)?[a-z][a-z0-9_-]{0,62}$";
 
-/// Error for a text that cannot be the name of an fsm.
+/// The error for an invalid fsm name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name:?} is not a name for an fsm: want 1 to {MAX_NAME} of a-z, 0-9, '-', '_', \
@@ -81,8 +81,7 @@ pub struct InvalidName {
     name: String,
 }
 
-/// Checks the name of an fsm. Names are kept plain, because they appear in paths, files and
-/// metrics.
+/// Validates an fsm name. The character set is restricted because names appear in URLs, files and metrics.
 pub fn check_fsm_name(name: &str) -> Result<(), InvalidName> {
     let ok = match name.split_once('/') {
         Some((tenant, fsm)) => is_plain(tenant) && is_plain(fsm),
@@ -104,23 +103,23 @@ fn is_plain(name: &str) -> bool {
         && name.bytes().all(plain)
 }
 
-/// A plugin that the cluster has.
+/// An uploaded plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PluginInfo {
-    /// SHA-256 of its bytes.
+    /// The SHA-256 of the plugin file.
     pub digest: DigestHex,
-    /// The name that the plugin gives itself.
+    /// The name that the plugin declares.
     pub name: String,
-    /// The version that the plugin gives itself.
+    /// The version that the plugin declares.
     pub version: String,
-    /// Its size.
+    /// The size of the plugin file.
     pub bytes: u64,
-    /// Who has signed it: public ed25519 keys in hex.
+    /// The public ed25519 keys that have signed the plugin, in hex.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signers: Vec<String>,
 }
 
-/// Body of `POST /v1/plugins/{sha256}/signatures`: somebody vouches for a plugin.
+/// Body of `POST /v1/plugins/{sha256}/signatures`, which adds a signature to a plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignPlugin {
@@ -129,45 +128,45 @@ pub struct SignPlugin {
     pub signature: String,
 }
 
-/// Reply of `GET /v1/plugins`.
+/// Response to `GET /v1/plugins`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PluginList {
-    /// Sorted by digest.
+    /// The plugins, sorted by digest.
     pub plugins: Vec<PluginInfo>,
 }
 
-/// Reply of `GET /v1/plugins/{sha256}/staging`: how far the nodes are with a plugin.
+/// Response to `GET /v1/plugins/{sha256}/staging`: each node's progress in storing and compiling a plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Staging {
-    /// Sorted by id.
+    /// The nodes, sorted by id.
     pub nodes: Vec<NodeStaging>,
 }
 
-/// How far one node is with a plugin.
+/// One node's progress in storing and compiling a plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStaging {
     /// The node.
     pub node: u64,
-    /// What it does.
+    /// The current stage.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub stage: Stage,
-    /// For how long it has done so, if it waits or compiles.
+    /// The time spent in the stage, if the node is waiting or compiling.
     pub seconds: u64,
 }
 
-/// What a node does with a plugin.
+/// The state of a plugin on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Stage {
-    /// It has no such plugin, or not yet.
+    /// The node does not have the plugin.
     Missing,
-    /// It compiles another one first.
+    /// The node is compiling another plugin first.
     Waiting,
-    /// It compiles the plugin.
+    /// The node is compiling the plugin.
     Compiling,
-    /// The plugin is stored, and was compiled.
+    /// The plugin is stored and compiled.
     Ready,
-    /// It did not say in time, or cannot.
+    /// The node did not respond in time, or cannot report its progress.
     Unknown,
 }
 
@@ -185,34 +184,34 @@ pub struct CreateFsm {
     pub limits: BTreeMap<String, u64>,
 }
 
-/// An fsm.
+/// An fsm (replicated state machine).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FsmInfo {
-    /// Its name.
+    /// The name of the fsm.
     pub name: String,
-    /// Its Raft group.
+    /// The id of the fsm's Raft group.
     pub group: u64,
-    /// The plugin that runs it.
+    /// The fsm's current plugin.
     pub plugin: DigestHex,
     /// The plugin's settings.
     #[serde(default)]
     pub config: BTreeMap<String, String>,
-    /// What it may use, by name.
+    /// The fsm's resource limits, by name.
     #[serde(default)]
     pub limits: BTreeMap<String, u64>,
-    /// Its state on the node that was asked.
+    /// The fsm's state on the responding node.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub state: FsmState,
 }
 
-/// Reply of `GET /v1/fsms`.
+/// Response to `GET /v1/fsms`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FsmList {
-    /// Sorted by name.
+    /// The fsms, sorted by name.
     pub fsms: Vec<FsmInfo>,
 }
 
-/// Reply of `DELETE /v1/fsms/{fsm}`.
+/// Response to `DELETE /v1/fsms/{fsm}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Removed {
     /// The name of the fsm that was removed.
@@ -227,13 +226,13 @@ pub struct Upgrade {
     pub plugin: DigestHex,
 }
 
-/// Reply to an upgrade that is in force.
+/// The response to a completed upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Upgraded {
-    /// The log index from which on the new plugin runs.
+    /// The log index at which the new plugin took over.
     pub index: u64,
-    /// Why the old plugin could not save its state, if so. The new one has then begun with the last snapshot and repeated the
-    /// commands since, and may have come to another state.
+    /// The error, if the old plugin could not save its state. In that case, the new plugin restored the last snapshot
+    /// and replayed the later commands, which may have produced a different state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsaved: Option<String>,
 }
@@ -242,14 +241,14 @@ pub struct Upgraded {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetLimits {
-    /// The new values by name; others stay.
+    /// The new values by name. Other limits are unchanged.
     pub limits: BTreeMap<String, u64>,
 }
 
-/// Reply to limits that are in force.
+/// The response to a completed change of limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LimitsSet {
-    /// The log index from which on the fsm has them.
+    /// The log index at which the limits took effect.
     pub index: u64,
 }
 
@@ -257,36 +256,36 @@ pub struct LimitsSet {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Trust {
-    /// The node whose state is to count.
+    /// The node whose state is accepted as correct.
     pub node: u64,
 }
 
-/// Reply of `POST /v1/fsms/{fsm}/trust`.
+/// Response to `POST /v1/fsms/{fsm}/trust`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trusted {
-    /// The nodes that give their state up for it.
+    /// The nodes that discard their state in favour of the trusted node's.
     pub outvoted: Vec<u64>,
 }
 
-/// Body of `POST /v1/fsms/{fsm}/skip`: an entry of its log at which the fsm stands still.
+/// Body of `POST /v1/fsms/{fsm}/skip`, which skips a log entry at which the fsm is stuck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Skip {
-    /// Its log index.
+    /// The index of the entry to skip.
     pub index: u64,
-    /// Also if a node does not answer, which may have applied it.
+    /// Skips the entry even if a node is unreachable and may have applied it.
     #[serde(default)]
     pub force: bool,
 }
 
-/// Reply once the fsm goes on without the entry.
+/// The response to a completed skip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Skipped {
     /// The log index of the entry that was skipped.
     pub index: u64,
 }
 
-/// Reply to a snapshot that was taken.
+/// Response to a snapshot that was taken.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshotted {
     /// The last log index in the snapshot.
@@ -299,20 +298,20 @@ pub struct Snapshotted {
 pub enum FsmState {
     /// The group exists, and the state machine has not started yet.
     Starting,
-    /// The fsm serves.
+    /// The fsm is serving requests.
     Running,
     /// The node has to fetch the plugin first.
     AwaitingPlugin,
-    /// Commands are refused on every node, and queries served.
+    /// All nodes reject commands, but still serve queries.
     Suspended,
-    /// The fsm stands still on this node and goes on by itself when it can: it needs memory, room on the disk,
-    /// a snapshot of another node, or a newer release of Coracle.
+    /// The fsm is paused on this node and resumes automatically. The node needs memory, disk space, a snapshot from
+    /// another node, or a newer release of Coracle.
     Waiting,
-    /// A fault of this node has stopped the fsm here.
+    /// The fsm has stopped on this node because of a local fault.
     Halted,
-    /// This node's replica has diverged from the majority. It goes on by itself, from a snapshot of another node.
+    /// This node's replica has diverged from the majority, and recovers automatically from another node's snapshot.
     Quarantined,
-    /// The replicas have diverged and no majority of them agrees, so the fsm stands still.
+    /// The fsm has stopped because its replicas have diverged and no majority agrees.
     Diverged,
     /// The fsm is being removed.
     Retired,
@@ -337,21 +336,21 @@ impl fmt::Display for FsmState {
     }
 }
 
-/// Reply of `GET /v1/status`: how one node sees the cluster. Needs no leader.
+/// Response to `GET /v1/status`: how one node sees the cluster. Works without a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
-    /// The node that answers.
+    /// The responding node.
     pub node: u64,
-    /// Leader of group 0, if known.
+    /// The leader of the cluster directory (group 0), if known.
     pub leader: Option<u64>,
-    /// Term of group 0.
+    /// The term of the cluster directory (group 0).
     pub term: u64,
-    /// Its fsms, sorted by name.
+    /// The fsms, sorted by name.
     pub fsms: Vec<FsmStatus>,
-    /// Fsyncs of the log since the node started.
+    /// The number of log fsyncs since the node started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsyncs: Option<u64>,
-    /// What `coracle recover` did to the node's data folder, if it was used.
+    /// The result of `coracle recover`, if that was run on the node's data directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<RecoveredInfo>,
 }
@@ -359,67 +358,68 @@ pub struct Status {
 /// The result of `coracle recover`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveredInfo {
-    /// The time, in seconds since the Unix epoch.
+    /// The time of the recovery, in seconds since the Unix epoch.
     pub at: u64,
-    /// The only voters from then on.
+    /// The surviving nodes, which became the only voters.
     pub survivors: Vec<u64>,
-    /// The nodes that were removed for ever.
+    /// The nodes that were permanently removed.
     pub removed: Vec<u64>,
 }
 
 /// One fsm as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FsmStatus {
-    /// Its name.
+    /// The name of the fsm.
     pub name: String,
-    /// Its Raft group.
+    /// The id of the fsm's Raft group.
     pub group: u64,
-    /// Its state on this node.
+    /// The fsm's state on this node.
     #[serde(deserialize_with = "crate::nearest::word")]
     pub state: FsmState,
-    /// Leader of its group, if known.
+    /// The fsm's leader, if known.
     pub leader: Option<u64>,
-    /// Term of its group.
+    /// The current Raft term.
     pub term: u64,
-    /// Digest of the plugin that runs it, in hex.
+    /// The digest of the fsm's plugin, in hex.
     pub plugin: String,
-    /// Last index applied here.
+    /// The last log index applied on this node.
     pub applied_index: u64,
-    /// The log index at which it stands still here, if that entry can be skipped.
+    /// The index of the entry at which the fsm is stuck on this node, if the entry can be skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck_index: Option<u64>,
-    /// First index in the log here.
+    /// The first index in this node's log.
     pub first_index: u64,
-    /// Last index in the newest snapshot here; zero if there is none.
+    /// The last index in this node's newest snapshot, or 0 if there is no snapshot.
     pub snapshot_index: u64,
-    /// Head of the outcome chain at `applied_index`, in hex.
+    /// The outcome chain (a running hash of command results) at `applied_index`, in hex.
     pub chain: String,
-    /// Heads at the last 64 multiples of 256, oldest first, to compare under load.
+    /// The outcome chain at the last 64 indexes that are multiples of 256, oldest first. These allow comparing replicas
+    /// whose applied indexes differ.
     pub chains: Vec<ChainHead>,
 }
 
-/// Head of the outcome chain at one index.
+/// The value of the outcome chain (a running hash of command results) at one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChainHead {
     /// The index.
     pub index: u64,
-    /// The head, in hex.
+    /// The hash, in hex.
     pub head: String,
 }
 
-/// One check of a probe.
+/// One check of a liveness or readiness probe.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Check {
     /// The name of the check.
     pub name: String,
-    /// Whether it passed.
+    /// Whether the check passed.
     pub ok: bool,
-    /// The reason if it failed.
+    /// The reason for the failure, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
 
-/// Reply of `GET /livez` and `GET /readyz`.
+/// Response to `GET /livez` and `GET /readyz`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Probe {
     /// Whether all checks passed.

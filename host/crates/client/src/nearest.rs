@@ -1,16 +1,16 @@
-//! Words of newer nodes, read as the nearest ones that this release has.
+//! Deserializes enum values from newer nodes as the closest variant that this release knows.
 //!
-//! That holds for fields of replies only. The enums themselves stay strict, because a node reads requests with them, and
-//! must not take a role that it does not know for another.
+//! Only response fields use this fallback. The enums themselves stay strict, because nodes also use them to parse
+//! requests, and must not mistake an unknown role for another.
 
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 
 use crate::{FsmState, MemberRole, Outcome, Role, Stage};
 
-/// An enum of words.
+/// An enum with a fallback variant for unknown names.
 pub(crate) trait Nearest: DeserializeOwned {
-    /// What stands for an unknown word: the value on which a program relies least.
+    /// The fallback, which is the variant that promises the least.
     const NEAREST: Self;
 }
 
@@ -34,21 +34,21 @@ impl Nearest for Stage {
     const NEAREST: Self = Self::Unknown;
 }
 
-/// The value of a word, if this release has it.
+/// Returns the variant with the given name, or `None` if the name is unknown.
 pub(crate) fn known<T: DeserializeOwned>(word: &str) -> Option<T> {
     T::deserialize(StrDeserializer::<Error>::new(word)).ok()
 }
 
-/// For `#[serde(deserialize_with)]`.
+/// Deserializes a variant, using the fallback for an unknown name. For use with `#[serde(deserialize_with)]`.
 pub(crate) fn word<'de, T: Nearest, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-    // Binary formats have numbers for variants.
+    // Binary formats encode variants as numbers.
     if !from.is_human_readable() {
         return T::deserialize(from);
     }
     Ok(known(&String::deserialize(from)?).unwrap_or(T::NEAREST))
 }
 
-/// Reads an optional word as the nearest one that this crate knows.
+/// Deserializes an optional variant, using the fallback for an unknown name.
 pub(crate) fn optional<'de, T: Nearest, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Option<T>, D::Error> {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CreateFsm, DigestHex, PlaceFsm, Problem};
 
-/// The number of fsms that the description of an operation names. The others are counted.
+/// The maximum number of fsms named in an operation's description. Further fsms are only counted.
 const MAX_NAMED_FSMS: usize = 5;
 
 /// Body of `POST /v1/operations`: restores all of these fsms, or none of them.
@@ -18,7 +18,7 @@ const MAX_NAMED_FSMS: usize = 5;
 pub struct RestoreFsms {
     /// The fsms, which must belong to one tenant.
     pub fsms: Vec<FsmToRestore>,
-    /// The links between these fsms that resume. All other links are held.
+    /// The links between these fsms that resume after the restore. All other links are held (paused).
     #[serde(default)]
     pub links: Vec<LinkToRestore>,
     /// The id that the tenant must have, as the inventory of a backup shows it.
@@ -42,7 +42,7 @@ pub struct FsmToRestore {
     pub fresh: bool,
     /// Create the fsm, which must not exist. An aborted restore removes it again.
     pub create: Option<FsmToCreate>,
-    /// The options of the hooks in the state, by name. They apply once a hook is linked again.
+    /// The options of the fsm's webhooks, by link name. They apply once a webhook is linked again.
     #[serde(default)]
     pub hooks: BTreeMap<String, HookOptions>,
 }
@@ -61,7 +61,7 @@ impl FsmToRestore {
     }
 }
 
-/// The options of a hook that a restore does not take from the state.
+/// The webhook options that a restore does not read from the saved state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -132,7 +132,7 @@ pub struct LinkToRestore {
     pub queue_bytes: u64,
 }
 
-/// Reply of `GET /v1/operations`.
+/// Response to `GET /v1/operations`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct OperationList {

@@ -1,4 +1,4 @@
-//! How many replicas fsms have, where those are, and how fsms are created in batches.
+//! Types for replica counts, replica placement and bulk fsm creation.
 
 use std::collections::BTreeMap;
 
@@ -7,57 +7,60 @@ use serde::{Deserialize, Serialize};
 
 use crate::Problem;
 
-/// Fsms that one request creates, at most.
+/// The maximum number of fsms that one request can create.
 pub const MAX_CREATED_FSMS: usize = 256;
 
-/// What a new fsm may have besides its plugin, settings and limits.
+/// Additional options for creating an fsm.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct CreateOptions {
-    /// How many replicas it has; without this, as the cluster's rules say.
+    /// The number of replicas. The default comes from the cluster's placement rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u8>,
-    /// Its log begins above this index.
+    /// Starts the fsm's log above this index.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index_above: Option<u64>,
-    /// The fsm serves nothing until a restore has given it its state. It gets the allowed number that is nearest to `replicas`.
+    /// Makes the fsm serve no requests until it is restored. If `replicas` is not allowed, the nearest allowed count is
+    /// used.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub for_restore: bool,
 }
 
-/// Reply of `POST /v1/tenants/{tenant}/fsms`. Each name that was asked for is in one of the two, with its tenant.
+/// Response to `POST /v1/tenants/{tenant}/fsms`. Each requested name appears, with its tenant, in either `created` or
+/// `failed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmsCreated {
-    /// The fsms that serve, and their groups.
+    /// The Raft group id of each fsm that is ready.
     pub created: BTreeMap<String, u64>,
-    /// What went wrong with each of the others.
+    /// The error for each fsm that failed.
     pub failed: BTreeMap<String, Problem>,
 }
 
-/// How many replicas fsms get, and may ask for.
+/// The default and the allowed range for the replica count of fsms.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ReplicaRule {
-    /// The number of a new fsm that names none. Without this it gets `max`, and without both it runs on every node.
+    /// The default count for new fsms. If absent, `max` is used. If both are absent, new fsms run on every node.
     pub replicas: Option<u8>,
-    /// The least that may be asked for.
+    /// The minimum replica count.
     pub min: Option<u8>,
-    /// The most that may be asked for.
+    /// The maximum replica count.
     pub max: Option<u8>,
 }
 
-/// Reply of `GET /v1/placement`.
+/// Response to `GET /v1/placement`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClusterPlacement {
-    /// The rule of tenants that have none of their own.
+    /// The default rule, for tenants without their own rule.
     pub rule: ReplicaRule,
     /// The rules of tenants, by name.
     pub tenants: BTreeMap<String, ReplicaRule>,
-    /// How long a node may be down before its replicas are replaced; for ever if this is not set.
+    /// How long a node may be down before its replicas are replaced. If absent, replicas are never replaced
+    /// automatically.
     pub replace_after_seconds: Option<u64>,
-    /// How many replicas of all fsms each node has now, by its id.
+    /// The current number of replicas on each node, by node id.
     pub replicas: BTreeMap<u64, u64>,
     /// The moves that are under way, sorted by fsm.
     pub moves: Vec<ReplicaMove>,
@@ -73,9 +76,9 @@ pub struct ClusterPlacement {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct NodeCapacity {
-    /// The free space of its data directory.
+    /// The free disk space for the node's data directory.
     pub free_disk_bytes: Option<u64>,
-    /// The unused part of its memory for guests.
+    /// The unused part of the node's memory budget for plugin instances.
     pub free_memory_bytes: Option<u64>,
 }
 
@@ -85,38 +88,38 @@ pub struct NodeCapacity {
 pub struct RemainingReplicas {
     /// The node's id.
     pub node: u64,
-    /// Why they should leave the node: `drained`, `leaving` or `full`. Later releases may have more.
+    /// Why the replicas should leave the node: `drained`, `leaving` or `full`. Later releases may add causes.
     pub cause: String,
-    /// Why they are still there, as a sentence for people.
+    /// A human-readable explanation of why the replicas have not moved.
     pub reason: String,
-    /// The names of their fsms, sorted.
+    /// The names of the affected fsms, sorted.
     pub fsms: Vec<String>,
 }
 
-/// Reply of `GET /v1/fsms/{fsm}/replicas`.
+/// Response to `GET /v1/fsms/{fsm}/replicas`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmReplicas {
-    /// How many it should have; none if it runs on all nodes, or on named ones.
+    /// The target replica count. Absent if the fsm runs on all nodes or on explicitly named nodes.
     pub replicas: Option<u8>,
-    /// The nodes that have a replica with its state now, ascending.
+    /// The nodes that currently have a replica with the fsm's state, in ascending order.
     pub nodes: Vec<u64>,
-    /// Its move, if one is under way.
+    /// The replica move in progress, if any.
     pub moving: Option<ReplicaMove>,
-    /// The rule that holds for its tenant.
+    /// The rule that applies to the fsm's tenant.
     pub rule: ReplicaRule,
 }
 
-/// Replicas of one fsm on their way.
+/// A move of one fsm's replicas that is in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ReplicaMove {
-    /// Its name.
+    /// The name of the fsm.
     pub fsm: String,
-    /// The nodes that give theirs up.
+    /// The nodes from which replicas are being removed.
     pub from: Vec<u64>,
-    /// The nodes that get one, and do not vote yet.
+    /// The nodes that are receiving a replica and do not vote yet.
     pub to: Vec<u64>,
-    /// `leaving`, `down`, `count`, `full`, `drained`, `zone` or `balance`. Later releases may have more.
+    /// The cause: `leaving`, `down`, `count`, `full`, `drained`, `zone` or `balance`. Later releases may add causes.
     pub reason: String,
 }

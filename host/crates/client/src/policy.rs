@@ -1,31 +1,31 @@
-//! The rule by which a failed request is repeated or given up.
+//! The retry policy for failed requests.
 
 use crate::{Code, Outcome, Problem, nearest};
 
-/// How an attempt has ended without success.
+/// The reason why an attempt failed.
 #[derive(Debug)]
 pub(crate) enum Failure<'a> {
     /// No connection was made: nothing was sent.
     NotSent,
-    /// The request was sent; then the connection broke or time ran out.
+    /// The request was sent, but the connection failed or timed out.
     Lost,
-    /// The node has answered with an error.
+    /// The node returned an error.
     Problem(&'a Problem),
 }
 
-/// The step after a failed attempt.
+/// The action after a failed attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Try the next endpoint at once.
     Elsewhere,
-    /// Wait a little, then try the next endpoint.
+    /// Try the next endpoint after a delay.
     Backoff,
-    /// Give up and tell the caller.
+    /// Return the error to the caller.
     GiveUp,
 }
 
-/// The step after a failed attempt. `repeatable` requests can be sent twice without harm: reads,
-/// uploads by digest, commands with an idempotency key.
+/// Chooses the action after a failed attempt. `repeatable` requests are idempotent: reads, uploads by digest, and
+/// commands with an idempotency key.
 pub(crate) fn next(failure: &Failure<'_>, repeatable: bool) -> Next {
     match failure {
         Failure::NotSent => Next::Elsewhere,
@@ -48,9 +48,10 @@ fn after_problem(problem: &Problem, repeatable: bool) -> Next {
     }
 }
 
-/// Whether an answer also tells what became of an earlier attempt whose answer was lost. The
-/// guest's own outcome does, because it comes from the remembered outcomes; "busy" says nothing
-/// about it, and an unknown code only if it names a place in the log.
+/// Returns whether `problem` also determines the outcome of an earlier attempt whose response was lost.
+///
+/// A result from the plugin does, because a retry returns the recorded result. An error such as "busy" does not. An
+/// unknown code does only if the problem includes a log index.
 pub(crate) fn settles(problem: &Problem) -> bool {
     let is_known = nearest::known::<Code>(problem.exact_code()).is_some();
     (is_known || problem.index.is_some())

@@ -1,4 +1,4 @@
-//! Errors as they cross the wire: RFC 9457 problem details.
+//! The API's error format: RFC 9457 problem details.
 
 mod heard;
 
@@ -6,46 +6,46 @@ use data_encoding::BASE64;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What stands before the code in [`Problem::kind`].
+/// The prefix of the code in [`Problem::kind`].
 const URN: &str = "urn:coracle:problem:";
 
-/// Whether what was asked for has happened.
+/// Whether a failed request was applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It has: the command was run at an index of the log.
+    /// The command was committed to the log and executed.
     Applied,
-    /// It has not and will not: asking again is safe.
+    /// The request was not applied and never will be, so retrying is safe.
     NotApplied,
-    /// Nobody knows: asking again is safe only with the same idempotency key.
+    /// The request may or may not have been applied. Retrying is safe only with the same idempotency key.
     Unknown,
 }
 
-/// What went wrong: a closed set, one line of the table each.
+/// An error code. The set of codes is fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Code {
-    /// The fsm ran the command or query and said no; its bytes are in `reply`.
+    /// The fsm ran the command or query and refused it. `reply` contains the fsm's reply.
     Refused,
-    /// The guest trapped; no effect.
+    /// The plugin trapped (crashed). The call had no effect.
     Trap,
-    /// The guest ran out of fuel; no effect.
+    /// The plugin ran out of fuel. The call had no effect.
     Fuel,
-    /// The guest wanted more memory than its limit; no effect.
+    /// The plugin exceeded its memory limit. The call had no effect.
     Memory,
-    /// The guest recursed too deep; no effect.
+    /// The plugin exceeded its stack limit. The call had no effect.
     Stack,
-    /// The guest's reply was malformed or too large; no effect.
+    /// The plugin's reply was malformed or too large. The call had no effect.
     BadResult,
     /// The plugin's `init` refused or failed; the fsm was not created.
     InitFailed,
-    /// The new plugin's `restore` refused or failed; the old one goes on.
+    /// The new plugin's `restore` refused or failed; the old plugin keeps running.
     RestoreFailed,
-    /// The plugin's `snapshot` refused or failed; everything is as before.
+    /// The plugin's `snapshot` refused or failed; nothing has changed.
     CheckpointFailed,
-    /// The file is no plugin this host can run; `details` says why.
+    /// The file is not a plugin that this node can run; `details` explains why.
     InvalidPlugin,
-    /// This node does not lead and could not forward.
+    /// This node is not the leader and could not forward the request.
     NotLeader,
     /// There is no leader, or the fsm is not ready.
     Unavailable,
@@ -53,51 +53,51 @@ pub enum Code {
     Busy,
     /// Too much of the leader's log is uncommitted: its followers are behind.
     Uncommitted,
-    /// The leader is handing its leadership over.
+    /// A leadership transfer is in progress.
     Transferring,
-    /// The state here is older than the request allows.
+    /// This node's state is older than the request allows.
     TooStale,
     /// The fsm is suspended.
     Suspended,
     /// The disk is nearly full.
     DiskFull,
-    /// It took longer than the request allowed.
+    /// The request timed out.
     Timeout,
-    /// The answer was lost on the way: shutdown, lost connection, changed leader.
+    /// The result was lost because of a shutdown, a connection failure or a leader change.
     OutcomeUnknown,
-    /// The same idempotency key came with another body.
+    /// The idempotency key was already used with a different body.
     KeyReused,
-    /// It exists already, or something else is in the way.
+    /// The resource already exists, or the request conflicts with the current state.
     Conflict,
-    /// A majority of the voters that would be left cannot be reached.
+    /// No majority of the voters would be reachable after the change.
     WouldLoseQuorum,
-    /// Too many bytes.
+    /// The request exceeds a size limit.
     TooLarge,
     /// No such fsm, plugin or path.
     NotFound,
-    /// The path exists, the method does not.
+    /// The path does not support the HTTP method.
     MethodNotAllowed,
     /// The request is malformed.
     BadRequest,
-    /// The bytes do not have the digest of the path.
+    /// The uploaded data does not match the digest in the path.
     DigestMismatch,
     /// The client took too long to send its request.
     SlowRequest,
-    /// Not allowed.
+    /// The request is not permitted.
     Forbidden,
-    /// A bug or a fault of this host.
+    /// The node encountered a bug or a local fault.
     Internal,
-    /// An operator had the command skipped, because the fsm stood still at it; no effect.
+    /// An operator skipped the command because the fsm was stuck on it. The command had no effect.
     Skipped,
-    /// No access token came, or one that is good no more.
+    /// The access token is missing or invalid.
     Unauthorized,
-    /// The tenant has as much as it may have.
+    /// The tenant has reached a quota.
     Quota,
-    /// The tenant has used more by the second than it may.
+    /// The tenant has exceeded a rate limit.
     Throttled,
-    /// An earlier command of the session has not had its turn yet.
+    /// An earlier command in the session has not been processed yet.
     OutOfOrder,
-    /// The session has ended, or belongs to an fsm that is gone.
+    /// The session has ended, or its fsm was removed.
     SessionEnded,
 }
 
@@ -143,7 +143,7 @@ impl Code {
         Self::SessionEnded,
     ];
 
-    /// The HTTP status it is sent with.
+    /// Returns the code's HTTP status.
     pub fn status(self) -> u16 {
         match self {
             Self::BadRequest | Self::DigestMismatch => 400,
@@ -180,7 +180,7 @@ impl Code {
         }
     }
 
-    /// The outcome unless the sender knows better.
+    /// Returns the code's default outcome, which an individual problem may override.
     pub fn outcome(self) -> Outcome {
         match self {
             Self::Refused => Outcome::Applied,
@@ -189,8 +189,7 @@ impl Code {
         }
     }
 
-    /// Whether the same request may succeed when sent again. If the outcome is unknown, that is
-    /// safe only with an idempotency key.
+    /// Returns whether a retry may succeed. If the outcome is unknown, retrying is safe only with an idempotency key.
     pub fn retryable(self) -> bool {
         matches!(
             self,
@@ -207,7 +206,7 @@ impl Code {
         )
     }
 
-    /// The same words for every occurrence.
+    /// Returns a short summary, which is the same for every problem with this code.
     pub fn title(self) -> &'static str {
         match self {
             Self::Refused => "refused by the fsm",
@@ -257,43 +256,43 @@ pub struct Problem {
     /// A URN naming the code.
     #[serde(rename = "type")]
     pub kind: String,
-    /// [`Code::title`].
+    /// A short summary of the error code.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// What happened this time, with the values.
+    /// A human-readable description of this particular error.
     pub detail: String,
-    /// The code to branch on.
+    /// The machine-readable error code.
     pub code: Code,
-    /// Whether it happened.
+    /// Whether the request was applied.
     pub outcome: Outcome,
     /// Whether the same request may succeed when sent again.
     pub retryable: bool,
-    /// Seconds until that is likely, where it is known.
+    /// The suggested delay before a retry in seconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after: Option<u64>,
-    /// What to do about it.
+    /// A suggested remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
-    /// The node that leads, where that matters and is known.
+    /// The current leader, if relevant and known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<u64>,
-    /// The log index of the outcome, where there is one.
+    /// The log index of the outcome, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// One line each where there is more than one thing to say, e.g. offending imports.
+    /// Additional details, one per line, such as a plugin's unsupported imports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
-    /// The guest's own bytes, if they are UTF-8.
+    /// The plugin's reply, if it is valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reply: Option<String>,
-    /// The guest's own bytes in standard base64, if they are not UTF-8.
+    /// The plugin's reply in standard base64, if it is not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reply_base64: Option<String>,
 }
 
 impl Problem {
-    /// A problem with the defaults of its code.
+    /// Creates a problem with the default status, outcome and retryability of `code`.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         let name = serde_json::to_value(code).ok();
         let name = name.as_ref().and_then(|v| v.as_str()).unwrap_or("internal");
@@ -315,24 +314,26 @@ impl Problem {
         }
     }
 
-    /// The node's own word for the code. If that is newer than [`Code`], [`code`](Self::code) is the nearest one.
+    /// Returns the most specific code that the node sent. If [`Code`] lacks that code, [`code`](Self::code) contains
+    /// the closest match.
     pub fn exact_code(&self) -> &str {
         self.kind.strip_prefix(URN).unwrap_or(&self.kind)
     }
 
-    /// Gives it a code that [`Code`] does not have. Clients that do not know it go by [`code`](Self::code).
+    /// Sets a more specific code than [`Code`] can express. Clients that do not know the code fall back to
+    /// [`code`](Self::code).
     #[must_use]
     pub fn with_exact_code(mut self, word: &str) -> Self {
         self.kind = format!("{URN}{word}");
         self
     }
 
-    /// The guest ran a command or a query, and said no with these bytes.
+    /// Creates the problem for a command or query that the fsm refused with `reply`.
     pub fn refused(reply: Vec<u8>) -> Self {
         Self::new(Code::Refused, "the fsm ran it and refused it").with_reply(reply)
     }
 
-    /// Puts the guest's bytes where their encoding belongs.
+    /// Attaches the plugin's reply, as text if it is valid UTF-8 and as base64 otherwise.
     #[must_use]
     pub fn with_reply(mut self, reply: Vec<u8>) -> Self {
         match String::from_utf8(reply) {
@@ -342,7 +343,7 @@ impl Problem {
         self
     }
 
-    /// The guest's bytes, if there are any and they are well encoded.
+    /// Returns the plugin's reply, or `None` if the reply is absent or is invalid base64.
     pub fn reply_bytes(&self) -> Option<Vec<u8>> {
         match (&self.reply, &self.reply_base64) {
             (Some(text), _) => Some(text.as_bytes().to_vec()),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmRecovery {
-    /// False for a preview, which changes nothing.
+    /// Whether the recovery was performed. False for a dry run.
     pub recovered: bool,
     /// The node whose replica the fsm continues from.
     pub source: u64,
@@ -23,11 +23,12 @@ pub struct FsmRecovery {
     pub index_above: u64,
     /// The nodes whose removal becomes final.
     pub lost_nodes: Vec<u64>,
-    /// The links from and to the fsm, as pairs of sender and link name. They are held until they are linked again.
+    /// The fsm's incoming and outgoing links, as pairs of sender and link name. They are held (paused) until they are
+    /// linked again.
     pub held_links: Vec<(String, String)>,
     /// The other fsms that have no majority without the lost nodes.
     pub other_fsms: Vec<String>,
-    /// The fsms whose replicas are all on lost nodes. Only those nodes' data folders and backups hold their data.
+    /// The fsms whose replicas are all on lost nodes. Only those nodes' data directorys and backups hold their data.
     pub fsms_without_survivor: Vec<String>,
     /// Whether a backup schedule stops pruning until it is set again.
     pub suspends_pruning: bool,

@@ -1,39 +1,39 @@
-//! What the nodes of a cluster run, and what follows from it.
+//! Types for node releases, cluster features, and enabling authentication.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Reply of `GET /v1/releases`: what the asked node knows.
+/// Response to `GET /v1/releases`: the releases and features known to the responding node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Releases {
     /// The nodes of the cluster, by id.
     pub nodes: Vec<NodeRelease>,
-    /// The features that are in use or that any node knows, by name.
+    /// The features that are enabled or that any node supports, sorted by name.
     pub features: Vec<FeatureInfo>,
-    /// Whether it serves programs on its own machine without an access token.
+    /// Whether the node serves local clients without an access token.
     pub tokenless: bool,
 }
 
-/// What one node runs.
+/// The release that one node runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct NodeRelease {
-    /// Its id.
+    /// The node's id.
     pub node: u64,
-    /// Its version, and from 0.2.0 on its commit: `0.2.0 (0a6c8e1)`. None if it is not connected.
+    /// The version and, since 0.2.0, the commit, as in `0.2.0 (0a6c8e1)`. Absent if the node is not connected.
     pub version: Option<String>,
 }
 
-/// Something new between nodes or in their logs, which waits until all nodes know it.
+/// An extension of the protocol or log format, which can be enabled only when all nodes support it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FeatureInfo {
-    /// Its name.
+    /// The feature's name.
     pub name: String,
-    /// Whether it was used. If so, no node can go back to a release without it.
+    /// Whether the feature is enabled. If so, nodes cannot be downgraded to a release without the feature.
     pub in_use: bool,
-    /// The nodes that it waits for: they run a release without it, or are not connected.
+    /// The nodes that block the feature, because they do not support it or are not connected.
     pub lacking: Vec<u64>,
 }
 
@@ -42,11 +42,12 @@ pub struct FeatureInfo {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EnableTokens {
-    /// The token of the first admin: `cra1` and 32 random hex digits. The client draws it, so that no lost answer locks it out.
+    /// The first admin token: `cra1` followed by 32 random hex digits. The client generates the token, so that a lost
+    /// response cannot lock it out.
     pub token: String,
 }
 
-/// Reply of `POST /v1/access/enable`.
+/// Response to `POST /v1/access/enable`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TokensEnabled {
@@ -55,14 +56,14 @@ pub struct TokensEnabled {
 }
 
 impl NodeRelease {
-    /// What this node runs.
+    /// Creates a description of a node's release.
     pub fn new(node: u64, version: Option<String>) -> Self {
         Self { node, version }
     }
 }
 
 impl FeatureInfo {
-    /// How this feature stands.
+    /// Creates a description of a feature's status.
     pub fn new(name: String, in_use: bool, lacking: Vec<u64>) -> Self {
         Self {
             name,
@@ -73,7 +74,7 @@ impl FeatureInfo {
 }
 
 impl TokensEnabled {
-    /// The reply for the token with this id.
+    /// Creates the response for the admin token with the given id.
     pub fn new(id: String) -> Self {
         Self { id }
     }

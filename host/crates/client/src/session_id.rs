@@ -1,20 +1,20 @@
-//! The name of a session.
+//! Session ids and their text format.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The name of a session, which a node gives out. It is no secret: each principal has sessions of its own.
+/// A session id, issued by a node. The id is not secret, because each principal has separate sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionId {
-    /// The group of its fsm. Another fsm of the same name has another one.
+    /// The fsm's Raft group, which distinguishes a recreated fsm from an earlier one with the same name.
     pub group: u64,
     /// An index that was applied before the session began.
     pub since: u64,
-    /// Drawn at random, with a checksum.
+    /// A random value that includes a checksum.
     pub nonce: u128,
 }
 
-/// Error for a text that is not the name of a session.
+/// The error from parsing an invalid session id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("want the name of a session, whole and as it was given")]
 pub struct InvalidSession;
@@ -37,7 +37,7 @@ impl FromStr for SessionId {
                 nonce: u128::from_str_radix(parts.next()?, 16).ok()?,
             })
         };
-        // A name that was cut off when it was copied would be a new session, and apply everything again.
+        // A truncated id would identify a new session, in which all commands would be applied again.
         read()
             .filter(|id| id.to_string() == text)
             .ok_or(InvalidSession)

@@ -1,4 +1,4 @@
-//! Request and reply bodies about snapshots.
+//! Request and response types for snapshots and restores.
 
 use std::time::Duration;
 
@@ -7,17 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::DigestHex;
 
-/// Largest part of a snapshot in one request.
+/// The maximum number of snapshot bytes transferred in one request.
 pub const SNAPSHOT_PART_BYTES: usize = 4 << 20;
 
-/// The highest index that may be chosen for a log to begin above. It leaves as many again that JSON holds exactly.
+/// The maximum index above which a new log may start. This leaves 2^52 further indexes that JSON numbers represent
+/// exactly.
 pub const MAX_INDEX_ABOVE: u64 = 1 << 52;
 
-/// The [exact](crate::Exact::word) state of an fsm that was [created for a restore](crate::Client::create_fsm_for_restore)
-/// and has had none yet.
+/// The [exact](crate::Exact::word) state of an fsm that was [created for a
+/// restore](crate::Client::create_fsm_for_restore) and has not been restored yet.
 pub const AWAITING_RESTORE: &str = "awaiting_restore";
 
-/// What is added to the timeout of a request in which nodes work through a file: a second for each whole MiB.
+/// Returns the extra timeout for a request that processes a file of size `bytes`: one second per full MiB.
 pub fn time_for_bytes(bytes: u64) -> Duration {
     Duration::from_secs(bytes >> 20)
 }
@@ -27,19 +28,19 @@ pub fn time_for_bytes(bytes: u64) -> Duration {
 pub struct SnapshotInfo {
     /// Last log index in the snapshot.
     pub index: u64,
-    /// Term of that entry.
+    /// The term of the snapshot's last entry.
     pub term: u64,
-    /// Time of that entry, nanoseconds since the Unix epoch.
+    /// The time of the snapshot's last entry, in nanoseconds since the Unix epoch.
     pub time: u64,
     /// The group of the fsm.
     pub group: u64,
-    /// The plugin that wrote it.
+    /// The plugin that wrote the snapshot.
     pub plugin: DigestHex,
-    /// Bytes of the file.
+    /// The size of the snapshot file.
     pub bytes: u64,
-    /// The digest in its trailer.
+    /// The digest in the file's trailer.
     pub digest: DigestHex,
-    /// The snapshot has only an image: the cluster that restores it needs the plugin that wrote it.
+    /// Whether the snapshot contains only a memory image. Restoring such a snapshot requires the plugin that wrote it.
     #[serde(default)]
     pub image_only: bool,
 }
@@ -48,7 +49,7 @@ pub struct SnapshotInfo {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TakeSnapshot {
-    /// The snapshot is to have the logical form, which other plugins can restore, also if the fsm is imaged.
+    /// Includes the portable state, which other plugins can restore, even if the fsm normally uses memory images.
     pub export: bool,
 }
 
@@ -57,14 +58,14 @@ pub struct TakeSnapshot {
 pub struct SnapshotList {
     /// The node.
     pub node: u64,
-    /// Its snapshots.
+    /// The snapshots, oldest first.
     pub snapshots: Vec<SnapshotInfo>,
 }
 
-/// Reply to a part of an upload.
+/// Response to a part of an upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UploadReceived {
-    /// Number of bytes that the node has; the next part begins there.
+    /// The number of bytes received so far, which is the offset of the next part.
     pub received: u64,
 }
 
@@ -72,14 +73,14 @@ pub struct UploadReceived {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Restore {
-    /// Digest of the upload, a saved snapshot. It is sent under this former name, which nodes of every release know.
+    /// The digest of the uploaded snapshot. The field uses its old name, which every release accepts.
     pub image: DigestHex,
-    /// Whether to refuse if any command was applied before.
+    /// Rejects the restore if the fsm has applied any command.
     #[serde(default)]
     pub fresh: bool,
 }
 
-/// Reply to a restore that is done.
+/// The response to a completed restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
     /// The log index at which the state was replaced.

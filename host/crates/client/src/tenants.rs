@@ -1,4 +1,4 @@
-//! Tenants: who owns fsms, and how much of the cluster each may have.
+//! Types for tenants, which own fsms and have resource quotas.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::DigestHex;
 
-/// Body of `PUT /v1/tenants/{tenant}`: what a tenant may have from now on.
+/// Body of `PUT /v1/tenants/{tenant}`, which replaces a tenant's quotas.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetTenant {
-    /// How much of what. Of what is not named, the tenant may have as much as there is.
+    /// The quotas by name. Resources without a quota are unlimited.
     #[serde(default)]
     #[schemars(extend(
         "propertyNames" = { "enum": [
@@ -23,11 +23,12 @@ pub struct SetTenant {
     pub quotas: BTreeMap<String, u64>,
 }
 
-/// Body of `PUT /v1/tenants/{tenant}/signers`: whom the tenant trusts from now on.
+/// Body of `PUT /v1/tenants/{tenant}/signers`, which replaces a tenant's trusted signers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetSigners {
-    /// Public ed25519 keys in hex. The tenant runs only plugins that one of them has signed; if there is none, all.
+    /// Public ed25519 keys in hex. The tenant runs only plugins signed with one of these keys. An empty list allows all
+    /// plugins.
     #[schemars(inner(regex(pattern = "^[0-9a-f]{64}$")), length(max = 64))]
     pub signers: Vec<String>,
 }
@@ -39,32 +40,32 @@ pub struct SetSigners {
 pub struct RestoreTenant {
     /// The tenant's id. If the backup has none, the tenant gets a new id.
     pub id: Option<DigestHex>,
-    /// A time before which the tenant did not exist, in microseconds since 1970.
+    /// A lower bound on the tenant's creation time, in microseconds since the Unix epoch.
     pub created: Option<u64>,
 }
 
 /// A tenant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TenantInfo {
-    /// Its name, with which those of its fsms begin.
+    /// The tenant's name, which prefixes the names of its fsms.
     pub name: String,
-    /// What it may have.
+    /// The tenant's quotas, by name.
     pub quotas: BTreeMap<String, u64>,
-    /// What it has. What is counted by the second is that of the asked node, over some seconds.
+    /// The tenant's current usage. Rates are measured on the responding node over a few seconds.
     pub used: BTreeMap<String, u64>,
-    /// Whose signature it wants on plugins; if nobody's, it runs all.
+    /// The public keys trusted to sign the tenant's plugins. An empty list allows all plugins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signers: Vec<String>,
 }
 
-/// Reply of `GET /v1/tenants`.
+/// Response to `GET /v1/tenants`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TenantList {
-    /// Sorted by name.
+    /// The tenants, sorted by name.
     pub tenants: Vec<TenantInfo>,
 }
 
-/// Reply of `DELETE /v1/tenants/{tenant}`.
+/// Response to `DELETE /v1/tenants/{tenant}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TenantRemoved {
     /// The name of the tenant that was removed.

@@ -1,56 +1,57 @@
-//! The clocks of nodes, and the time of the cluster.
+//! Types for diagnosing and correcting clock errors.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What is amiss with the clock of a node, or with the time of its groups.
+/// A problem with a node's clock or with the time of its groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClockInfo {
-    /// `trusted`; `comparing` before another voter has answered; `wrong` against a majority; `held` if none can tell.
+    /// The clock's status: `trusted`, `comparing` (no other voter has responded yet), `wrong` (disagrees with a
+    /// majority), or `held` (a jump is ignored because no majority can confirm it).
     pub standing: String,
-    /// The standing and what to do about it, for people.
+    /// A human-readable explanation of the status, with a remedy.
     pub detail: String,
-    /// What the clock shows, in milliseconds since 1970.
+    /// The system clock's time, in milliseconds since the Unix epoch.
     pub clock_ms: u64,
-    /// The time that the node goes by.
+    /// The time that the node uses, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The groups on this node that are far ahead of that. Their time stands still.
+    /// The groups on this node whose time is far ahead of `time_ms`, and therefore does not advance.
     pub ahead: Vec<TimeAhead>,
 }
 
-/// A group whose time is ahead of the clocks, or was.
+/// A group whose time is or was ahead of the nodes' clocks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct TimeAhead {
-    /// Its fsm; none for the directory.
+    /// The group's fsm. Absent for the cluster directory.
     pub fsm: Option<String>,
-    /// By how many milliseconds.
+    /// How far the group's time is ahead.
     pub ahead_ms: u64,
 }
 
-/// Reply of `POST /v1/time/accept`.
+/// Response to `POST /v1/time/accept`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClocksAccepted {
-    /// The nodes that held a jump back, and go by their clocks now.
+    /// The nodes that were ignoring a clock jump and now use their system clocks.
     pub accepted: Vec<u64>,
-    /// The nodes that did not answer.
+    /// The nodes that did not respond.
     pub silent: Vec<u64>,
 }
 
-/// Reply of `POST /v1/time/rewind`.
+/// Response to `POST /v1/time/rewind`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Rewound {
-    /// The groups whose time was brought back.
+    /// The groups whose time was set back.
     pub groups: Vec<TimeAhead>,
-    /// The nodes whose clocks had been set back, and that go by them now.
+    /// The nodes whose system clocks had been set back, and which now use those clocks.
     pub accepted: Vec<u64>,
 }
 
 impl TimeAhead {
-    /// This group, by so much.
+    /// Creates a report for the group of `fsm`.
     pub fn new(fsm: Option<String>, ahead_ms: u64) -> Self {
         Self { fsm, ahead_ms }
     }

@@ -1,20 +1,20 @@
-//! Why a node must not lead.
+//! The reasons why a node is unfit to be a leader.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A reason for which a node hands its leaderships over, and leads only where no other can.
+/// A condition that makes a node transfer its leaderships, and lead only groups that no other node can lead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct UnfitReason {
-    /// One word, such as `disk`. The check of `/readyz` that fails has the same name.
+    /// A short identifier such as `disk`, which is also the name of the failing `/readyz` check.
     pub reason: String,
-    /// What is wrong and what to do, for people.
+    /// A human-readable description of the problem and its remedy.
     pub detail: String,
 }
 
 impl UnfitReason {
-    /// This reason, in these words.
+    /// Creates a reason from its identifier and description.
     pub fn new(reason: impl Into<String>, detail: impl Into<String>) -> Self {
         Self {
             reason: reason.into(),

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Code, DigestHex, Outcome, PluginName, Problem};
 
-/// Reply of `GET` and `DELETE /v1/fsms/{fsm}/upgrade`.
+/// Response to `GET` and `DELETE /v1/fsms/{fsm}/upgrade`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct UpgradeStatus {
@@ -15,7 +15,7 @@ pub struct UpgradeStatus {
     /// The last operation, if it was cancelled or has failed. The next upgrade or change of limits clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aborted: Option<AbortedUpgrade>,
-    /// The latest changes of the plugin, the newest first.
+    /// The latest changes of the plugin, newest first.
     #[serde(default)]
     pub switches: Vec<PluginSwitch>,
 }

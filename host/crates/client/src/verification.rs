@@ -1,4 +1,4 @@
-//! Whether a state comes back as it was saved.
+//! The results of checking that a state can be saved and restored unchanged, and the extended status report.
 
 use std::ops::Deref;
 
@@ -7,55 +7,56 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Status, ZoneStatus};
 
-/// What a node has found when it restored a state in a fresh instance, had that write it again, and compared the two.
-/// A state that is refused for it gives an error instead.
+/// The result of restoring a state into a new plugin instance, saving it again, and comparing the two copies. If the
+/// check rejects the state, the request returns an error instead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Verification {
-    /// Whether the state came back.
+    /// Whether the state was restored unchanged.
     pub verified: bool,
-    /// Why it is not verified, for people.
+    /// A human-readable explanation if `verified` is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// The reply to an export or an upgrade, with what was found before it.
+/// The response to an export or upgrade, with the result of the preceding verification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "{T}")]
 #[non_exhaustive]
 pub struct Checked<T> {
-    /// What was done.
+    /// The result of the operation.
     #[serde(flatten)]
     pub done: T,
-    /// Missing for a snapshot that is no export, and from a node of a release that checks nothing.
+    /// The verification result. Absent for a snapshot that is not an export, or if the node's release does not verify
+    /// states.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verification: Option<Verification>,
 }
 
-/// Reply of `GET /v1/status`: how one node sees the cluster. Needs no leader.
+/// Response to `GET /v1/status`: how one node sees the cluster. Works without a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Status")]
 #[non_exhaustive]
 pub struct StatusReport {
-    /// Leaders and progress.
+    /// The basic status, with leaders and log positions.
     #[serde(flatten)]
     pub status: Status,
-    /// The fsms of which this node has found that an export would be refused, sorted by name.
+    /// The fsms that this node has found to fail export, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unexportable: Vec<Unexportable>,
-    /// Why this node must not lead; empty if it may.
+    /// The reasons why this node is unfit to lead. Empty if the node may lead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfit: Vec<crate::UnfitReason>,
-    /// What is amiss with its clock or the time of its groups, if anything is.
+    /// The problem with the node's clock or its groups' time, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<crate::ClockInfo>,
-    /// Missing if the node knows of no zone and waits for none.
+    /// The zone status. Absent if the node knows of no zones and requires none for commits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<ZoneStatus>,
     /// The fsms on this node that have timers, or whose timers have failed, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timers: Vec<crate::FsmTimers>,
-    /// The replicas that move, sorted by fsm.
+    /// The replica moves in progress, sorted by fsm.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<crate::ReplicaMove>,
     /// The fsms on this node that have links, sorted by name.
@@ -66,20 +67,20 @@ pub struct StatusReport {
     pub operations: Vec<crate::OperationInfo>,
 }
 
-/// An fsm whose state cannot be written, or does not come back.
+/// An fsm whose state cannot be saved, or cannot be restored unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Unexportable {
-    /// Its name.
+    /// The name of the fsm.
     pub fsm: String,
-    /// The log index at which that was last found.
+    /// The log index at which the problem was last detected.
     pub index: u64,
-    /// What is wrong, for people.
+    /// A human-readable description of the problem.
     pub reason: String,
 }
 
 impl Verification {
-    /// The state came back.
+    /// Returns the result for a state that was restored unchanged.
     pub fn verified() -> Self {
         Self {
             verified: true,
@@ -87,7 +88,7 @@ impl Verification {
         }
     }
 
-    /// Nobody knows whether it does.
+    /// Returns the result for a state that was not verified. `reason` explains why.
     pub fn not_verified(reason: impl Into<String>) -> Self {
         Self {
             verified: false,
@@ -97,14 +98,14 @@ impl Verification {
 }
 
 impl<T> Checked<T> {
-    /// What was done, and what was found.
+    /// Combines an operation's result with its verification.
     pub fn new(done: T, verification: Option<Verification>) -> Self {
         Self { done, verification }
     }
 }
 
 impl StatusReport {
-    /// A status, and what the node's checks have found.
+    /// Creates a report whose other diagnostics are empty.
     pub fn new(status: Status, unexportable: Vec<Unexportable>) -> Self {
         Self {
             status,
@@ -129,7 +130,7 @@ impl Deref for StatusReport {
 }
 
 impl Unexportable {
-    /// What was found of this fsm at this index.
+    /// Creates a report of a problem detected at the log index `index`.
     pub fn new(fsm: String, index: u64, reason: String) -> Self {
         Self { fsm, index, reason }
     }

@@ -15,49 +15,50 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 pub use request::{Ask, Request, Run};
 pub use response::{Answer, Answers, Response};
 
-/// The name of the protocol in the handshake of TLS.
+/// The protocol's ALPN identifier in the TLS handshake.
 pub const ALPN: &[u8] = b"coracle-client/1";
 
-/// What a client sends first. No request of HTTP begins like this, and a server of HTTP answers it at once.
+/// The first bytes that a client sends. They are not a valid HTTP request, so an HTTP server rejects them immediately.
 pub const PREFACE: &[u8] = b"\xc0coracle-client/1\r\n\r\n";
 
-/// The most commands, queries or answers in one frame.
+/// The maximum number of commands, queries or answers in one frame.
 pub const MAX_BATCH: usize = 256;
 
-/// The most bytes of commands or queries in one frame; a larger one goes alone.
+/// The maximum total size of the commands or queries in one frame. A larger command or query is sent in its own frame.
 pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
-/// A smaller frame is copied out of the buffer into which it was read, or it would keep all of that alive while it waits.
+/// Frames below this size are copied out of the read buffer, so that a queued frame does not keep the whole buffer
+/// allocated.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// What is wrong with a frame.
+/// An error from decoding a frame.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// It ends inside a field.
+    /// The frame ends in the middle of a field.
     #[error("a frame ends too early")]
     Short,
-    /// It goes on after its last field.
+    /// The frame has this many bytes after its last field.
     #[error("a frame has {0} bytes after its end")]
     Trailing(usize),
-    /// The field of this name has a value that it cannot have.
+    /// The named field has an invalid value.
     #[error("a frame has a bad {0}")]
     Bad(&'static str),
 }
 
-/// What stands before each frame.
+/// The header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Head {
-    /// Bytes that follow.
+    /// The number of bytes after the header.
     pub length: usize,
-    /// The client's number for a request, which the response repeats.
+    /// The request id, which the client chooses and the response repeats.
     pub id: u32,
 }
 
 impl Head {
-    /// Its size.
+    /// The encoded size of a header.
     pub const BYTES: usize = 8;
 
-    /// The head at the beginning of these bytes, if all of it is there.
+    /// Parses the header at the start of `bytes`. Returns `None` if the header is incomplete.
     pub fn peek(mut bytes: &[u8]) -> Option<Self> {
         Some(Self {
             length: bytes.try_get_u32_le().ok()? as usize,
@@ -65,7 +66,8 @@ impl Head {
         })
     }
 
-    /// Takes the frame with this head out of a buffer, if all of it is there.
+    /// Removes this header's frame from `buffer`, and returns its kind and body. Returns `None` if the frame is
+    /// incomplete.
     pub fn take(self, buffer: &mut BytesMut) -> Option<Bytes> {
         let end = Self::BYTES.saturating_add(self.length);
         let frame = buffer.get(Self::BYTES..end)?;
@@ -78,7 +80,7 @@ impl Head {
     }
 }
 
-/// Appends a frame whose kind and body `write` makes.
+/// Appends a frame to `out`. `write` supplies the kind and body.
 fn frame(out: &mut Vec<u8>, id: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.put_u32_le(0);

@@ -1,4 +1,4 @@
-//! Tokens for clients, and what was done with them.
+//! Requests for access tokens and the audit trail.
 
 use http::Method;
 
@@ -8,7 +8,7 @@ use crate::access::{AccessCreated, AccessList, AccessRevoked, CreateAccess};
 use crate::{AuditTrail, Grant};
 
 impl Client {
-    /// Makes a token for a client. It may do no more than the token of this one.
+    /// Creates an access token, whose permissions cannot exceed those of this client's token.
     ///
     /// # Errors
     ///
@@ -17,17 +17,17 @@ impl Client {
         self.grant(&access.clone().into()).await
     }
 
-    /// Like [`create_access`](Self::create_access), for any role.
+    /// Creates an access token. Unlike [`create_access`](Self::create_access), supports the `monitor` role.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. A `monitor` is refused while a node of an earlier release is in the cluster.
+    /// See [`ClientError`]. The `monitor` role is rejected while any node runs a release that lacks it.
     pub async fn grant(&self, grant: &Grant) -> Result<AccessCreated, ClientError> {
         self.send_json(Method::POST, "/v1/access".into(), grant)
             .await
     }
 
-    /// Lists the tokens of clients.
+    /// Lists the access tokens.
     ///
     /// # Errors
     ///
@@ -36,7 +36,7 @@ impl Client {
         self.get("/v1/access".into()).await
     }
 
-    /// Looks up who has changed what lately, as far as the token of this client allows.
+    /// Returns the recent audit records that this client's token may read.
     ///
     /// # Errors
     ///
@@ -45,7 +45,7 @@ impl Client {
         self.get("/v1/audit".into()).await
     }
 
-    /// Revokes a token, and those that were made with it.
+    /// Revokes an access token and all tokens that were created with it.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The authority of the cluster, and its replacement.
+//! Requests to show and replace the cluster's certificate authority (CA).
 
 use http::Method;
 
@@ -7,7 +7,7 @@ use super::{Client, ClientError};
 use crate::authority::{AuthorityInfo, FinishAuthority};
 
 impl Client {
-    /// Looks up whose certificates clients have to trust.
+    /// Returns the CA certificates that clients must trust.
     ///
     /// # Errors
     ///
@@ -16,8 +16,8 @@ impl Client {
         self.get("/v1/authority".into()).await
     }
 
-    /// Has another authority sign the certificates of all nodes. The one before is trusted until
-    /// [`finish_authority`](Self::finish_authority).
+    /// Creates a new CA and reissues all node certificates. The old CA stays trusted until
+    /// [`finish_authority`](Self::finish_authority) is called.
     ///
     /// # Errors
     ///
@@ -28,7 +28,7 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Trusts the authority no more that was replaced.
+    /// Completes the replacement of the CA, so that the old CA is no longer trusted.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The schedule of backups, and the requests of which backups and restores are made.
+//! Requests for the backup schedule, and the low-level requests that backups and restores use.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::{BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo, check
 const SCHEDULE: &str = "/v1/backups/schedule";
 
 impl Client {
-    /// Shows the schedule of backups, and its last runs. Needs no leader.
+    /// Returns the backup schedule and its recent runs. Works without a leader.
     ///
     /// # Errors
     ///
@@ -26,11 +26,11 @@ impl Client {
         self.get("/v1/backups".into()).await
     }
 
-    /// Has the cluster take backups by itself, the first one now.
+    /// Sets the schedule for automatic backups. The first backup starts immediately.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `BadRequest` if the asked node cannot use the location or the key.
+    /// See [`ClientError`]; `BadRequest` if the contacted node cannot use the location or the key.
     pub async fn set_backup_schedule(
         &self,
         schedule: &BackupSchedule,
@@ -44,7 +44,7 @@ impl Client {
         .await
     }
 
-    /// Ends the schedule. Its backups stay.
+    /// Removes the backup schedule. Existing backups are kept.
     ///
     /// # Errors
     ///
@@ -55,7 +55,7 @@ impl Client {
             .json()
     }
 
-    /// Has the schedule run now, and returns at once.
+    /// Starts a scheduled backup now, without waiting for it to complete.
     ///
     /// # Errors
     ///
@@ -66,7 +66,8 @@ impl Client {
             .json()
     }
 
-    /// Fetches all that a backup holds beside states and files: the `Inventory` of the crate `coracle-backup`.
+    /// Fetches the metadata for a backup, which is everything except fsm states and plugin files. The response has the
+    /// format of `Inventory` in the crate `coracle-backup`.
     ///
     /// # Errors
     ///
@@ -82,12 +83,12 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Fetches the present state of an fsm, in the pieces of a backup. If the connection breaks, the stream ends before
-    /// the piece that marks the end.
+    /// Streams the current state of an fsm as backup pieces. If the connection fails, the stream ends without the piece
+    /// that marks the end.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. It is tried once, at the node that has answered last.
+    /// See [`ClientError`]. The request is sent to the node that last responded, and is not retried.
     pub async fn backup_state(
         &self,
         fsm: &str,
@@ -95,7 +96,8 @@ impl Client {
         self.pieces(fsm, None).await
     }
 
-    /// Streams the states of an fsm and of those that are `linked` with it, in that order, as one consistent cut.
+    /// Streams the states of `fsm` and the `linked` fsms, in that order. The states form a consistent cut: they agree
+    /// about every message between the fsms.
     ///
     /// # Errors
     ///
@@ -125,11 +127,11 @@ impl Client {
         }))
     }
 
-    /// Uploads a plugin for one tenant alone, as if with its token.
+    /// Uploads a plugin for a single tenant, as if with that tenant's token.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. A node that knows no backups takes it for all tenants.
+    /// See [`ClientError`]. A node whose release predates backups makes the plugin available to all tenants.
     pub async fn put_plugin_for(
         &self,
         tenant: &str,
@@ -141,7 +143,8 @@ impl Client {
             .await
     }
 
-    /// Notes without proof that this public key has signed a plugin. Only for the cluster's admin.
+    /// Records a public key as a signer of a plugin without verifying a signature, for restoring a backup. Requires a
+    /// cluster admin.
     ///
     /// # Errors
     ///

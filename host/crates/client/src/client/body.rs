@@ -1,4 +1,4 @@
-//! A request body in chunks, so that the caller can watch it go.
+//! A request body that is sent in chunks and reports its progress.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -9,10 +9,10 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
-/// Bytes handed to the connection at a time.
+/// The maximum number of bytes passed to the connection at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Hears how many bytes were handed to the connection so far.
+/// A callback that receives the number of bytes passed to the connection so far.
 #[derive(Clone)]
 pub(super) struct OnProgress(pub(super) Arc<dyn Fn(u64) + Send + Sync>);
 
@@ -22,7 +22,7 @@ impl fmt::Debug for OnProgress {
     }
 }
 
-/// What is still to be sent.
+/// The unsent part of a request body.
 #[derive(Debug)]
 pub(super) struct Body {
     rest: Bytes,

@@ -1,4 +1,4 @@
-//! A response's body, whole.
+//! Reads a complete response body into memory.
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
@@ -6,22 +6,24 @@ use hyper::body::Incoming;
 
 use super::send::chain;
 
-/// Why it is not there.
+/// An error from reading a response body.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Incomplete {
-    /// The connection broke.
+    /// The connection failed.
     #[error("{}", chain(.0))]
     Broken(#[source] hyper::Error),
-    /// It goes on.
+    /// The body exceeds the size limit.
     #[error("a body of more than {limit} bytes")]
     TooLarge {
-        /// How many are taken.
+        /// The limit in bytes.
         limit: usize,
     },
 }
 
-/// Collects it. A server that sends it in tiny pieces takes no more memory than one that does not:
-/// pieces are not kept, as each would cost more than its bytes.
+/// Reads a body of at most `limit` bytes.
+///
+/// A single chunk is returned without copying. Multiple chunks are copied into one buffer, because their overhead would
+/// otherwise let a server exceed the limit by sending tiny chunks.
 pub(super) async fn collect(mut body: Incoming, limit: usize) -> Result<Bytes, Incomplete> {
     let mut only = Bytes::new();
     let mut all = BytesMut::new();

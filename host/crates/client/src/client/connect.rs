@@ -1,4 +1,4 @@
-//! Finds the cluster as the command line does, and its other nodes.
+//! Configures a client from the command line's settings, and discovers the cluster's members.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,29 +20,29 @@ use crate::{ClientError, Endpoint, InvalidEndpoint, MemberList};
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7401";
 
-/// Time that a node gets to name the members. Nothing fails without them.
+/// The timeout for fetching the member list from a node. The client also works without the list.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The members are asked for again after so long.
+/// The interval at which an idle client refreshes the member list.
 const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The members are asked for this often while the client calls, waits or watches. A node that joins has to be known before
-/// the last of the others is gone.
+/// The refresh interval while the client has calls, waits or watches. The interval is short because the client must
+/// learn of a new node before all the nodes that it knows are removed.
 const BUSY_REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Members that are taken from a list.
+/// The maximum number of members used from a member list.
 const MAX_MEMBERS: usize = 256;
 
-/// What has come of asking for the members.
+/// The result of fetching the member list.
 enum Members {
-    /// The endpoints that were given, and then those of the members.
+    /// The configured endpoints, followed by the members' endpoints.
     Found(Vec<Endpoint>),
-    /// The token may not list them.
+    /// The token may not list the members.
     Denied,
     Unknown,
 }
 
-/// The file that `coracle context` keeps.
+/// The contents of the file that `coracle context` manages.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Contexts {
@@ -58,7 +58,7 @@ struct Context {
 }
 
 impl Client {
-    /// A client of the cluster that the command line would use.
+    /// Connects to the cluster that the command line would use.
     ///
     /// # Errors
     /// As for [`ClientBuilder::from_context`] and [`ClientBuilder::build`].
@@ -68,11 +68,14 @@ impl Client {
 }
 
 impl ClientBuilder {
-    /// Begins with `CORACLE_ENDPOINTS`, `CORACLE_TOKEN` and `CORACLE_CA`. What they leave open comes from the context of
-    /// this name, or that of `CORACLE_CONTEXT`, or the selected one.
+    /// Creates a builder from the variables `CORACLE_ENDPOINTS`, `CORACLE_TOKEN` and `CORACLE_CA`.
+    ///
+    /// Unset values come from a saved context: `name` if given, otherwise `CORACLE_CONTEXT`, otherwise the selected
+    /// context.
     ///
     /// # Errors
-    /// If there is no such context, a file cannot be read, or an endpoint is none.
+    ///
+    /// Fails if the context does not exist, a file cannot be read, or an endpoint is invalid.
     pub fn from_context(name: Option<&str>) -> Result<Self, ClientError> {
         let name = name
             .map(str::to_owned)
@@ -95,16 +98,17 @@ impl ClientBuilder {
         Ok(builder)
     }
 
-    /// These nodes, instead of those that it has.
+    /// Replaces the endpoints.
     #[must_use]
     pub fn endpoints(self, endpoints: Vec<Endpoint>) -> Self {
         Self { endpoints, ..self }
     }
 
-    /// Like [`build`](Self::build), and the client also uses the other members, which it goes on asking for.
+    /// Builds a client that also uses the cluster's other members, and refreshes the member list in the background.
     ///
     /// # Errors
-    /// As for `build`. That no node answers is none.
+    ///
+    /// As for [`build`](Self::build). Unreachable nodes do not cause an error.
     pub async fn connect(self) -> Result<Client, ClientError> {
         let found = self.members(&self.endpoints).await;
         let endpoints = match &found {
@@ -120,7 +124,8 @@ impl ClientBuilder {
         Ok(client)
     }
 
-    /// Keeps the members up to date for as long as there is the client, which this must not keep while it waits.
+    /// Refreshes the member list until the client is dropped. Must not hold a strong reference to the client across an
+    /// `await`.
     async fn follow_members(self, client: Weak<Inner>, mut last: Members) -> Option<()> {
         let mut asked = Instant::now();
         loop {
@@ -144,7 +149,7 @@ impl ClientBuilder {
         }
     }
 
-    /// What the first of `known` says that knows the members.
+    /// Fetches the member list from the first endpoint in `known` that can provide it.
     async fn members(&self, known: &[Endpoint]) -> Members {
         for asked in known {
             let one = self.clone().endpoints(vec![asked.clone()]);
@@ -153,7 +158,7 @@ impl ClientBuilder {
                 Err(error) => Err(error),
             };
             let found = match list {
-                // A node that has just started or joined may know nobody yet.
+                // A node that has just started or joined may not know any members yet.
                 Ok(list) => usable(&list, asked, self.authority.is_some()),
                 Err(ClientError::Problem(it)) if !it.retryable => return Members::Denied,
                 Err(_) => None,
@@ -168,7 +173,7 @@ impl ClientBuilder {
 }
 
 impl Inner {
-    /// The one that answers comes first: those that were given may be gone for good.
+    /// Returns all endpoints, starting with the current one, because the configured nodes may have been removed.
     fn endpoints_in_turn(&self) -> Vec<Endpoint> {
         let (first, links) = (self.current(), &self.links);
         (0..links.count())
@@ -178,11 +183,12 @@ impl Inner {
 }
 
 impl Context {
-    /// With the members that the command line has found through it. It is empty if none is named or selected.
+    /// Loads a context, including the members that the command line has cached for it. Returns an empty context if none
+    /// is named or selected.
     fn find(name: Option<String>) -> Result<Self, ClientError> {
         let file = contexts_file().unwrap_or_default();
         let mut known: Contexts = match read(&file) {
-            // The parser's own words would show the line, which may have a token.
+            // The parser's error would quote the line, which may contain a token.
             Ok(text) => toml::from_str(&text)
                 .map_err(|_| unreadable(&file, &"want contexts; see `coracle context list`"))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Contexts::default(),
@@ -233,11 +239,13 @@ fn unreadable(file: &Path, why: &dyn std::fmt::Display) -> ClientError {
     wrong(format!("cannot read {}: {why}", file.display()))
 }
 
-/// The members that can be asked from here, given that `asked` has made this list; none if it is not among them.
+/// Returns the member endpoints that are safe to use from this machine. `asked` is the endpoint that returned `list`.
+/// Returns `None` if that node is missing from its own list.
 fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Option<Vec<Endpoint>> {
     let parsed = |url: &str| url.parse::<Endpoint>().ok();
     let own = parsed(&list.members.iter().find(|it| it.node == list.view)?.http)?;
-    // Otherwise loopback may be another machine's, and the token would go to whoever has the port on this one.
+    // A remote cluster's loopback addresses must not be used, or the token would go to whichever local process listens
+    // on those ports.
     let is_here = is_loopback(asked) && asked.address().1 == own.address().1;
     let members = list.members.iter().take(MAX_MEMBERS).filter_map(|member| {
         let endpoint = parsed(&member.http)?;
@@ -247,7 +255,7 @@ fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Option<Ve
         let quic = parsed(&format!("http://{}", member.quic))?;
         (is_here && is_loopback(&endpoint) && is_loopback(&quic)).then_some(())?;
         match asked.is_https() {
-            // The port serves both, and who has asked for TLS keeps it.
+            // The port serves both HTTP and HTTPS, so keep TLS if the caller chose it.
             true => parsed(&member.http.replacen("http:", "https:", 1)),
             false => Some(endpoint),
         }

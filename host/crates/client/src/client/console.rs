@@ -1,4 +1,4 @@
-//! Who the caller is, and links to the console.
+//! Requests for the caller's identity and for console sign-in links.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Client;
 use crate::ClientError;
 
 impl Client {
-    /// Says whom the access token names and what it is good for. Needs no leader.
+    /// Returns the principal and permissions of this client's token. Works without a leader.
     ///
     /// # Errors
     ///
@@ -19,7 +19,7 @@ impl Client {
         self.get("/v1/whoami".into()).await
     }
 
-    /// Makes a link that begins one session of the console. It is good only at the node that answers.
+    /// Creates a single-use sign-in link for the console. The link is valid only on the node that responds.
     ///
     /// # Errors
     ///
@@ -32,25 +32,25 @@ impl Client {
     }
 }
 
-/// Reply to `GET /v1/whoami`.
+/// Response to `GET /v1/whoami`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct WhoAmI {
-    /// Whom the token names.
+    /// The name of the user or service that the token identifies.
     pub principal: String,
-    /// Its role.
+    /// The token's role.
     pub role: String,
-    /// The tenant to which it is confined.
+    /// The tenant to which the token is restricted, if any.
     pub tenant: Option<String>,
-    /// The fsm to which it is confined.
+    /// The fsm to which the token is restricted, if any.
     pub fsm: Option<String>,
-    /// Its id; none in a cluster without tokens.
+    /// The token's id. Absent in a cluster without tokens.
     pub token: Option<String>,
-    /// When it ends, in milliseconds since 1970.
+    /// The token's expiry time, in milliseconds since the Unix epoch.
     pub expires_ms: Option<u64>,
-    /// What is left of the console's session, if the request came in one.
+    /// The remaining lifetime of the console session, if the request used one.
     pub session_seconds: Option<u64>,
-    /// The node that has answered.
+    /// The responding node.
     pub node: u64,
 }
 
@@ -59,18 +59,18 @@ pub struct WhoAmI {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CreateConsoleLink {
-    /// How long the session lasts; by default an hour.
+    /// The lifetime of the session. The default is one hour.
     pub ttl_seconds: Option<u64>,
 }
 
-/// Reply to `POST /v1/console/links`.
+/// Response to `POST /v1/console/links`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ConsoleLink {
-    /// What follows the node's address in the link. It is a secret until it is used.
+    /// The part of the URL after the node's address. Keep the path secret until the link is used.
     pub path: String,
-    /// How soon it must be opened.
+    /// The time until the link expires.
     pub link_seconds: u64,
-    /// How long the session then lasts.
+    /// The lifetime of the session that the link opens.
     pub ttl_seconds: u64,
 }

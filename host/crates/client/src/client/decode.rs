@@ -1,4 +1,4 @@
-//! Reads the JSON that machines write. Their languages allow more than Rust's types hold.
+//! Decodes JSON from plugins, whose languages allow strings and numbers that Rust's types cannot represent.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,15 +9,16 @@ use serde_json::value::RawValue;
 
 use crate::{ClientError, FsmEvent};
 
-/// A `Value` holds every integer with so many digits, and every fraction with one less and its point.
+/// The maximum length of a number, including any decimal point, that a `Value` always represents exactly.
 const SAFE_LETTERS: usize = 16;
 
-/// Half a surrogate pair becomes U+FFFD, unless the type takes it as it is.
+/// Deserializes JSON. Unpaired surrogates become U+FFFD, unless `T` accepts them.
 pub(super) fn value<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
     serde_json::from_slice(json).or_else(|_| serde_json::from_slice(&well_formed(json)))
 }
 
-/// Data that no `Value` holds comes as bytes, for an error would stop every watch at this event.
+/// Deserializes an event. Data that a `Value` cannot represent is returned as base64, because an error would block
+/// every watch at this event.
 pub(super) fn event(json: &[u8]) -> serde_json::Result<FsmEvent> {
     let read = match value(json) {
         Ok(event) if !has_long_number(json) => return Ok(event),
@@ -39,17 +40,18 @@ pub(super) fn event(json: &[u8]) -> serde_json::Result<FsmEvent> {
     Ok(event)
 }
 
-/// A quick look for what a `Value` may round, which digits in a string mislead.
+/// Returns whether `json` may contain a number that a `Value` would round. Digits in strings cause false positives.
 fn has_long_number(json: &[u8]) -> bool {
     let mut runs = json.split(|it| !it.is_ascii_digit() && *it != b'.');
     runs.any(|it| it.len() > SAFE_LETTERS)
 }
 
 impl FsmEvent {
-    /// Its data as this type, with all digits of its numbers, some of which [`data`](Self::data) may lack.
+    /// Deserializes the event's data. Unlike [`data`](Self::data), preserves the full precision of numbers.
     ///
     /// # Errors
-    /// If the data is not of the type.
+    ///
+    /// Fails if the data does not match `T`.
     pub fn data_as<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         let read = match &self.exact {
             Some(json) => value(json.as_bytes()),
@@ -64,7 +66,8 @@ impl FsmEvent {
     }
 }
 
-/// As in `coracle-contract`, on which this crate may not depend.
+/// Replaces unpaired surrogate escapes with U+FFFD. Duplicates code in `coracle-contract`, on which this crate must not
+/// depend.
 fn well_formed(json: &[u8]) -> Cow<'_, [u8]> {
     let unit = |at: usize| {
         let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;

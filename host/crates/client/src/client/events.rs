@@ -16,30 +16,30 @@ use crate::{
     AttemptError, ClientError, Endpoint, Event, EventFilter, EventKind, Exact, Problem, header,
 };
 
-/// Longest line of the stream.
+/// The maximum length of a line in the stream.
 const MAX_LINE_BYTES: usize = 1 << 20;
-/// Longest error taken.
+/// The maximum size of an error response.
 const MAX_PROBLEM_BYTES: usize = 64 << 10;
-/// A node says something at least this often, if only that it is there.
+/// The idle time after which the stream is considered dead. A live node sends heartbeats more often than this.
 const SILENCE: Duration = Duration::from_secs(45);
 
-/// The events of one node, as they come.
+/// A stream of events from one node.
 #[derive(Debug)]
 pub struct EventStream {
     endpoint: Endpoint,
     after: Option<u64>,
     body: Incoming,
     buffer: BytesMut,
-    /// Bytes of the buffer that are known to hold no end of a line.
+    /// The number of leading bytes in `buffer` that are known to contain no newline.
     scanned: usize,
-    /// The message that is being read has a name that is no kind of event here, so it need not be one.
+    /// Whether the current message has an unknown event name. Such a message is skipped if it cannot be parsed.
     is_foreign: bool,
-    /// Since when nothing has come, also if waits were cancelled meanwhile.
+    /// When the current wait for data started. Stored here so that cancelling a read does not reset the timeout.
     silent_since: Option<Instant>,
 }
 
 impl Client {
-    /// Follows the events of the first endpoint, from now on or after the event `from`.
+    /// Subscribes to the events of the first endpoint, starting after the event with the id `from`, or else now.
     ///
     /// # Errors
     ///
@@ -120,27 +120,29 @@ fn path(filter: &EventFilter) -> String {
 }
 
 impl EventStream {
-    /// The id after which the stream began. If it breaks before its first event, go on from there. Earlier releases do not say it.
+    /// Returns the event id after which the stream started. Resume from this id if the stream ends before its first
+    /// event. Nodes of earlier releases do not report the id.
     pub fn began_after(&self) -> Option<u64> {
         self.after
     }
 
-    /// The next event; `None` once the node ends the stream or the connection breaks.
+    /// Waits for the next event. Returns `None` when the node ends the stream or the connection fails.
     ///
     /// # Errors
     ///
-    /// If what comes is no stream of events.
+    /// Fails if the stream is malformed.
     pub async fn next(&mut self) -> Result<Option<Event>, ClientError> {
         self.next_as(|data| serde_json::from_slice(data)).await
     }
 
-    /// The next event in the node's own words, for events that are newer than [`Happening`](crate::Happening).
+    /// Waits for the next event and includes its original JSON, which preserves event types that
+    /// [`Happening`](crate::Happening) lacks.
     ///
     /// # Errors
     ///
-    /// If what comes is no stream of events.
+    /// Fails if the stream is malformed.
     pub async fn next_exact(&mut self) -> Result<Option<Exact<Event>>, ClientError> {
-        // Not by way of the JSON, which keeps one value of a field that comes twice.
+        // Parse the bytes twice, because a `Value` keeps only one occurrence of a duplicate field.
         self.next_as(|data| {
             Ok(Exact {
                 known: serde_json::from_slice(data)?,
@@ -154,7 +156,7 @@ impl EventStream {
         &mut self,
         read: fn(&[u8]) -> serde_json::Result<T>,
     ) -> Result<Option<T>, ClientError> {
-        // This end is final, so the time in which nobody has read must not count.
+        // A timeout ends this stream permanently, so the time between the caller's reads must not count.
         self.silent_since = None;
         while let Some(line) = self.next_line(SILENCE, MAX_LINE_BYTES).await? {
             if line.as_ref() == b"event: goaway" {
@@ -176,7 +178,7 @@ impl EventStream {
         Ok(None)
     }
 
-    /// The next line; none if the stream has ended, or is silent for so long.
+    /// Reads the next line. Returns `None` if the stream ends or is idle for `silence`.
     pub(super) async fn next_line(
         &mut self,
         silence: Duration,

@@ -1,4 +1,4 @@
-//! The requests whose replies have states or roles, for programs that want the node's own words.
+//! Requests that also return the node's original JSON, to preserve states and roles from newer releases.
 
 use super::{Client, fsm_path};
 use crate::{
@@ -6,7 +6,8 @@ use crate::{
     Status, TicketList, TokenList,
 };
 
-/// Asks as the methods of [`Client`] with the same names do, and fails as they do. Each reply is [`Exact`].
+/// A view of a [`Client`] whose methods wrap their responses in [`Exact`]. Requests and errors are the same as for the
+/// client's methods.
 ///
 /// ```no_run
 /// # async fn example(client: coracle_client::Client) -> Result<(), coracle_client::ClientError> {
@@ -20,7 +21,7 @@ use crate::{
 pub struct ExactClient<'a>(&'a Client);
 
 impl Client {
-    /// The requests whose replies keep the states, roles and fields that are newer than this crate.
+    /// Returns a view of the client whose responses preserve states, roles and fields that are newer than this crate.
     pub fn exact(&self) -> ExactClient<'_> {
         ExactClient(self)
     }
@@ -70,7 +71,7 @@ impl ExactClient<'_> {
         self.0.get("/v1/tokens".into()).await
     }
 
-    /// See [`Client::audit_trail`]. A deed may have a `subject`: whose token or which settings it was about.
+    /// See [`Client::audit_trail`]. A record's JSON may have a `subject`, such as the affected token or settings.
     pub async fn audit_trail(self) -> Result<Exact<AuditTrail>, ClientError> {
         self.0.get("/v1/audit".into()).await
     }

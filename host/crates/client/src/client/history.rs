@@ -1,4 +1,4 @@
-//! Plans of upgrades, probations, histories and rollbacks.
+//! Requests for fsm histories, upgrade plans, probation and rollbacks.
 
 use http::Method;
 use serde::de::DeserializeOwned;
@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Client {
-    /// The upgrades, restores and rollbacks of an fsm, and which ways back are open.
+    /// Returns an fsm's upgrades, restores and rollbacks, and its available rollback options.
     ///
     /// # Errors
     ///
@@ -22,7 +22,8 @@ impl Client {
         self.get(fsm_path(fsm, "/history")?).await
     }
 
-    /// An fsm's history as far as one node has heard of it. It needs no quorum, may be outdated, and tries no way back.
+    /// Returns one node's view of an fsm's history, which may be out of date. Works without a quorum, and does not test
+    /// the rollback options.
     ///
     /// # Errors
     ///
@@ -34,11 +35,11 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// What an upgrade to a plugin that was uploaded would change.
+    /// Returns what an upgrade to an uploaded plugin would change.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. That the upgrade would be refused is part of the plan.
+    /// See [`ClientError`]. An upgrade that would be rejected is reported in the plan, not as an error.
     pub async fn plan_upgrade(
         &self,
         fsm: &str,
@@ -49,7 +50,7 @@ impl Client {
     }
 
     /// Returns the parts of a [plan](Self::plan_upgrade) that follow from the plugins' declarations, without a
-    /// rehearsal: methods, table work, and the events that prevent a rollback.
+    /// dry run: methods, table work, and the events that prevent a rollback.
     ///
     /// # Errors
     ///
@@ -63,11 +64,11 @@ impl Client {
         self.plan(fsm_path(fsm, "/upgrade/plan")?, body).await
     }
 
-    /// An [`upgrade`](Self::upgrade) that the cluster undoes if too many calls fail.
+    /// Performs an [`upgrade`](Self::upgrade) that is rolled back automatically if too many calls fail.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `Conflict` if the way back fails its rehearsal.
+    /// See [`ClientError`]; `Conflict` if the dry run of the rollback fails.
     pub async fn upgrade_on_probation(
         &self,
         fsm: &str,
@@ -79,21 +80,22 @@ impl Client {
         self.send_upgrade(fsm, plugin, path, &body).await
     }
 
-    /// What a way back from the last upgrade would lose.
+    /// Returns what a rollback of the last upgrade would lose.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `Conflict` if that way is closed.
+    /// See [`ClientError`]; `Conflict` if the rollback option is unavailable.
     pub async fn plan_rollback(&self, fsm: &str, way: Way) -> Result<RollbackPlan, ClientError> {
         self.plan(fsm_path(fsm, "/rollback/plan")?, json!({ "way": way }))
             .await
     }
 
-    /// Undoes the last upgrade.
+    /// Rolls back the last upgrade.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `Conflict` if the way is closed, its losses are not accepted, or commands came during a replay.
+    /// See [`ClientError`]; `Conflict` if the rollback option is unavailable, its losses are not accepted, or new
+    /// commands arrived during a replay.
     pub async fn roll_back(
         &self,
         fsm: &str,

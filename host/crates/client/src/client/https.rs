@@ -1,4 +1,4 @@
-//! Connections to nodes, encrypted or not.
+//! The TLS configuration and the HTTP connector.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::{ClientError, Endpoint};
 
-/// How long a connection may take to be made.
+/// The timeout for establishing a TCP connection.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How connections to these endpoints are encrypted. `authority` has certificates in PEM.
+/// Builds the TLS configuration for `endpoints`. `authority` contains the trusted CA certificates in PEM.
 pub(super) fn tls(
     endpoints: &[Endpoint],
     authority: Option<&str>,
@@ -50,7 +50,7 @@ pub(super) fn tls(
     Ok(tls)
 }
 
-/// Makes connections for HTTP.
+/// Builds a connector that supports both HTTP and HTTPS.
 pub(super) fn connector(tls: ClientConfig) -> HttpsConnector<HttpConnector> {
     let mut http = HttpConnector::new();
     http.set_connect_timeout(Some(CONNECT_TIMEOUT));

@@ -1,18 +1,18 @@
-//! Which node leads each fsm, so that its requests need no further hop.
+//! Caches the leader of each fsm, so that requests do not have to be forwarded.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{Consistency, Inner, QueryOptions};
 
-/// Fsms whose leaders are remembered. One that is forgotten costs a forwarded request.
+/// The maximum number of cached leaders. A cache miss costs one forwarded request.
 const MAX_LEADERS: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Leaders(Mutex<HashMap<String, u64>>);
 
 impl Leaders {
-    /// Takes the leader that an answer has named, if any.
+    /// Caches the leader that a response reported, if any.
     pub(super) fn note(&self, fsm: &str, leader: Option<u64>) {
         let Some(leader) = leader.filter(|it| *it != 0) else {
             return;
@@ -34,18 +34,19 @@ impl Leaders {
 }
 
 impl QueryOptions {
-    /// A stale query must not depend on a leader.
+    /// Returns whether to send the query to the leader. A stale query must not depend on a leader.
     pub(super) fn prefers_leader(&self) -> bool {
         self.consistency != Consistency::Stale
     }
 }
 
 impl Inner {
-    /// The endpoint of an fsm's leader if it has answered and not failed lately, or else the usual one.
+    /// Returns the index of the endpoint for a request: the fsm's leader if that is known and has not failed recently,
+    /// otherwise the current endpoint.
     pub(super) fn route(&self, fsm: Option<&str>) -> usize {
         let fsm = fsm.filter(|_| self.seeks_leaders);
         let leader = fsm.and_then(|fsm| self.leaders.all().get(fsm).copied());
-        // Only a client that follows the members opens connections for this.
+        // Only a client with member discovery opens extra connections to find the leader.
         let may_look = self.follower.get().is_some();
         let found = leader.and_then(|node| self.links.find_sound(node, may_look));
         found.unwrap_or_else(|| self.current())

@@ -1,4 +1,4 @@
-//! Links between fsms, and hooks. Each change answers with the links that the fsm has afterwards.
+//! Requests for links between fsms, and for hooks (webhooks). Each change returns the fsm's resulting links.
 
 use http::Method;
 
@@ -7,11 +7,11 @@ use super::send::Call;
 use super::{Client, ClientError, fsm_path};
 use crate::{FsmLinks, HookHosts, SetLink, check_fsm_name};
 
-/// The longest name of a link.
+/// The maximum length of a link name, in bytes.
 const MAX_LINK_NAME: usize = 64;
 
 impl Client {
-    /// Lists the links of an fsm in both directions, as its leader has them.
+    /// Lists the incoming and outgoing links of an fsm, as seen by its leader.
     ///
     /// # Errors
     ///
@@ -20,11 +20,12 @@ impl Client {
         self.get(fsm_path(fsm, "/links")?).await
     }
 
-    /// Makes a link, changes it, or lets a held one go on. It takes `deploy` on the sender and `write` on the receiver.
+    /// Creates or updates a link, or resumes a held (paused) link. Requires the role `deploy` on the sender and `write`
+    /// on the receiver.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. If the link stays held, the error says what may be lost or doubled.
+    /// See [`ClientError`]. If the link stays held, the error explains which messages may be lost or duplicated.
     pub async fn link(
         &self,
         fsm: &str,
@@ -36,11 +37,11 @@ impl Client {
             .await
     }
 
-    /// Removes a link. With `give_up` its backlog is answered `unknown`.
+    /// Removes a link. With `give_up`, pending messages are abandoned and get the outcome `unknown`.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. Without `give_up`, a link with a backlog stays.
+    /// See [`ClientError`]. Without `give_up`, fails if the link has pending messages.
     pub async fn unlink(
         &self,
         fsm: &str,
@@ -51,7 +52,7 @@ impl Client {
         self.change_link(Method::DELETE, path).await
     }
 
-    /// Like [`unlink`](Self::unlink), at the receiver `fsm`. It takes no right on the sender.
+    /// Removes an incoming link of `fsm`. Unlike [`unlink`](Self::unlink), requires no permission on the sender.
     ///
     /// # Errors
     ///
@@ -69,7 +70,7 @@ impl Client {
         self.change_link(Method::DELETE, path).await
     }
 
-    /// Has the messages and dormant answers of a link tried again at once.
+    /// Immediately retries a link's pending messages and its dormant answers, whose callbacks have failed.
     ///
     /// # Errors
     ///
@@ -79,7 +80,7 @@ impl Client {
         self.change_link(Method::POST, path).await
     }
 
-    /// Drops the dormant answers of a link. The machine never gets them.
+    /// Discards a link's dormant answers, whose callbacks have failed. The fsm will never receive them.
     ///
     /// # Errors
     ///
@@ -89,7 +90,7 @@ impl Client {
         self.change_link(Method::DELETE, path).await
     }
 
-    /// Lists where the hooks of a tenant may lead.
+    /// Lists the hosts that a tenant's webhooks may call.
     ///
     /// # Errors
     ///
@@ -98,7 +99,7 @@ impl Client {
         self.get(tenant_path(tenant)? + "/hook-hosts").await
     }
 
-    /// Replaces that list. It takes an admin of the cluster.
+    /// Replaces the hosts that a tenant's webhooks may call. Requires a cluster admin.
     ///
     /// # Errors
     ///
@@ -112,7 +113,7 @@ impl Client {
             .await
     }
 
-    /// Sends a change that is never repeated, since a second time could give up what has come since the first.
+    /// Sends a change that must not be applied twice, because a repeat could discard newer messages or answers.
     async fn change_link(&self, method: Method, path: String) -> Result<FsmLinks, ClientError> {
         let call = Call::new(method, path, self.inner.admin_timeout);
         self.send(&call).await?.json()
@@ -125,7 +126,7 @@ fn giving_up(give_up: bool) -> &'static str {
 
 fn link_path(fsm: &str, under: &str, link: &str) -> Result<String, ClientError> {
     let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"_-.".contains(&it);
-    // A proxy would make the removal of the link `..` that of its fsm.
+    // A proxy would normalise `/links/..`, which turns the removal of a link into the removal of its fsm.
     if link.len() > MAX_LINK_NAME || !link.bytes().all(is_plain) || matches!(link, "" | "." | "..")
     {
         return Err(ClientError::Request(format!(

@@ -1,5 +1,5 @@
-//! Nodes of the cluster, and tickets for new ones. Those are asked for under their former path, which nodes of every
-//! release serve.
+//! Requests for cluster members and tickets (join tokens). Ticket requests use the old path `/v1/tokens`, which every
+//! release serves.
 
 use http::Method;
 
@@ -11,7 +11,7 @@ use crate::members::{
 };
 
 impl Client {
-    /// Lists the nodes of the cluster, as the first node that answers sees them.
+    /// Lists the cluster's members, as seen by the first node that responds.
     ///
     /// # Errors
     ///
@@ -20,8 +20,8 @@ impl Client {
         self.get("/v1/members".into()).await
     }
 
-    /// Changes a node. Returns when the change is recorded; [`MemberList::pending`] says when the
-    /// groups have followed.
+    /// Changes a member, and returns once the change is recorded. [`MemberList::pending`] lists the groups that have
+    /// not applied the change yet.
     ///
     /// # Errors
     ///
@@ -44,7 +44,7 @@ impl Client {
             .await
     }
 
-    /// Makes a ticket with which new nodes join.
+    /// Creates a ticket (join token) with which new nodes can join the cluster.
     ///
     /// # Errors
     ///
@@ -54,8 +54,8 @@ impl Client {
             .await
     }
 
-    /// Chooses the nodes on which an fsm runs. Returns when that is recorded;
-    /// [`MemberList::pending`] says when the group has followed.
+    /// Sets the nodes on which an fsm runs, and returns once the placement is recorded. [`MemberList::pending`] lists
+    /// the fsm until its replicas have moved.
     ///
     /// # Errors
     ///

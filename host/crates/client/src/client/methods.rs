@@ -1,4 +1,4 @@
-//! Calls of the methods of an fsm, and waiting for one that says "not yet".
+//! Calls the methods of an fsm, and retries calls that return "not yet".
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::waiter::Waiter;
 use super::{Client, Consistency, QueryOptions, fsm_path};
 use crate::{ClientError, FsmTable, FsmTimers, exact_code, header};
 
-/// An fsm with methods, as [`Client::fsm`] gives it. Cheap to clone.
+/// A handle for an fsm's methods and events, returned by [`Client::fsm`]. Cloning is cheap.
 #[derive(Debug, Clone)]
 pub struct Fsm {
     pub(super) client: Client,
@@ -22,18 +22,19 @@ pub struct Fsm {
     wait: Duration,
 }
 
-/// What a method has returned.
+/// The result of a method call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Called<T> {
-    /// Its result.
+    /// The method's return value.
     pub value: T,
-    /// The log index of the command, or that which the query has seen. A [watch](Fsm::watch) can go on from it.
+    /// The log index of the command, or the last index that the query reflects. A [watch](Fsm::watch) can start from
+    /// this index.
     pub index: u64,
 }
 
 impl Client {
-    /// The methods and events of an fsm.
+    /// Returns a handle for the methods and events of an fsm. Does not contact the cluster.
     pub fn fsm(&self, name: &str) -> Fsm {
         Fsm {
             client: self.clone(),
@@ -44,7 +45,7 @@ impl Client {
 }
 
 impl Fsm {
-    /// A handle on this fsm whose commands and queries wait for so long if their method says "not yet".
+    /// Returns a handle whose commands and queries are retried for up to `wait` while their method returns "not yet".
     #[must_use]
     pub fn waiting(&self, wait: Duration) -> Self {
         Self {
@@ -53,10 +54,12 @@ impl Fsm {
         }
     }
 
-    /// Calls a command, exactly once. `arguments`: a struct or map with one member for each, or `()` for none.
+    /// Calls a command method exactly once. `arguments` is a struct or map with one field per argument, or `()` if
+    /// there are none.
     ///
     /// # Errors
-    /// As for [`Client::apply`]. [`ClientError::exact_code`] tells the refusals apart.
+    ///
+    /// As for [`Client::apply`]. Use [`ClientError::exact_code`] to distinguish the kinds of refusal.
     pub async fn command<T: DeserializeOwned>(
         &self,
         method: &str,
@@ -78,8 +81,8 @@ impl Fsm {
         }
     }
 
-    /// Calls a command under your own idempotency key. If it [waits](Self::waiting), the node tries it again, and
-    /// records only the last outcome under the key.
+    /// Calls a command method with the caller's idempotency key. If the call [waits](Self::waiting), the node retries
+    /// the command and records only the final outcome under the key.
     ///
     /// # Errors
     /// As for [`Client::apply_with_key`].
@@ -98,10 +101,11 @@ impl Fsm {
         self.called(&reply.body, reply.index()?)
     }
 
-    /// Calls a query.
+    /// Calls a query method.
     ///
     /// # Errors
-    /// As for [`Client::query`]. [`ClientError::exact_code`] tells a bad call from a refusal.
+    ///
+    /// As for [`Client::query`]. Use [`ClientError::exact_code`] to distinguish an invalid call from a refusal.
     pub async fn query<T: DeserializeOwned>(
         &self,
         method: &str,
@@ -125,13 +129,14 @@ impl Fsm {
         }
     }
 
-    /// What is wrong with a query by the schema. A plugin of an earlier release answers a bad query as one that it refuses.
+    /// Validates a failed query against the schema, and returns the validation error, if any. Plugins from earlier
+    /// releases report an invalid query as an ordinary refusal.
     async fn bad_query(&self, method: &str, arguments: impl Serialize) -> Option<ClientError> {
         let mut call = self
             .call_of(method, arguments, self.client.inner.timeout)
             .ok()?;
         (call.repeatable, call.read_only) = (true, true);
-        // With this header no command is run.
+        // This header prevents the node from running the method if it is a command.
         call.set_header(header::CONSISTENCY, Consistency::Stale.word())
             .ok()?;
         let error = self.client.send(&call).await.err()?;
@@ -142,10 +147,11 @@ impl Fsm {
         is_bad.then_some(error)
     }
 
-    /// Its methods and topics, as `docs/reference/contract.md` describes them.
+    /// Returns the schema of the fsm's methods and topics. See `docs/reference/contract.md` for the format.
     ///
     /// # Errors
-    /// [`exact_code::NO_METHODS`] if it has none.
+    ///
+    /// [`exact_code::NO_METHODS`] if the fsm has no methods.
     pub async fn schema(&self) -> Result<Value, ClientError> {
         self.schema_as().await
     }
@@ -158,18 +164,21 @@ impl Fsm {
         self.client.get(fsm_path(&self.name, "/schema")?).await
     }
 
-    /// How many timers it has, and which have failed.
+    /// Returns the fsm's timer counts and recent timer failures.
     ///
     /// # Errors
-    /// [`exact_code::NO_METHODS`] if it has no methods.
+    ///
+    /// [`exact_code::NO_METHODS`] if the fsm has no methods.
     pub async fn timers(&self) -> Result<FsmTimers, ClientError> {
         self.client.get(fsm_path(&self.name, "/timers")?).await
     }
 
-    /// Its tables and indexes that have rows, on the most current replica that answers. It needs no leader.
+    /// Returns the fsm's non-empty tables and indexes, from the most up-to-date reachable replica. Works without a
+    /// leader.
     ///
     /// # Errors
-    /// If there is no such fsm, or no node answers.
+    ///
+    /// Fails if the fsm does not exist or no node responds.
     pub async fn tables(&self) -> Result<Vec<FsmTable>, ClientError> {
         #[derive(Deserialize)]
         struct Stats {
@@ -214,7 +223,7 @@ impl Fsm {
     }
 }
 
-/// The arguments as a JSON object.
+/// Serializes the arguments as a JSON object.
 fn encoded(arguments: impl Serialize) -> Result<String, ClientError> {
     let wrong = |why: String| ClientError::Request(format!("the arguments: {why}"));
     match serde_json::to_string(&arguments).map_err(|it| wrong(it.to_string()))? {
@@ -233,7 +242,7 @@ fn command(method: &str, arguments: &str) -> Result<Bytes, ClientError> {
     }
 }
 
-/// Text as a part of a path or query.
+/// Percent-encodes `text` for a path segment or query string.
 pub(super) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {

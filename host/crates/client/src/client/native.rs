@@ -1,5 +1,7 @@
-//! Commands and queries by the native protocol. Each fsm has a lane for either: a task that sends together what callers
-//! have given meanwhile.
+//! Sends commands and queries over the native protocol.
+//!
+//! A *lane* is a queue with a background task that sends the queued calls in batches. Each fsm has separate lanes for
+//! commands and queries.
 
 mod commands;
 mod connection;
@@ -22,16 +24,17 @@ pub(super) use commands::{Commands, open};
 pub(super) use links::Links;
 pub(super) use queue::{Job, Queue, Told};
 
-/// Commands or queries that wait in one lane; further callers wait for room.
+/// The maximum number of calls queued in a lane. Further callers wait until there is capacity.
 const MAX_WAITING: usize = 8192;
 
 type ByFsm<T> = Mutex<BTreeMap<String, mpsc::Sender<Job<T>>>>;
 
-/// The lanes of one client.
+/// A client's lanes, by fsm.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     commands: ByFsm<Applied>,
-    /// Those that wait are repeated through an outage, and others must not go along with them.
+    /// The lanes for commands that wait on "not yet". These are retried throughout an outage, so they must not share a
+    /// batch with commands that have the normal timeout.
     waiting: ByFsm<Applied>,
     queries: ByFsm<Queried>,
 }
@@ -80,7 +83,7 @@ impl Lanes {
     }
 }
 
-/// Gives a job to the lane of an fsm, which is started if there is none, and waits for it.
+/// Queues a job in the fsm's lane, starting the lane if necessary, and waits for the result.
 async fn give<T>(
     lanes: &ByFsm<T>,
     client: &Inner,
@@ -89,7 +92,7 @@ async fn give<T>(
     start: impl Fn(Queue<T>),
     unanswered: fn(Vec<AttemptError>) -> ClientError,
 ) -> Told<T> {
-    // It would travel alone anyway, and hold up the small ones behind it.
+    // A large body cannot be batched and would delay smaller ones, so fall back to HTTP.
     if body.len() > MAX_BATCH_BYTES {
         return None;
     }
@@ -116,7 +119,7 @@ async fn give<T>(
             Err(_) => Some(None),
         }
     };
-    // The lane keeps the time itself, unless the runtime in which it was started has ended or stands still.
+    // The lane normally enforces the timeout. This one applies if the lane's runtime has shut down or is blocked.
     let told = timeout_at(
         until.unwrap_or(now).max(now) + client.timeout + 4 * GRACE,
         told,
@@ -128,7 +131,7 @@ async fn give<T>(
 }
 
 impl Inner {
-    /// What there is to say of a job of which its lane says nothing.
+    /// Returns the error details for a job whose background task produced no result.
     pub(super) fn unanswered(&self) -> Vec<AttemptError> {
         vec![self.links.attempt(
             self.current(),
@@ -137,7 +140,7 @@ impl Inner {
     }
 }
 
-/// An answer as its caller gets it.
+/// Converts a protocol answer to the caller's result.
 fn applied(answer: Answer) -> Result<Applied, ClientError> {
     let replayed = matches!(answer, Answer::Replayed(..));
     match answer {

@@ -1,4 +1,4 @@
-//! Requests for operators, with their bodies: leadership, settings, draining, metrics.
+//! Requests and types for leadership, settings, draining and metrics.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{Client, fsm_path};
 use crate::{ClientError, FSM_NAME_PATTERN, check_fsm_name};
 
 impl Client {
-    /// Lists the leaders, as the first node that answers knows them.
+    /// Lists the leader of one fsm or of all groups, as seen by the first node that responds.
     ///
     /// # Errors
     ///
@@ -26,7 +26,7 @@ impl Client {
         self.get(format!("/v1/leader?fsm={name}")).await
     }
 
-    /// Hands leadership over, of an fsm's group or of group 0; returns when another node leads.
+    /// Transfers the leadership of an fsm or of the cluster directory (group 0), and waits for the new leader.
     ///
     /// # Errors
     ///
@@ -35,7 +35,7 @@ impl Client {
         self.leader_order("transfer", order).await
     }
 
-    /// Has the leader hand over to the node that is best placed.
+    /// Makes the leader step down in favour of the best candidate.
     ///
     /// # Errors
     ///
@@ -44,7 +44,7 @@ impl Client {
         self.leader_order("step-down", order).await
     }
 
-    /// Has the node that is asked stand for election; returns when it leads.
+    /// Makes the contacted node start an election, and waits until that node is the leader.
     ///
     /// # Errors
     ///
@@ -53,7 +53,7 @@ impl Client {
         self.leader_order("campaign", order).await
     }
 
-    /// Has the node that is asked follow nobody until a leader speaks again.
+    /// Makes the contacted node forget its leader until it next receives a message from a leader.
     ///
     /// # Errors
     ///
@@ -62,7 +62,7 @@ impl Client {
         self.leader_order("forget", order).await
     }
 
-    /// Has a majority confirm the leader.
+    /// Verifies that a majority still recognises the leader.
     ///
     /// # Errors
     ///
@@ -80,7 +80,7 @@ impl Client {
         self.send_json(Method::POST, path, order).await
     }
 
-    /// Spreads the leaders of all fsms over the nodes.
+    /// Balances the leaders of all fsms across the nodes.
     ///
     /// # Errors
     ///
@@ -89,8 +89,8 @@ impl Client {
         self.post("/v1/leader/spread".into(), false).await
     }
 
-    /// Drains the node that is asked (it hands over all leaderships and takes no new ones), or lets
-    /// it take part again.
+    /// Drains the contacted node if `on` is true, and undrains it otherwise. A drained node transfers all its
+    /// leaderships and accepts no new ones.
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl Client {
         self.post(format!("/v1/node/{word}"), true).await
     }
 
-    /// Returns once everything that was acknowledged before is applied on the node that answers.
+    /// Waits until the contacted node has applied all previously acknowledged commands of an fsm.
     ///
     /// # Errors
     ///
@@ -109,7 +109,7 @@ impl Client {
         self.post(fsm_path(fsm, "/barrier")?, true).await
     }
 
-    /// Asks the first node that answers what it runs.
+    /// Returns the version of the first node that responds.
     ///
     /// # Errors
     ///
@@ -118,7 +118,7 @@ impl Client {
         self.get("/v1/version".into()).await
     }
 
-    /// Lists the settings of the first node that answers.
+    /// Lists the settings of the first node that responds.
     ///
     /// # Errors
     ///
@@ -127,7 +127,7 @@ impl Client {
         self.get("/v1/config".into()).await
     }
 
-    /// Changes settings while nodes run; a null value undoes an earlier change.
+    /// Changes settings at run time. A null value reverts an earlier change.
     ///
     /// # Errors
     ///
@@ -142,7 +142,7 @@ impl Client {
             .await
     }
 
-    /// Fetches the metrics of the first node that answers, as OpenMetrics text.
+    /// Fetches the metrics of the first node that responds, as OpenMetrics text.
     ///
     /// # Errors
     ///
@@ -168,75 +168,75 @@ impl Client {
     }
 }
 
-/// Reply to `GET /v1/version`: what a node runs. While a cluster is upgraded, its nodes differ.
+/// Response to `GET /v1/version`. Nodes report different versions during a rolling upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Version {
     /// The node.
     pub node: u64,
     /// The release of Coracle.
     pub version: String,
-    /// The versions of the contract that it serves: a plugin needs one of them.
+    /// The supported versions of the plugin contract. A plugin must use one of them.
     pub contracts: Vec<String>,
-    /// The epochs of the engine that it runs.
+    /// The supported engine epochs, which are versions of the rules for running plugins.
     pub epochs: Vec<u32>,
 }
 
-/// Body of `POST /v1/leader/{action}`: the group whose leadership is meant.
+/// Body of `POST /v1/leader/{action}`, which selects the Raft group to act on.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct LeaderOrder {
-    /// The fsm of the group; none for group 0.
+    /// The fsm. If absent, selects the cluster directory (group 0).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = FSM_NAME_PATTERN))]
     pub fsm: Option<String>,
-    /// The new leader, for a transfer; none for the node that is best placed.
+    /// The target node of a transfer. The default is the best candidate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
 }
 
-/// The leader of a group, as one node knows it.
+/// The leader of a Raft group, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Leadership {
-    /// The fsm; none for group 0.
+    /// The fsm. Absent for the cluster directory (group 0).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsm: Option<String>,
     /// The group.
     pub group: u64,
-    /// Its leader, if one is known.
+    /// The group's leader, if known.
     pub leader: Option<u64>,
-    /// The term of the group, as far as the node that answers knows.
+    /// The group's term, as seen by the responding node.
     pub term: u64,
     /// The commit index when a majority confirmed the leader; for `verify` only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
 }
 
-/// Reply of `GET /v1/leader`: the leaders of all groups of a node.
+/// Response to `GET /v1/leader`: the leaders of all groups of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Leaders {
-    /// Group 0 first, then by name.
+    /// The groups: the cluster directory (group 0) first, then the fsms by name.
     pub groups: Vec<Leadership>,
 }
 
-/// Reply of `POST /v1/leader/spread`: the transfers that were made, and the result.
+/// Response to `POST /v1/leader/spread`: the transfers that were made, and the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Spread {
     /// Number of groups that each node leads now.
     pub leaders: BTreeMap<u64, u64>,
-    /// Transfers that were made.
+    /// The completed transfers.
     pub moved: Vec<Moved>,
-    /// Transfers that were not, and why.
+    /// The failed transfers.
     pub failed: Vec<NotMoved>,
 }
 
-/// A transfer of leadership that was made.
+/// A completed leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Moved {
     /// The fsm.
     pub fsm: String,
-    /// The leader before.
+    /// The previous leader.
     pub from: u64,
-    /// The leader now.
+    /// The new leader.
     pub to: u64,
 }
 
@@ -245,16 +245,16 @@ pub struct Moved {
 pub struct NotMoved {
     /// The fsm.
     pub fsm: String,
-    /// The reason, for people.
+    /// A human-readable reason.
     pub reason: String,
 }
 
-/// Reply of `POST /v1/node/drain` and `POST /v1/node/undrain`.
+/// Response to `POST /v1/node/drain` and `POST /v1/node/undrain`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Drained {
     /// The node.
     pub node: u64,
-    /// Whether the node is drained: it is not ready and takes no leadership.
+    /// Whether the node is drained, in which case it reports not ready and accepts no leadership.
     pub draining: bool,
     /// Number of groups whose leadership went to another node.
     pub handed_over: u64,
@@ -262,7 +262,7 @@ pub struct Drained {
     pub still_leads: Vec<u64>,
 }
 
-/// Reply of `GET /v1/config`: the settings of a node.
+/// Response to `GET /v1/config`: the settings of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConfigView {
     /// The node.
@@ -274,13 +274,13 @@ pub struct ConfigView {
 /// One setting of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Setting {
-    /// Its name.
+    /// The setting's name.
     pub key: String,
-    /// Its value.
+    /// The setting's current value.
     pub value: serde_json::Value,
     /// The origin of the value: `default`, `file` or `runtime`.
     pub origin: String,
-    /// Whether it can change while the node runs.
+    /// Whether the setting can be changed at run time.
     pub hot: bool,
 }
 
@@ -288,14 +288,14 @@ pub struct Setting {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfigChange {
-    /// New values by name; null undoes an earlier change.
+    /// The new values by name. A null value reverts an earlier change.
     pub set: BTreeMap<String, serde_json::Value>,
-    /// Whether all nodes of the cluster change, not only the one that is asked.
+    /// Whether to change all nodes, instead of only the contacted node.
     #[serde(default)]
     pub all_nodes: bool,
 }
 
-/// Reply of `PATCH /v1/config`: the result on each node.
+/// Response to `PATCH /v1/config`: the result on each node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConfigChanged {
     /// The results, sorted by node.
@@ -307,15 +307,14 @@ pub struct ConfigChanged {
 pub struct NodeChanged {
     /// The node.
     pub node: u64,
-    /// Whether the change is in force.
+    /// Whether the change took effect.
     pub ok: bool,
-    /// The reason if it is not.
+    /// The reason for the failure, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// Reply of `POST /v1/fsms/{fsm}/barrier`: everything that was acknowledged before is applied on
-/// the node that was asked.
+/// Response to `POST /v1/fsms/{fsm}/barrier`, sent once the node has applied all previously acknowledged commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Barrier {
     /// The node.

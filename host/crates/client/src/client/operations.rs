@@ -1,4 +1,4 @@
-//! Begins, watches and cancels operations.
+//! Starts, monitors and cancels replicated operations, such as atomic restores.
 
 use std::time::Duration;
 
@@ -50,12 +50,12 @@ impl Client {
         self.get(format!("{PATH}/{id}")).await
     }
 
-    /// Waits until an operation has ended, with [more time](time_for_bytes) if it restores so many bytes. Check
-    /// [`error`](OperationInfo::error) for the result.
+    /// Waits until an operation ends. `bytes` is the size of the restored data, which [extends the
+    /// timeout](time_for_bytes). Check [`error`](OperationInfo::error) for the result.
     ///
     /// # Errors
     ///
-    /// `OutcomeUnknown` if the time runs out or the cluster does not answer. The operation continues.
+    /// `OutcomeUnknown` if the wait times out or the cluster does not respond. The operation continues.
     pub async fn wait_for_operation(
         &self,
         id: u64,

@@ -1,4 +1,4 @@
-//! Numbers of replicas, the rules for them, and fsms in batches.
+//! Requests for replica counts, placement rules and bulk fsm creation.
 
 use http::Method;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use crate::{
     check_fsm_name,
 };
 
-/// The fields of both in one object.
+/// Serializes the fields of two values as one JSON object.
 #[derive(Serialize)]
 struct Merged<A, B> {
     #[serde(flatten)]
@@ -22,11 +22,11 @@ struct Merged<A, B> {
 }
 
 impl Client {
-    /// Like [`create_fsm`](Self::create_fsm), with a number of replicas or another option.
+    /// Creates an fsm like [`create_fsm`](Self::create_fsm), with options such as a replica count.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. The first fsm with a number of replicas needs all nodes up.
+    /// See [`ClientError`]. All nodes must be reachable the first time that a cluster uses a replica count.
     pub async fn create_fsm_with(
         &self,
         name: &str,
@@ -37,12 +37,14 @@ impl Client {
             .await
     }
 
-    /// Creates up to [`MAX_CREATED_FSMS`](crate::MAX_CREATED_FSMS) equal fsms of one tenant, such as `default`. Their `names`
-    /// are given without it. Each succeeds or fails alone, and one that exists just so counts as created.
+    /// Creates up to [`MAX_CREATED_FSMS`](crate::MAX_CREATED_FSMS) fsms with the same specification in one tenant, such
+    /// as `default`. `names` must not include the tenant.
+    ///
+    /// Each fsm succeeds or fails independently. An existing fsm with the same specification counts as created.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. The first batch needs all nodes up.
+    /// See [`ClientError`]. All nodes must be reachable the first time that a cluster creates fsms in bulk.
     pub async fn create_fsms(
         &self,
         tenant: &str,
@@ -55,7 +57,7 @@ impl Client {
             .await
     }
 
-    /// Says where the replicas of an fsm are.
+    /// Returns the locations of an fsm's replicas.
     ///
     /// # Errors
     ///
@@ -64,7 +66,7 @@ impl Client {
         self.get(fsm_path(name, "/replicas")?).await
     }
 
-    /// Gives an fsm a number of replicas, whose nodes the cluster chooses. Returns when that is recorded.
+    /// Sets an fsm's replica count, and returns once the count is recorded. The cluster chooses the nodes.
     ///
     /// # Errors
     ///
@@ -75,7 +77,7 @@ impl Client {
             .await
     }
 
-    /// Lists the rules for replicas, how many each node has, and which move.
+    /// Returns the placement rules, the number of replicas on each node, and the moves in progress.
     ///
     /// # Errors
     ///
@@ -84,7 +86,7 @@ impl Client {
         self.get("/v1/placement".into()).await
     }
 
-    /// Replaces the cluster's rule, and the time for which a node may be down before its replicas are replaced.
+    /// Sets the cluster's replica rule, and how long a node may be down before its replicas are replaced.
     ///
     /// # Errors
     ///
@@ -99,7 +101,7 @@ impl Client {
             .await
     }
 
-    /// Replaces the rule of a tenant. With an empty one, it goes by the cluster's.
+    /// Sets a tenant's replica rule. With an empty rule, the tenant uses the cluster's rule.
     ///
     /// # Errors
     ///
@@ -113,7 +115,7 @@ impl Client {
             .await
     }
 
-    /// Sends the fields of two values as one object, in a request that may be repeated and may take long.
+    /// Sends the fields of two values as one JSON object, in an idempotent, long-running request.
     async fn send_merged<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -129,7 +131,7 @@ impl Client {
 }
 
 pub(super) fn tenant_path(tenant: &str) -> Result<String, ClientError> {
-    // A tenant is named like an fsm.
+    // Tenant names follow the same rules as fsm names.
     check_fsm_name(tenant).map_err(|it| ClientError::Request(it.to_string()))?;
     Ok(format!("/v1/tenants/{tenant}"))
 }

@@ -1,4 +1,4 @@
-//! The connections of HTTP, of which a firewall may forget the idle ones without a word.
+//! The HTTP connection pool. Allows for firewalls that silently drop idle connections.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -32,12 +32,13 @@ impl Pool {
         self.kept().request(request)
     }
 
-    /// By a new connection, for a request that has no second attempt to make up for a dead one.
+    /// Sends a request on a new connection. Use this if the request cannot be retried after a pooled connection fails.
     pub(super) fn request_anew(&self, request: Request<Body>) -> ResponseFuture {
         keeping(&self.connector, 0).request(request)
     }
 
-    /// After a connection has given no answer: the others may be as dead, and each would cost an attempt.
+    /// Closes all idle connections. After one connection fails, the others may be dead too, and each would waste an
+    /// attempt.
     pub(super) fn drop_idle(&self) {
         *self.kept() = keeping(&self.connector, MAX_IDLE_PER_ENDPOINT);
     }

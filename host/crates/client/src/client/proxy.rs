@@ -1,4 +1,4 @@
-//! What a proxy in front of a node answers by itself, and how a plugin gets past its limit on bodies.
+//! Handles error responses from reverse proxies, and uploads plugins in parts if a proxy limits the body size.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use super::send::Call;
 use super::tries::Failed;
 use crate::{AttemptError, ClientError, Code, DigestHex, PluginInfo, Problem};
 
-/// The largest body that nginx takes unless it is told otherwise.
+/// The default request body limit of nginx, in bytes.
 pub const PROXY_BODY_BYTES: usize = 1 << 20;
 
 const TOO_LARGE: &str = "a proxy in front of the node takes no body of this size";
 
-/// An error that is no problem document, and so not a node's.
+/// Classifies an error response that is not a problem document, and therefore did not come from a node.
 pub(super) fn failed(status: StatusCode, attempt: AttemptError) -> Failed {
     match status {
         StatusCode::PAYLOAD_TOO_LARGE => Failed::Problem(Box::new(Problem {
             hint: Some("raise its limit; that of nginx is `client_max_body_size`".into()),
             ..Problem::new(Code::TooLarge, TOO_LARGE)
         })),
-        // The node may have got the request.
+        // The node may have received the request.
         StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {
             Failed::Lost(attempt)
         }
@@ -32,7 +32,7 @@ pub(super) fn failed(status: StatusCode, attempt: AttemptError) -> Failed {
 }
 
 impl Client {
-    /// In one request if it gets through, otherwise in parts.
+    /// Uploads a plugin in one request, or in parts if a proxy rejects the size.
     pub(super) async fn upload(
         &self,
         plugin: Bytes,
@@ -69,7 +69,7 @@ impl Client {
                 Bytes::new(),
             );
             match self.send(&end).await {
-                // The proxy gave up while it was compiled, and the node has let the parts go since.
+                // The proxy timed out during compilation, and the node has since discarded the parts.
                 Err(error) if may_repeat && error.code() == Some(Code::Conflict) => {
                     may_repeat = false
                 }

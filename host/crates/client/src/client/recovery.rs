@@ -21,9 +21,10 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Continues an fsm that has lost its majority from its best surviving replica, and returns when it serves.
+    /// Recovers an fsm that has lost its majority from its best surviving replica, and waits until the fsm is ready.
     ///
-    /// The removal of the lost nodes must have begun, and becomes final. Commands that only they had stored are lost.
+    /// Start the removal of the lost nodes first. The recovery makes that removal permanent, and loses any commands
+    /// that only those nodes had stored.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! What the nodes run, and the end of access without a token.
+//! Requests for node releases, cluster features, and enabling authentication.
 
 use http::Method;
 
@@ -7,7 +7,7 @@ use super::{Call, Client, ClientError};
 use crate::releases::{EnableTokens, Releases, TokensEnabled};
 
 impl Client {
-    /// Looks up which release each node runs, and which features are in use. Nodes of version 0.1.0 answer `not-found`.
+    /// Returns each node's release and the enabled features. Nodes of version 0.1.0 return `not-found`.
     ///
     /// # Errors
     ///
@@ -16,8 +16,8 @@ impl Client {
         self.get("/v1/releases".into()).await
     }
 
-    /// Brings a feature into use that an upgraded cluster takes up only when it is told to, such as `timer-order`. No node
-    /// can go back to an earlier release afterwards.
+    /// Enables a feature that upgraded clusters do not enable automatically, such as `timer-order`. Afterwards, nodes
+    /// cannot be downgraded to a release without the feature.
     ///
     /// # Errors
     ///
@@ -28,8 +28,9 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Makes `token` the first admin of a cluster that has no tokens. From then on every request needs one, for good.
-    /// Keep the token before you call this. If the answer is lost, a client that has the token may call it again.
+    /// Permanently enables authentication in a cluster without tokens, with `token` as the first admin token.
+    ///
+    /// Save the token before calling this method. If the response is lost, retry with a client that uses the token.
     ///
     /// # Errors
     ///

@@ -1,20 +1,20 @@
-//! Files and variables as people save them (docs/reference/configuration.md).
+//! Reads user-edited files and environment variables, tolerating common encodings and stray whitespace.
 
 use std::path::Path;
 use std::{env, fs, io};
 
-/// None if it is empty.
+/// Returns the trimmed value of an environment variable, or `None` if the variable is unset or empty.
 pub(super) fn variable(name: &str) -> Option<String> {
     let value = env::var(name).ok()?;
     Some(trimmed(&value).to_owned()).filter(|it| !it.is_empty())
 }
 
-/// Without what a value brings along from the file that it was in.
+/// Trims whitespace, byte order marks and zero-width spaces, which values copied from files often include.
 pub(super) fn trimmed(value: &str) -> &str {
     value.trim_matches(|it: char| it.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&it))
 }
 
-/// Without marks, and with lines that end in LF and not in blanks.
+/// Reads a text file. Removes byte order marks and trailing whitespace, and converts line endings to LF.
 pub(super) fn read(file: &Path) -> io::Result<String> {
     let wrong = || {
         io::Error::new(
@@ -28,7 +28,8 @@ pub(super) fn read(file: &Path) -> io::Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// UTF-16 and UTF-32 are known by their marks, or by the zero bytes of a first letter.
+/// Decodes UTF-8, UTF-16 or UTF-32. Detects the encoding from a byte order mark or from zero bytes in the first
+/// character.
 fn narrowed(bytes: Vec<u8>) -> Option<String> {
     let is_big_endian = matches!(bytes[..], [0 | 0xfe, ..]);
     let add = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);

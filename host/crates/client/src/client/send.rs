@@ -1,4 +1,4 @@
-//! Sending a request by HTTP.
+//! Sends HTTP requests, with retries, and parses their responses.
 
 use std::time::Duration;
 
@@ -18,20 +18,21 @@ use super::waiter::WAIT_SLICE;
 use super::{Client, Inner, header_number};
 use crate::{AttemptError, ClientError, Endpoint, Outcome, Problem, header};
 
-/// Largest reply taken.
+/// The maximum size of a response.
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// The most that a node waits for one request.
+/// The maximum timeout or wait time that a node accepts for a request.
 const LONGEST_HOLD: Duration = Duration::from_secs(600);
 
-/// A node has failed if its caller gives up after so long. Callers with less time than an attempt would never leave it.
+/// An attempt that is cancelled after this long counts as a failure of its endpoint. Otherwise, a caller whose own
+/// timeout is shorter than an attempt would never fail over from a hung node.
 const TOO_SLOW: Duration = Duration::from_millis(50);
 
-/// An attempt on its way, which its caller may drop.
+/// A guard that fails over to the next endpoint if the caller cancels a slow attempt.
 struct Unanswered<'a> {
     client: &'a Inner,
     at: usize,
-    /// None if the node is not to blame for the time.
+    /// The attempt's start time, or `None` if a cancellation should not cause a failover.
     since: Option<Instant>,
 }
 
@@ -59,22 +60,23 @@ pub(super) struct Call {
     pub(super) body: Bytes,
     /// The fsm whose leader should get the request.
     pub(super) fsm: Option<String>,
-    /// Whether sending it twice is the same as sending it once.
+    /// Whether the request is idempotent.
     pub(super) repeatable: bool,
-    /// Whether a node works at it for long, and another one would begin again: an attempt may take all the time.
+    /// Whether the request is long-running. One attempt may then use the whole timeout, because another node would have
+    /// to restart the work.
     pub(super) long: bool,
-    /// Its limit grows with a file, and may be more than a node can be told.
+    /// Whether the timeout scales with a file's size, and may exceed the maximum that a node accepts in a header.
     pub(super) is_sized: bool,
     /// Whether the request only reads.
     pub(super) read_only: bool,
-    /// Until then a node may hold it on purpose.
+    /// The time until which the node may delay its response, as in a long poll.
     pub(super) held_until: Option<Instant>,
-    /// Until then it is repeated, whatever its limit.
+    /// The time until which retries continue, even after the timeout.
     pub(super) waits_until: Option<Instant>,
     pub(super) on_progress: Option<OnProgress>,
 }
 
-/// The reply to a successful request.
+/// The response to a successful request.
 #[derive(Debug)]
 pub(crate) struct Reply {
     endpoint: Endpoint,
@@ -118,7 +120,7 @@ impl Call {
         self.set_header("content-type", "application/json")
     }
 
-    /// An idempotency key, which makes it repeatable.
+    /// Sets the idempotency key, which makes the request safe to retry.
     pub(super) fn set_key(&mut self, key: &str) -> Result<(), ClientError> {
         let visible = key.bytes().all(|b| b.is_ascii_graphic());
         if key.is_empty() || key.len() > header::MAX_KEY_BYTES || !visible {
@@ -138,7 +140,7 @@ impl Call {
         tries
     }
 
-    /// How long the node is asked to hold the request.
+    /// Returns the duration for the `Coracle-Wait` header.
     fn held(&self) -> Option<Duration> {
         self.held_until
             .map(|until| LONGEST_HOLD.min(until - Instant::now()))
@@ -180,7 +182,7 @@ impl Client {
         }
     }
 
-    /// One attempt at a read whose answer is too long to be held.
+    /// Sends a read-only request without retries, and returns the body as a stream.
     pub(super) async fn open(&self, call: &Call) -> Result<Incoming, ClientError> {
         let endpoint = self.inner.links.endpoint(self.inner.current());
         let silent = |reason: String| {
@@ -204,7 +206,7 @@ impl Client {
         answer.map_err(|_| silent(format!("no answer within {:.1?}", call.limit)))?
     }
 
-    /// Says who asks.
+    /// Adds the `Authorization` header, if the client has a token.
     pub(super) fn sign(&self, request: &mut Request<Body>) {
         if let Some(authorization) = &self.inner.authorization {
             let headers = request.headers_mut();
@@ -227,8 +229,8 @@ impl Client {
         self.sign(&mut request);
         let (inner, mut held) = (&self.inner, call.held().unwrap_or_default());
         if inner.retries {
-            // A node uses a key up with "not yet" when its time is over. So it is told all of the time, and left after a
-            // slice of it, in case it is gone.
+            // When its wait expires, the node records "not yet" under the idempotency key. The header therefore has the
+            // full wait time, but the client retries sooner in case the node has failed.
             held = held.min(WAIT_SLICE);
         }
         let exchange = async {
@@ -248,7 +250,7 @@ impl Client {
                 .iter()
                 .any(|it| response.headers().contains_key(it));
             let mut received = receive(endpoint, response).await;
-            // A proxy, which puts its name to an answer as no node does, may have sent a command to another node before.
+            // Only proxies set `Server` or `Via`. A proxy may already have sent the command to another node.
             if let Err(Failed::Problem(problem)) = &mut received
                 && problem.retryable
                 && is_relayed
@@ -295,7 +297,7 @@ fn request(call: &Call, endpoint: &Endpoint, limit: Duration) -> Result<Request<
 }
 
 pub(super) fn set_time(request: &mut Request<Body>, name: &'static str, time: Duration) {
-    // Digits and letters always are a value.
+    // Digits and letters always form a valid header value.
     if let Ok(value) = HeaderValue::from_str(&format!("{}ms", time.as_millis().max(1))) {
         request
             .headers_mut()
@@ -335,7 +337,7 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
             }),
         });
     }
-    // A probe that is not ready answers 503 with a body of its own.
+    // A failed readiness probe returns 503 with an ordinary JSON body.
     let is_json = media_type.is_some_and(|it| it.starts_with("application/json"));
     let probe = parts.status == StatusCode::SERVICE_UNAVAILABLE && is_json;
     if !parts.status.is_success() && !probe {
@@ -372,7 +374,7 @@ impl Reply {
 #[path = "../../../../../tests/fuzz/entries/reply.rs"]
 pub(crate) mod fuzzing;
 
-/// An error with its causes, which hyper keeps apart.
+/// Formats an error with its sources, which hyper's messages omit.
 pub(super) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

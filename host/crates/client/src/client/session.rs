@@ -1,4 +1,4 @@
-//! Sessions: any number of commands in their order, each exactly once.
+//! Sessions, which apply a stream of commands in order and exactly once each.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -12,18 +12,18 @@ use super::Client;
 use super::native::{Commands, Job, Queue, open};
 use crate::{Applied, ClientError, QueryOptions, SessionId, check_fsm_name};
 
-/// Bytes of commands that are taken from a stream and have no answer yet.
+/// The total size of unanswered commands at which a session stops reading its input stream.
 const WINDOW_BYTES: usize = 8 << 20;
 
-/// Settings of a [`Session`].
+/// The options of a [`Session`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionOptions {
-    /// Nothing is applied after a command that is refused or fails. Default off, which is faster.
+    /// Whether to stop at the first command that is refused or fails. The default is `false`, which is faster.
     pub strict: bool,
-    /// The most commands that have no answer yet. Default 4096.
+    /// The maximum number of unanswered commands. The default is 4096.
     pub window: u16,
-    /// Goes on with this session. It must get the same commands again, from the first one on. Those that had their turn
-    /// are not applied again: they come back as replayed, or as [`ClientError::Forgotten`].
+    /// The session to resume. The caller must supply the same commands again, starting with the first. Commands that
+    /// were already processed are not applied again: they return a replayed result or [`ClientError::Forgotten`].
     pub resume: Option<SessionId>,
 }
 
@@ -37,7 +37,8 @@ impl Default for SessionOptions {
     }
 }
 
-/// Applies commands in their order and each exactly once, also when the leader changes. Thousands are on their way at once.
+/// Applies commands in order and exactly once each, even across leader changes. Commands are pipelined, so thousands
+/// can be in flight.
 ///
 /// ```no_run
 /// # async fn example(client: coracle_client::Client) -> Result<(), coracle_client::ClientError> {
@@ -60,7 +61,7 @@ pub struct Session {
 }
 
 impl Client {
-    /// Begins a session with an fsm, or goes on with one.
+    /// Opens or resumes a session with an fsm.
     ///
     /// # Errors
     ///
@@ -85,14 +86,18 @@ impl Client {
 }
 
 impl Session {
-    /// The name by which it can be resumed. There is none behind a proxy for HTTP, or while a node of the cluster is too
-    /// old: then each command waits for the answer to the one before.
+    /// Returns the id for resuming the session.
+    ///
+    /// Returns `None` behind an HTTP proxy, or if any node's release lacks sessions. Commands are then sent one at a
+    /// time.
     pub fn id(&self) -> Option<SessionId> {
         self.id
     }
 
-    /// Applies the commands, and gives one answer for each, in their order. The answers end early, with an error, if the
-    /// session cannot go on. If that error's outcome is unknown, so is that of the commands behind it.
+    /// Applies the commands and yields one result per command, in order.
+    ///
+    /// If the session cannot continue, the stream ends early with an error. If that error's outcome is unknown, the
+    /// outcomes of later commands are also unknown.
     pub fn apply(
         self,
         commands: impl Stream<Item = Bytes>,
@@ -125,7 +130,7 @@ impl Session {
         let window = usize::from(self.options.window.max(1));
         let (lane, queue) = Queue::new(window);
         let task = Commands::new(&self.client.inner, &self.fsm, queue).ordered(id, self.options);
-        // Nothing more is sent once the answers are dropped.
+        // Dropping the result stream aborts the task, so that no more commands are sent.
         let mut running = tokio::task::JoinSet::new();
         running.spawn(task.run());
         let mut commands = Box::pin(commands.fuse());
@@ -138,7 +143,8 @@ impl Session {
             {
                 let size = command.len();
                 let (job, told) = Job::new(command, QueryOptions::default(), Instant::now());
-                // There is room for the whole window. If the lane has ended, an earlier answer says why.
+                // The queue holds a full window, so this fails only if the task has stopped. An earlier result reports
+                // why.
                 let _ = lane.try_send(job);
                 waiting.push_back((told, size));
                 bytes += size;
@@ -159,7 +165,7 @@ impl Session {
     }
 }
 
-/// Whether an error is the answer of one command, after which the next one has its turn.
+/// Returns whether `error` affects only one command, so that the session can continue.
 fn goes_on_after(error: &ClientError, strict: bool) -> bool {
     match error {
         ClientError::Problem(problem) => !strict && problem.index.is_some(),

@@ -1,4 +1,4 @@
-//! The commands that were slow.
+//! The request and types for the slow command log.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,8 @@ use super::Client;
 use crate::{ClientError, check_fsm_name};
 
 impl Client {
-    /// The latest slow commands of one fsm, or of all that the caller may read, from all nodes. Needs no leader.
+    /// Returns recent slow commands from all nodes, for one fsm or for all that the caller may read. Works without a
+    /// leader.
     ///
     /// # Errors
     ///
@@ -26,60 +27,60 @@ impl Client {
     }
 }
 
-/// Reply to `GET /v1/slow`.
+/// Response to `GET /v1/slow`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SlowCommands {
-    /// `metrics.slow_command_ms` of the asked node; with 0 it records nothing.
+    /// The responding node's `metrics.slow_command_ms` setting. 0 disables recording.
     pub threshold_ms: u64,
-    /// The nodes whose records are missing: they have not answered, or run an older release.
+    /// The nodes whose records are missing because they did not respond or run an older release.
     pub missing: Vec<u64>,
-    /// The newest first.
+    /// The slow commands, newest first.
     pub commands: Vec<SlowCommand>,
 }
 
-/// A command whose client has waited for longer than the threshold.
+/// A command whose latency exceeded the slow command threshold.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SlowCommand {
-    /// When it ended, in milliseconds since 1970.
+    /// The completion time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// The node that its client has asked.
+    /// The node that received the request.
     pub node: u64,
-    /// Its fsm.
+    /// The name of the fsm.
     pub fsm: String,
-    /// Its method, if the fsm has methods.
+    /// The name of the method, if the fsm has methods.
     pub method: Option<String>,
-    /// Who has sent it.
+    /// The principal that sent the command.
     pub principal: String,
-    /// More than 1 for neighbours in a batch that have the same method and outcome.
+    /// The number of commands in this record. Adjacent commands in a batch with the same method and outcome are merged.
     pub count: u64,
-    /// Its log index, if the client was told one.
+    /// The command's log index, if the response included one.
     pub index: Option<u64>,
-    /// `ok`, or the code of its problem.
+    /// `ok` or an error code.
     pub outcome: String,
-    /// From its admission to its answer.
+    /// The time from the admission of the request to the response.
     pub total_ms: f64,
-    /// Where that time went; none without an index, for a repeated outcome, or if the leader cannot say.
+    /// A breakdown of `total_ms`. Absent if there is no index, the result was replayed, or the leader has no timings.
     pub entry: Option<SlowEntry>,
 }
 
-/// The log entry of a slow command. The four times add up to the command's.
+/// The timings of a slow command's log entry. The four durations add up to the command's `total_ms`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SlowEntry {
-    /// The node that has measured it.
+    /// The leader that measured the timings.
     pub leader: u64,
-    /// The commands in it, which share its fuel and its time in the guest.
+    /// The number of commands in the entry. `fuel` and `guest_ms` are totals for these commands.
     pub commands: u64,
-    /// The fuel that they have used.
+    /// The fuel that the entry's commands used.
     pub fuel: u64,
-    /// Waiting for a leader, a quota, a thread or earlier entries, and the way to the leader and back.
+    /// The time spent waiting for a leader, a quota, a thread or earlier entries, plus the round trip to the leader.
     pub queue_ms: f64,
-    /// Until it was on the leader's disk.
+    /// The time to write the entry to the leader's disk.
     pub log_ms: f64,
-    /// From then until a majority had it.
+    /// The additional time until a majority had stored the entry.
     pub quorum_ms: f64,
-    /// Applying it, which includes waking or rebuilding the guest.
+    /// The time to apply the entry, including waking or rebuilding the plugin instance.
     pub guest_ms: f64,
 }

@@ -1,5 +1,5 @@
-//! Snapshots: taken, fetched and uploaded in parts, because they may be larger than the memory. Uploads go to their former
-//! path, which nodes of every release serve.
+//! Requests to download, upload and restore snapshots. Transfers use parts, because a snapshot may not fit in memory.
+//! Uploads use the old path `/v1/images`, which every release serves.
 
 use bytes::Bytes;
 use http::Method;
@@ -13,7 +13,7 @@ use crate::snapshots::{
 use crate::{CreateFsm, DigestHex, FsmInfo, Removed, time_for_bytes};
 
 impl Client {
-    /// Lists the snapshots of an fsm that the first node that answers has.
+    /// Lists an fsm's snapshots on the first node that responds.
     ///
     /// # Errors
     ///
@@ -22,12 +22,13 @@ impl Client {
         self.get(fsm_path(fsm, "/snapshots")?).await
     }
 
-    /// The file that a listed snapshot is downloaded as. With tables it may have another length and digest, and the node
-    /// then takes a while to write it.
+    /// Returns the size and digest of the file that downloading `listed` produces.
+    ///
+    /// For an fsm with tables, these may differ from the listed values, and the node needs time to write the file.
     ///
     /// # Errors
     ///
-    /// As of [`snapshot_part`](Self::snapshot_part).
+    /// As for [`snapshot_part`](Self::snapshot_part).
     pub async fn snapshot_file(
         &self,
         fsm: &str,
@@ -41,7 +42,7 @@ impl Client {
         let text = |name| headers.get(name)?.to_str().ok();
         let digest = text("etag").and_then(|it| it.split('"').nth(1)?.parse().ok());
         let bytes = text("content-range").and_then(|it| it.split_once('/')?.1.parse().ok());
-        // If a proxy has dropped them, the node still refuses the parts of another file.
+        // A proxy may strip these headers. The fallback is safe, because the node rejects parts with a wrong digest.
         let (digest, bytes) = digest.zip(bytes).unwrap_or((listed.digest, listed.bytes));
         Ok(SnapshotInfo {
             bytes,
@@ -50,11 +51,12 @@ impl Client {
         })
     }
 
-    /// Fetches a part of [the file of a snapshot](Self::snapshot_file), from `offset`; empty at its end.
+    /// Fetches the part of a [snapshot file](Self::snapshot_file) that starts at `offset`. Returns no bytes at the end
+    /// of the file.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `NotFound` if the node does not keep the snapshot any more.
+    /// See [`ClientError`]; `NotFound` if the node has deleted the snapshot.
     pub async fn snapshot_part(
         &self,
         fsm: &str,
@@ -74,17 +76,19 @@ impl Client {
         Ok(self.send(&call).await?.body)
     }
 
-    /// Fetches committed entries of an fsm's log, recorded as `coracle log --save` keeps them: from this one on, or
-    /// from the first that the node still has if it is 0. As many as the node sends at once; none at the end.
+    /// Fetches a page of committed log entries in the format of `coracle log --save`.
+    ///
+    /// The page starts at the index `from`, or at the oldest retained entry if `from` is 0. The node chooses the page
+    /// size, and returns no entries at the end of the log.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `NotFound` if the node does not have that entry any more.
+    /// See [`ClientError`]; `NotFound` if the node no longer has the entry `from`.
     pub async fn entries(&self, fsm: &str, from: u64) -> Result<Bytes, ClientError> {
         self.fetch(fsm_path(fsm, &format!("/log/{from}"))?).await
     }
 
-    /// Fetches the component of a plugin.
+    /// Downloads a plugin's WebAssembly component.
     ///
     /// # Errors
     ///
@@ -100,7 +104,7 @@ impl Client {
         Ok(self.send(&call).await?.body)
     }
 
-    /// Uploads a part of a saved snapshot. The digest in its trailer names the upload.
+    /// Uploads a part of a snapshot file. `upload` is the digest in the file's trailer.
     ///
     /// # Errors
     ///
@@ -127,7 +131,8 @@ impl Client {
         self.finish_upload_sized(upload, 0).await
     }
 
-    /// Like [`finish_upload`](Self::finish_upload), with [more time](time_for_bytes) for an upload of so many bytes.
+    /// Like [`finish_upload`](Self::finish_upload), but [extends the timeout](time_for_bytes) for an upload of size
+    /// `bytes`.
     ///
     /// # Errors
     ///
@@ -142,14 +147,16 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Like [`create_fsm`](Self::create_fsm), for an fsm into which a snapshot is to be [restored](Self::restore): its log
-    /// begins above `index`, so that fencing tokens go on growing. Give the snapshot's [index](SnapshotInfo::index), or the
-    /// highest one that may have been handed out since.
+    /// Creates an fsm whose log starts above `index`, so that fencing tokens keep increasing after a
+    /// [restore](Self::restore).
+    ///
+    /// Pass the snapshot's [index](SnapshotInfo::index), or the highest index that the original fsm may have issued
+    /// since.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. Nothing is created while a node of an earlier release is in the cluster: `Conflict`, or
-    /// `BadRequest` from that node itself.
+    /// See [`ClientError`]. Fails while any node runs a release without this option: with `BadRequest` from such a
+    /// node, and with `Conflict` from other nodes.
     pub async fn create_fsm_above(
         &self,
         name: &str,
@@ -159,12 +166,13 @@ impl Client {
         self.create_above(name, spec, index, false).await
     }
 
-    /// Like [`create_fsm_above`](Self::create_fsm_above), and the fsm serves nothing until a [restore](Self::restore) has given
-    /// it its state. So no client can come between.
+    /// Like [`create_fsm_above`](Self::create_fsm_above), but the fsm serves no requests until it is
+    /// [restored](Self::restore). Clients therefore cannot use the empty state.
     ///
     /// # Errors
     ///
-    /// As for [`create_fsm_above`](Self::create_fsm_above). The first such fsm needs all nodes up.
+    /// As for [`create_fsm_above`](Self::create_fsm_above). All nodes must be reachable the first time that a cluster
+    /// uses this option.
     pub async fn create_fsm_for_restore(
         &self,
         name: &str,
@@ -186,7 +194,7 @@ impl Client {
             #[serde(flatten)]
             spec: &'a CreateFsm,
             index_above: u64,
-            /// Earlier releases refuse the field.
+            /// Omitted if false, because earlier releases reject the field.
             #[serde(skip_serializing_if = "std::ops::Not::not")]
             for_restore: bool,
         }
@@ -202,7 +210,7 @@ impl Client {
             .await
     }
 
-    /// Replaces the state of an fsm by that of an upload; returns when the leader has done it.
+    /// Replaces an fsm's state with an uploaded snapshot, and waits until the leader has restored it.
     ///
     /// # Errors
     ///
@@ -211,7 +219,7 @@ impl Client {
         self.restore_sized(fsm, restore, 0).await
     }
 
-    /// Like [`restore`](Self::restore), with [more time](time_for_bytes) for an upload of so many bytes.
+    /// Like [`restore`](Self::restore), but [extends the timeout](time_for_bytes) for an upload of size `bytes`.
     ///
     /// # Errors
     ///
@@ -227,11 +235,11 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Removes an fsm that was [created for a restore](Self::create_fsm_for_restore), unless one has given it a state.
+    /// Removes an fsm that was [created for a restore](Self::create_fsm_for_restore) and has not been restored yet.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]. `Conflict` if it has a state or links, or a node runs an earlier release.
+    /// See [`ClientError`]; `Conflict` if the fsm has a state or links, or a node runs an earlier release.
     pub async fn cancel_restore(&self, fsm: &str) -> Result<Removed, ClientError> {
         self.remove_at(fsm, "/restore").await
     }

@@ -1,4 +1,4 @@
-//! Tenants.
+//! Requests for tenants, their quotas and their trusted signers.
 
 use http::Method;
 
@@ -7,7 +7,7 @@ use super::{Client, ClientError};
 use crate::tenants::{RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 
 impl Client {
-    /// Gives a tenant quotas instead of those it had; creates it if there is none.
+    /// Replaces a tenant's quotas, creating the tenant if necessary.
     ///
     /// # Errors
     ///
@@ -21,7 +21,7 @@ impl Client {
             .await
     }
 
-    /// Creates a tenant without quotas, with the identity that it has in a backup.
+    /// Creates a tenant without quotas, using the identity recorded in a backup.
     ///
     /// # Errors
     ///
@@ -35,7 +35,7 @@ impl Client {
             .await
     }
 
-    /// Chooses whose signature a tenant wants on its plugins.
+    /// Sets the public keys that a tenant trusts to sign its plugins.
     ///
     /// # Errors
     ///
@@ -67,7 +67,7 @@ impl Client {
         self.get("/v1/tenants".into()).await
     }
 
-    /// Removes a tenant that has no fsm, with its access tokens.
+    /// Removes a tenant and its access tokens. The tenant must have no fsms.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The ways back from clocks that were wrong.
+//! Requests for recovering from incorrect clocks.
 
 use http::Method;
 
@@ -7,7 +7,7 @@ use super::{Client, ClientError};
 use crate::time::{ClocksAccepted, Rewound};
 
 impl Client {
-    /// Has every node that holds a jump of its clock back go by that clock.
+    /// Confirms that a clock jump was correct, so that nodes which were ignoring the jump use the new time.
     ///
     /// # Errors
     ///
@@ -18,8 +18,8 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Brings back the time of every group that is ahead of the clocks. Their machines see time run backwards, and tokens
-    /// that had ended by the later time are gone.
+    /// Sets back the time of every group that is ahead of the nodes' clocks. The affected fsms see time move backwards.
+    /// Tokens that had expired by the later time do not become valid again.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The attempts of one request: as many as its rules and its time allow.
+//! Tracks the attempts of one request, and decides whether and when to retry.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,32 +9,33 @@ use super::Inner;
 use crate::policy::{self, Failure, Next};
 use crate::{AttemptError, ClientError, Outcome, Problem};
 
-/// First and longest pause between attempts.
+/// The initial and maximum delay between attempts.
 pub(super) const BACKOFF: (Duration, Duration) =
     (Duration::from_millis(20), Duration::from_millis(500));
-/// An attempt that may be repeated elsewhere gets this share of the time, but not less than
-/// [`MIN_ATTEMPT`]: a node that hangs must not use it all up.
+/// An attempt that can be retried gets the timeout divided by this number, but at least [`MIN_ATTEMPT`]. A hung node
+/// therefore cannot use up the whole timeout.
 const ATTEMPT_SHARE: u32 = 3;
 const MIN_ATTEMPT: Duration = Duration::from_secs(1);
-/// The node is told to give up this much before the client does, so that its answer arrives.
+/// How long the client waits beyond the timeout that it sends to the node, so that the node's error can arrive.
 pub(super) const GRACE: Duration = Duration::from_millis(500);
-/// How long to go round endpoints that all refuse to connect: nodes that restart together are back
-/// by then, and who named the wrong ones is told soon.
+/// How long to retry while all endpoints refuse connections. This covers a simultaneous restart of the nodes, but still
+/// reports wrong addresses promptly.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Attempts kept for the error message.
+/// The maximum number of attempts listed in an error.
 const MAX_ATTEMPTS_REPORTED: usize = 8;
 
-/// With a wait, this stays below the ten minutes that a node allows.
+/// The maximum timeout for starting a watch or wait. Together with the wait, this stays below a node's ten-minute
+/// limit.
 const MAX_BEGIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Inner {
-    /// The time that a node gets to begin a watch or a wait.
+    /// Returns the timeout for starting a watch or wait on a node.
     pub(super) fn time_to_begin(&self) -> Duration {
         (self.timeout / ATTEMPT_SHARE).clamp(MIN_ATTEMPT, MAX_BEGIN_TIMEOUT)
     }
 }
 
-/// How an attempt ended without success.
+/// The reason why an attempt failed.
 #[derive(Debug, Clone)]
 pub(super) enum Failed {
     NotSent(AttemptError),
@@ -44,7 +45,7 @@ pub(super) enum Failed {
 }
 
 impl Failed {
-    /// Whether the request may have had its effect.
+    /// Returns whether the request may have been applied despite the failure.
     pub(super) fn leaves_doubt(&self) -> bool {
         match self {
             Self::NotSent(_) => false,
@@ -54,7 +55,7 @@ impl Failed {
     }
 }
 
-/// The attempts so far.
+/// The retry state of one request.
 pub(super) struct Tries<'a> {
     client: &'a Inner,
     began: Instant,
@@ -63,18 +64,18 @@ pub(super) struct Tries<'a> {
     attempted: Instant,
     pause: Duration,
     attempts: Vec<AttemptError>,
-    /// Consecutive endpoints that took no connection.
+    /// The number of consecutive connection failures.
     unreachable: usize,
     failures: usize,
-    /// Until then it gets more time whenever its own is up.
+    /// The end of the caller's wait. Until this time, an expired deadline is extended.
     pub(super) waits_until: Option<Instant>,
-    /// The request has got more time for the sake of a wait.
+    /// Whether the deadline has been extended because of `waits_until`.
     pub(super) is_prolonged: bool,
-    /// An earlier attempt may have been applied.
+    /// Whether an earlier attempt may have been applied.
     pub(super) in_doubt: bool,
-    /// Whether sending it twice is the same as sending it once.
+    /// Whether the request is idempotent.
     pub(super) repeatable: bool,
-    /// Whether an attempt may take all the time.
+    /// Whether a single attempt may use the whole remaining timeout.
     pub(super) long: bool,
     pub(super) read_only: bool,
 }
@@ -100,16 +101,16 @@ impl<'a> Tries<'a> {
         }
     }
 
-    /// A part of the request has succeeded, and the rest has time until then.
+    /// Resets the deadline and the backoff after part of the request has succeeded.
     pub(super) fn go_on_until(&mut self, deadline: Instant) {
         (self.began, self.deadline, self.pause) = (Instant::now(), deadline, BACKOFF.0);
     }
 
-    /// The time for the next attempt.
+    /// Returns the timeout for the next attempt.
     pub(super) fn limit(&self) -> Duration {
         let remaining = self.deadline - Instant::now();
         let may_move = self.repeatable && !self.long && self.client.retries;
-        // With one endpoint, too, a connection that was kept may be dead, while a new one works.
+        // Reserve time for a retry even with one endpoint: a reused connection may be dead while a new one works.
         let links = &self.client.links;
         match may_move && (links.count() > 1 || self.failures == 0 && links.has_answered()) {
             true => remaining.min(((self.deadline - self.began) / ATTEMPT_SHARE).max(MIN_ATTEMPT)),
@@ -117,13 +118,15 @@ impl<'a> Tries<'a> {
         }
     }
 
-    /// The attempt at this endpoint has failed. Returns when it is time for the next one, or with what the caller is told.
+    /// Handles a failed attempt at the endpoint with index `at`. Sleeps until the next attempt is due, or returns the
+    /// final error.
     pub(super) async fn again(&mut self, at: usize, failed: Failed) -> Result<(), ClientError> {
         let (next, problem) = self.judge(at, failed)?;
         if problem.as_ref().is_none_or(|it| it.retryable) {
-            // Also if no time is left, or the next request would go to the same leader.
+            // Record the failure even if no retry follows, or the next request would go to the same leader.
             self.client.links.shun(at);
         }
+        // After every endpoint has refused a connection, give up early instead of waiting for the deadline.
         let nobody = self.unreachable >= self.client.links.count();
         let exhausted =
             nobody && (!self.client.retries || self.began.elapsed() >= UNREACHABLE_TIMEOUT);
@@ -131,12 +134,14 @@ impl<'a> Tries<'a> {
             self.unreachable = 0;
         }
         self.failures += 1;
+        // Try each endpoint once without delay. Back off after that, or if a node returned a retryable error.
         let wait =
             match next == Next::Backoff || nobody || self.failures > self.client.links.count() {
                 true => self.pause,
                 false => Duration::ZERO,
             };
-        // An attempt that runs out of time would turn a node's clear answer into doubt.
+        // Retry a long-running request only if there is time to finish. A timeout would replace the node's definite
+        // error with an unknown outcome.
         let needed = match self.long && problem.is_some() && !self.in_doubt {
             true => 2 * self.attempted.elapsed() + GRACE,
             false => Duration::ZERO,
@@ -147,6 +152,7 @@ impl<'a> Tries<'a> {
             return Err(self.give_up(problem));
         }
         if exhausted || too_late {
+            // The caller is still waiting on "not yet", so start a new timeout period.
             self.began = Instant::now() + wait;
             (self.deadline, self.is_prolonged) = (self.began + self.client.timeout, true);
         }
@@ -157,7 +163,7 @@ impl<'a> Tries<'a> {
         Ok(())
     }
 
-    /// Adds a failure to the history and decides what comes next.
+    /// Records a failure, and returns the next action and the node's error, if any.
     pub(super) fn judge(
         &mut self,
         at: usize,
@@ -193,7 +199,7 @@ impl<'a> Tries<'a> {
         }
     }
 
-    /// Keeps the last error of each endpoint only, because a request may go round many times.
+    /// Records a failed attempt. Keeps only the last error per endpoint, because an endpoint may be tried many times.
     fn note(&mut self, attempt: AttemptError) {
         self.attempts.retain(|a| a.endpoint != attempt.endpoint);
         if self.attempts.len() == MAX_ATTEMPTS_REPORTED {

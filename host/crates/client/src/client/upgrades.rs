@@ -1,4 +1,4 @@
-//! Follows and cancels upgrades and code rollbacks that outlast a request.
+//! Monitors and cancels upgrades and code rollbacks that outlast a request.
 
 use http::Method;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Exports and upgrades with what the node has found of the state.
+//! Requests that report whether an fsm's state can be saved and restored unchanged.
 
 use http::Method;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Client {
-    /// [`upgrade`](Self::upgrade), with what its rehearsal has shown. With `force` there is none.
+    /// Performs an [`upgrade`](Self::upgrade), and also returns the result of its dry run. `force` skips the dry run.
     ///
     /// # Errors
     ///
@@ -25,7 +25,8 @@ impl Client {
             .await
     }
 
-    /// [`export`](Self::export), with whether the state is verified. With `force` nobody tries that.
+    /// Performs an [`export`](Self::export), and also returns whether the state was verified. `force` skips the
+    /// verification.
     ///
     /// # Errors
     ///
@@ -40,11 +41,11 @@ impl Client {
             .await
     }
 
-    /// Has a node restore the snapshot that it has of this log index, beside the fsm.
+    /// Test-restores a node's snapshot at the log index `index`, without affecting the running fsm.
     ///
     /// # Errors
     ///
-    /// See [`ClientError`]; `RestoreFailed` if the state does not come back.
+    /// See [`ClientError`]; `RestoreFailed` if the state cannot be restored unchanged.
     pub async fn verify_snapshot(
         &self,
         fsm: &str,
@@ -56,7 +57,7 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// [`status`](Self::status), with the fsms that cannot be exported.
+    /// Returns the [`status`](Self::status) with further diagnostics, such as the fsms that cannot be exported.
     ///
     /// # Errors
     ///

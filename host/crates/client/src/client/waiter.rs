@@ -1,4 +1,5 @@
-//! One call between its tries. Each try is a command of its own, so no node has one that it could send later.
+//! Waits between the attempts of a call whose method returned "not yet". Each attempt is a separate command, so no node
+//! holds a command that it could apply after the caller has given up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,21 +13,21 @@ use super::send::Call;
 use super::tries::{BACKOFF, Failed};
 use crate::{ClientError, Outcome, Woken, exact_code};
 
-/// How long one node is asked to wake a waiter; then it is asked again, or another one.
+/// The maximum duration of one long poll. The client then polls again, possibly on another node.
 pub(super) const WAIT_SLICE: Duration = Duration::from_secs(20);
 
-/// First and longest time after which a command is tried again although no node could wait for it. It doubles: each try
-/// is a write.
+/// The initial and maximum delay before retrying a command when long polling fails. The delay doubles because each
+/// retry writes to the log.
 const BLIND_TRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(4));
 
-/// A longer wait is as good as endless, and an instant may not reach its end.
+/// The maximum wait, which is effectively unlimited. A longer duration could overflow an `Instant`.
 const LONGEST_WAIT: Duration = Duration::from_secs(1 << 32);
 
 pub(super) struct Waiter<'a> {
     fsm: &'a Fsm,
     until: Instant,
     patience: Duration,
-    /// None if the call does not wait.
+    /// A guard that counts this wait as open. `None` if the call does not wait.
     followed: Option<Arc<()>>,
 }
 
@@ -40,12 +41,12 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// When the wait ends, if there is one.
+    /// Returns the end of the wait, or `None` if the call does not wait.
     pub(super) fn until(&self) -> Option<Instant> {
         self.followed.as_ref().map(|_| self.until)
     }
 
-    /// Whether a call is worth another try after this error. Returns when it is time for that.
+    /// Returns whether to retry the call after `error`, and first waits until the retry is due.
     pub(super) async fn goes_on(
         &mut self,
         error: &ClientError,
@@ -73,7 +74,7 @@ impl<'a> Waiter<'a> {
         Ok(goes_on)
     }
 
-    /// Whether the command that was told to wait at `index` is worth another try before the time is up.
+    /// Long-polls for an event on `topic` after `index`. Returns whether to retry the call.
     async fn woken(&mut self, topic: &str, index: u64) -> Result<bool, ClientError> {
         let query = format!("/wait?topic={}&index={index}", escaped(topic));
         let mut call = Call::new(
@@ -82,7 +83,7 @@ impl<'a> Waiter<'a> {
             Duration::ZERO,
         );
         call.repeatable = true;
-        // When to try although no node has said so.
+        // `due` is the time to retry the call anyway if polls keep failing.
         let (mut due, mut pause) = (None, BACKOFF.0);
         while Instant::now() < self.until {
             let asked = Instant::now();
@@ -91,7 +92,7 @@ impl<'a> Waiter<'a> {
             match self.ask(&call).await {
                 Some(true) => return Ok(true),
                 Some(false) if asked.elapsed() >= held / 2 => due = None,
-                // By the index, another node knows what has happened meanwhile.
+                // The poll failed or ended early. The next poll uses the same index, so it misses no event.
                 _ => {
                     let now = Instant::now();
                     let due = *due.get_or_insert(self.until.min(now + self.patience));
@@ -107,7 +108,7 @@ impl<'a> Waiter<'a> {
         Ok(due.is_some())
     }
 
-    /// What one node says. If it fails in a way that may pass, the next one is asked from now on.
+    /// Sends one long poll, and returns `None` if it fails. After a transient failure, switches to the next endpoint.
     async fn ask(&self, call: &Call) -> Option<bool> {
         let (client, inner) = (&self.fsm.client, &self.fsm.client.inner);
         let (at, limit) = (inner.route(Some(&self.fsm.name)), inner.time_to_begin());

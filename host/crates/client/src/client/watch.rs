@@ -1,4 +1,4 @@
-//! The events of an fsm, from whichever node answers.
+//! Streams the events of an fsm, with failover between nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::tries::{BACKOFF, GRACE};
 use super::{Client, fsm_path};
 use crate::{AttemptError, ClientError, Endpoint, FsmEvent, Problem, header};
 
-/// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
+/// The idle time after which a stream is considered dead. Nodes send a heartbeat every five seconds.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How long an outage lasts before the first warning. An ordinary failover is shorter, and logs nothing.
@@ -26,39 +26,40 @@ const FIRST_WARNING: Duration = Duration::from_secs(5);
 /// The time between two warnings about the same outage.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// An event may be as large as a reply, and larger in base64.
+/// The maximum line length. An event may be as large as a reply, plus the overhead of base64.
 const MAX_LINE_BYTES: usize = 32 << 20;
 
-/// Where a watch begins.
+/// The starting position of a watch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WatchFrom {
-    /// With the next event.
+    /// Start with the next event.
     #[default]
     Now,
-    /// Behind what a query with this [index](super::Called::index) has seen.
+    /// Start after the events that a query with this [index](super::Called::index) already reflects.
     Index(u64),
-    /// Behind the event with this [cursor](FsmEvent::cursor).
+    /// Start after the event with this [cursor](FsmEvent::cursor).
     Cursor(String),
 }
 
-/// Events of an fsm in their order, without a gap or a repeat, also when nodes fail.
+/// A stream of an fsm's events. Events arrive in order, without gaps or duplicates, even if nodes fail.
 #[derive(Debug)]
 pub struct Watch {
     fsm: Fsm,
     topics: Vec<String>,
     from: WatchFrom,
-    /// The position of the endpoint that was asked last.
+    /// The index of the most recently used endpoint.
     at: usize,
-    /// Before the next one is asked.
+    /// The delay before the next connection attempt.
     pause: Duration,
-    /// A task, so that it gets on although the waits for an event are cancelled. It ends with the watch.
+    /// The task that opens the next stream. A task makes progress even if calls to `next` are cancelled, and is aborted
+    /// when the watch is dropped.
     opening: JoinSet<Result<EventStream, ClientError>>,
     patience: Duration,
     outage: Option<Outage>,
     _followed: Arc<()>,
     stream: Option<EventStream>,
-    /// Whether this stream has said where it is.
+    /// Whether the current stream has reported its position.
     has_heard: bool,
     frame: Frame,
 }
@@ -71,7 +72,7 @@ struct Outage {
     warn_after: Duration,
 }
 
-/// What has come of one server-sent event.
+/// The fields of a partially received server-sent event.
 #[derive(Debug, Default)]
 struct Frame {
     id: Option<String>,
@@ -80,10 +81,12 @@ struct Frame {
 }
 
 impl Fsm {
-    /// Watches the events whose topics begin with one of these texts; all if there is none. It has begun when this returns.
+    /// Watches the events whose topic starts with any of `topics`, or all events if `topics` is empty. The watch is
+    /// established when this method returns.
     ///
     /// # Errors
-    /// As for [`Watch::next`], and if no node answers in time.
+    ///
+    /// As for [`Watch::next`]. Also fails if no node responds before the timeout.
     pub async fn watch(&self, topics: &[&str], from: WatchFrom) -> Result<Watch, ClientError> {
         let mut watch = Watch {
             fsm: self.clone(),
@@ -100,7 +103,7 @@ impl Fsm {
             frame: Frame::default(),
         };
         let until = Instant::now() + self.client.inner.timeout;
-        // The first frame is a heartbeat, which says where it begins.
+        // The first frame is a heartbeat with the starting position.
         while !watch.has_heard {
             let at = self.client.inner.route(Some(&self.name));
             let late = |_| {
@@ -123,12 +126,15 @@ impl Fsm {
 impl Watch {
     /// Waits for the next event. Cancelling the call loses no event.
     ///
-    /// While no node answers, the watch keeps trying and logs a warning through `tracing`.
+    /// While no node responds, the watch keeps retrying and logs warnings through `tracing`.
     ///
     /// # Errors
-    /// [`RESET`](crate::exact_code::RESET) or [`COMPACTED`](crate::exact_code::COMPACTED): query again, and watch from
-    /// the index of that. The last node's error, if an outage exceeds a limit from [`Self::set_patience`]:
-    /// another call goes on where it was. Otherwise the fsm is gone, the token is no longer good, or an event cannot be read.
+    ///
+    /// - [`RESET`](crate::exact_code::RESET) or [`COMPACTED`](crate::exact_code::COMPACTED): query the state again, and
+    ///   start a new watch from the query's index.
+    /// - The last node's error, if an outage exceeds the limit from [`Self::set_patience`]. Call this method again to
+    ///   resume.
+    /// - Any other error means that the fsm was removed, the token is no longer valid, or an event is malformed.
     pub async fn next(&mut self) -> Result<FsmEvent, ClientError> {
         loop {
             match self.step().await {
@@ -145,7 +151,7 @@ impl Watch {
         self.patience = patience;
     }
 
-    /// Where another watch would go on.
+    /// Returns the position from which a new watch can resume.
     pub fn position(&self) -> &WatchFrom {
         &self.from
     }
@@ -172,13 +178,13 @@ impl Watch {
         Ok(())
     }
 
-    /// Ends the stream, and turns to another node unless that would say the same.
+    /// Closes the stream. If `error` is transient, switches to the next endpoint and returns `true`.
     fn moves_on(&mut self, error: &ClientError) -> bool {
         let had_stream = self.stream.take().is_some();
         let is_final = match error {
             ClientError::Request(_) => true,
             ClientError::Problem(problem) => !problem.retryable,
-            // Without a stream it is the page of a proxy.
+            // A protocol error before the stream opens is a proxy's error page, and may be transient.
             ClientError::Protocol(_) => had_stream,
             _ => false,
         };
@@ -189,7 +195,7 @@ impl Watch {
         !is_final
     }
 
-    /// Reads one frame; none if that is no event.
+    /// Reads one frame. Returns `None` if the frame is not an event.
     async fn step(&mut self) -> Result<Option<FsmEvent>, ClientError> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
@@ -228,7 +234,7 @@ impl Watch {
         };
         if let Some(id) = id {
             self.from = WatchFrom::Cursor(id);
-            // Every stream has a first frame, also one that always breaks off behind it.
+            // Reset the backoff only from the second frame on, because a stream may always fail after its first.
             if std::mem::replace(&mut self.has_heard, true) {
                 (self.pause, self.outage) = (Duration::ZERO, None);
             }

@@ -1,4 +1,4 @@
-//! Reads an event that may be newer than this release.
+//! Deserializes node events, tolerating event types from newer releases.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::{Event, Happening};
 
-/// What all events have.
+/// The fields common to all events.
 #[derive(Deserialize)]
 struct Envelope {
     id: u64,
@@ -30,7 +30,7 @@ impl<'de> Visitor<'de> for Fields {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut from: A) -> Result<Event, A::Error> {
-        // An event of the audit trail has `time_ms` twice: its own, and then that of the deed.
+        // An audit event contains `time_ms` twice: first the event's time, then the audit record's.
         let (mut fields, mut own_time) = (Map::new(), None);
         while let Some((name, value)) = from.next_entry::<String, Value>()? {
             if name == "time_ms" {

@@ -1,11 +1,11 @@
-//! Reads a problem whose code or outcome may be newer than this release.
+//! Deserializes problems, tolerating codes and outcomes from newer releases.
 
 use serde::Deserialize;
 
 use super::{Code, Outcome, Problem, URN};
 use crate::nearest;
 
-/// A [`Problem`] with its code as a word.
+/// A [`Problem`] whose code has not been parsed.
 #[derive(Deserialize)]
 struct Heard {
     #[serde(rename = "type")]
@@ -28,7 +28,8 @@ struct Heard {
 }
 
 impl Heard {
-    /// The code that says most of this problem and nothing wrong. Never one by which sessions are steered.
+    /// Returns the most specific known code that matches the outcome and status. Never returns `OutOfOrder` or
+    /// `SessionEnded`, which trigger special handling in sessions.
     fn nearest_code(&self) -> Code {
         match (self.outcome, self.retryable, self.status) {
             (Outcome::Applied, ..) => Code::Refused,

@@ -1,4 +1,4 @@
-//! The fields of which frames are made.
+//! Encodes and decodes the fields of native protocol frames.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, TryGetError};
 use super::{MAX_BATCH, WireError};
 use crate::SessionId;
 
-/// Stands for a time that is not given.
+/// The encoding of an absent duration.
 const NO_TIME: u64 = u64::MAX;
 
 impl From<TryGetError> for WireError {
@@ -32,7 +32,7 @@ pub(super) fn text(frame: &mut Bytes) -> Result<String, WireError> {
     String::from_utf8(bytes(frame)?.to_vec()).map_err(|_| WireError::Bad("text"))
 }
 
-/// A count, and so many items.
+/// Decodes a count followed by that many items.
 pub(super) fn list<T>(
     frame: &mut Bytes,
     item: impl Fn(&mut Bytes) -> Result<T, WireError>,
@@ -55,7 +55,7 @@ pub(super) fn flag(frame: &mut Bytes) -> Result<bool, WireError> {
     }
 }
 
-/// A node, a term or an index; 0 is none.
+/// Decodes a node id, term or index, where 0 means `None`.
 pub(super) fn number(frame: &mut Bytes) -> Result<Option<u64>, WireError> {
     Ok(Some(frame.try_get_u64_le()?).filter(|number| *number > 0))
 }

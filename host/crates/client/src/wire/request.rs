@@ -1,4 +1,4 @@
-//! What a client sends.
+//! The request frames of the native protocol.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,47 +14,48 @@ const OPEN: u8 = 2;
 const APPLY: u8 = 3;
 const QUERY: u8 = 4;
 
-/// A frame of a client.
+/// A request frame.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Request {
-    /// How long the node may take; none: as long as is usual there.
+    /// The timeout, or `None` for the node's default.
     pub timeout: Option<Duration>,
-    /// The name of the fsm. In a hello it is the access token, or empty if the client has shown a certificate.
+    /// The name of the fsm. In a hello frame, this is the access token instead, or empty if the client presented a
+    /// certificate.
     pub subject: String,
-    /// What is wanted.
+    /// The requested operation.
     pub ask: Ask,
 }
 
-/// What a client wants.
+/// The operation that a request frame asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ask {
-    /// To be let in. It is the first frame, and only that.
+    /// Authenticate the connection. This must be the first frame, and must not be repeated.
     Hello,
-    /// The name of a new session.
+    /// Open a session.
     Open,
-    /// That commands are applied.
+    /// Apply commands.
     Apply(Run),
-    /// That queries are answered.
+    /// Run queries.
     Query(QueryOptions, Arc<[Bytes]>),
 }
 
-/// Commands that follow one another in their session, which numbers them from 0.
+/// A batch of consecutive commands in a session. A session numbers its commands from 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     /// The session.
     pub session: SessionId,
-    /// The number of the first command.
+    /// The sequence number of the first command.
     pub first: u64,
-    /// The client has the answers to all commands below this number.
+    /// The client has received the results of all commands below this sequence number.
     pub acknowledged: u64,
-    /// The session ends with the first command that is refused or fails.
+    /// Whether the session ends at the first command that is refused or fails.
     pub strict: bool,
     /// The commands.
     pub bodies: Arc<[Bytes]>,
 }
 
 impl Request {
-    /// Appends its frame.
+    /// Appends the encoded frame to `out`.
     pub fn encode(&self, id: u32, out: &mut Vec<u8>) {
         frame(out, id, |out| {
             out.put_u8(match self.ask {
@@ -84,10 +85,11 @@ impl Request {
         });
     }
 
-    /// Reads what follows the head of a frame.
+    /// Decodes the bytes after a frame's header.
     ///
     /// # Errors
-    /// If it is no request.
+    ///
+    /// Fails if the bytes are not a valid request.
     pub fn decode(mut frame: Bytes) -> Result<Self, WireError> {
         let frame = &mut frame;
         let kind = frame.try_get_u8()?;
@@ -124,7 +126,7 @@ impl Request {
     }
 }
 
-/// Without the subject, which may be a token.
+/// Omits the subject, which may be an access token.
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.ask.fmt(f)

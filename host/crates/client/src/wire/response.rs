@@ -1,4 +1,4 @@
-//! What a node sends: one response for each request, in any order.
+//! The response frames of the native protocol. A node sends one response per request, in any order.
 
 use std::time::Duration;
 
@@ -18,51 +18,52 @@ const FAILED: u8 = 2;
 const FORGOTTEN: u8 = 3;
 const REPLAYED: u8 = 4;
 
-/// A frame of a node.
+/// A response frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Response {
-    /// The client is let in, by the node of this id.
+    /// The client is authenticated. Contains the node's id.
     Welcome(u64),
-    /// A new session; none while the fsm does not run, or some node of the cluster is not known to read sessions.
+    /// The new session's id. `None` if the fsm is not running, or some node is not known to support sessions.
     Opened(Option<SessionId>),
-    /// What became of commands or queries.
+    /// The results of commands or queries.
     Answers(Answers),
     /// The request has failed as a whole.
     Problem(Box<Problem>),
 }
 
-/// What became of the first commands or queries of a request. The others are to be sent again.
+/// The results for a prefix of a request's commands or queries. The client must resend the rest.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Answers {
-    /// For commands the node that leads; for queries the node whose state it was.
+    /// The leader (for commands), or the node whose state was read (for queries).
     pub node: Option<u64>,
     /// The term of the group.
     pub term: Option<u64>,
-    /// For queries: how old the state may have been.
+    /// An upper bound on the age of the state that queries read.
     pub staleness: Option<Duration>,
-    /// Further commands were applied whose replies were too large to come along.
+    /// Whether further commands were applied whose replies did not fit in this frame.
     pub withheld: bool,
-    /// In the order of the request.
+    /// The results, in request order.
     pub each: Vec<Answer>,
 }
 
-/// What became of one command or query. The index is where the command was applied, or what the query has seen.
+/// The result of one command or query. The index is the command's log index, or the last index that the query reflects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// The fsm said ok: the index, and its reply.
+    /// The call succeeded. Contains the index and the fsm's reply.
     Ok(u64, Bytes),
-    /// It said so when the command came for the first time.
+    /// An earlier attempt of the command succeeded. Contains the recorded index and reply.
     Replayed(u64, Bytes),
-    /// The fsm said no.
+    /// The fsm refused the call. Contains the index and the fsm's reply.
     Refused(u64, Bytes),
-    /// It has no effect, for this reason.
+    /// The call failed and had no effect.
     Failed(Box<Problem>),
-    /// The commands of the session below this number had their turn, and their answers are no longer kept.
+    /// The session's commands below this sequence number were already processed, and their results are no longer
+    /// stored.
     Forgotten(u64),
 }
 
 impl Response {
-    /// Appends its frame.
+    /// Appends the encoded frame to `out`.
     pub fn encode(&self, id: u32, out: &mut Vec<u8>) {
         frame(out, id, |out| match self {
             Self::Welcome(node) => {
@@ -92,17 +93,18 @@ impl Response {
         });
     }
 
-    /// Reads what follows the head of a frame.
+    /// Decodes the bytes after a frame's header.
     ///
     /// # Errors
-    /// If it is no response.
+    ///
+    /// Fails if the bytes are not a valid response.
     pub fn decode(mut frame: Bytes) -> Result<Self, WireError> {
         let response = Self::begin(&mut frame, |_| Err(WireError::Bad("status")))?;
         fields::end(&frame, response.ok_or(WireError::Bad("kind"))?)
     }
 
-    /// Reads the response of a node that may be newer: further fields at the end are passed over, and of an answer with
-    /// an unknown status nobody knows the outcome. None for an unknown kind of frame.
+    /// Decodes a response from a possibly newer node. Ignores trailing fields, and reports an unknown answer status as
+    /// an unknown outcome. Returns `None` for an unknown frame kind.
     pub(crate) fn hear(mut frame: Bytes) -> Result<Option<Self>, WireError> {
         Self::begin(&mut frame, |status| {
             let detail = format!("the answer has status {status}, which needs a newer client");
@@ -149,7 +151,7 @@ fn put_answer(out: &mut Vec<u8>, answer: &Answer) {
     }
 }
 
-/// What to make of an answer with this status.
+/// A handler for an answer with an unknown status byte.
 type UnknownStatus = fn(u8) -> Result<Answer, WireError>;
 
 fn answer(frame: &mut Bytes, unknown: UnknownStatus) -> Result<Answer, WireError> {

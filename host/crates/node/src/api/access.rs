@@ -83,7 +83,7 @@ impl Caller {
     }
 }
 
-/// Reply of `GET /v1/access`.
+/// Response to `GET /v1/access`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct AccessList {
     /// The tokens, sorted by id.
@@ -94,10 +94,10 @@ pub struct AccessList {
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "AccessInfo")]
 pub struct ListedAccess {
-    /// What every client can read.
+    /// The fields that clients of every release can read.
     #[serde(flatten)]
     pub info: AccessInfo,
-    /// Its role, if that is one that older clients do not know: `monitor`. `role` is `read` then.
+    /// The actual role, if older clients do not know it (`monitor`). In that case, `role` is `read`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_role: Option<&'static str>,
 }

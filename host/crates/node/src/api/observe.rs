@@ -85,22 +85,22 @@ pub struct Selection {
     pub(crate) limit: usize,
 }
 
-/// Reply to `GET /v1/stats`. Counters begin with each node's start.
+/// Response to `GET /v1/stats`. A node's counters are reset when it restarts.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Stats {
-    /// The asked node.
+    /// The responding node.
     pub(crate) node: u64,
     pub(crate) time_ms: u64,
-    /// The nodes over which calls are summed.
+    /// The nodes whose call counts are included.
     pub(crate) nodes: Vec<u64>,
-    /// How many fsms match, on all pages.
+    /// The number of matching fsms across all pages.
     pub(crate) matching: usize,
-    /// How many of those are in each state on the asked node.
+    /// The matching fsms, counted by their state on the responding node.
     pub(crate) states: BTreeMap<String, u64>,
-    /// The same fsms, counted by their availability in the cluster.
+    /// The matching fsms, counted by their availability in the cluster.
     pub(crate) availability: FsmCounts,
     pub(crate) bounds_ms: Vec<f64>,
-    /// Of all that match. One replica of each fsm counts, preferably that of the asked node.
+    /// The totals of all matching fsms. Counts one replica per fsm, preferably the responding node's.
     pub(crate) total: Counters,
     pub(crate) fsms: Vec<FsmStats>,
 }
@@ -113,25 +113,25 @@ pub(crate) struct Counters {
     pub(crate) traffic: Traffic,
 }
 
-/// What replicas count.
+/// The work and resource usage of replicas.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Work {
-    /// Commands, and timers that have fired.
+    /// The number of applied commands and fired timers.
     pub(crate) applied: u64,
-    /// Those that trapped or exceeded a limit.
+    /// The number of commands and timers that trapped or exceeded a limit.
     pub(crate) failed: u64,
     pub(crate) fuel: u64,
     pub(crate) memory_bytes: u64,
 }
 
-/// What the nodes count that clients ask.
+/// Client calls, counted by the nodes that received them.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Traffic {
     pub(crate) commands: Calls,
     pub(crate) queries: Calls,
 }
 
-/// An fsm on the asked node, or else on one that runs it.
+/// The status of an fsm's replica: the responding node's if it has one, otherwise another node's.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Replica {
     pub(crate) state: String,
@@ -140,7 +140,7 @@ pub(crate) struct Replica {
     pub(crate) plugin_name: String,
     pub(crate) plugin_version: String,
     pub(crate) applied_index: u64,
-    /// How many are pending, if it has methods.
+    /// The number of pending timers, if the fsm has methods.
     pub(crate) timers: Option<u64>,
     #[serde(flatten)]
     pub(crate) work: Work,
@@ -149,59 +149,59 @@ pub(crate) struct Replica {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct FsmStats {
     pub(crate) name: String,
-    /// None while the fsm is being removed.
+    /// The fsm's availability. Absent while the fsm is being removed.
     pub(crate) availability: Option<FsmAvailability>,
     #[serde(flatten)]
     pub(crate) replica: Replica,
     #[serde(flatten)]
     pub(crate) traffic: Traffic,
-    /// Empty unless only this fsm was asked for.
+    /// The counters per method. Empty unless the request selects a single fsm.
     pub(crate) methods: ByMethod,
-    /// By node. Empty unless only this fsm was asked for.
+    /// The replicas, sorted by node. Empty unless the request selects a single fsm.
     pub(crate) replicas: Vec<ReplicaRow>,
-    /// Those with rows, on the replica that has applied most. Empty unless only this fsm was asked for.
+    /// The non-empty tables on the most up-to-date replica. Empty unless the request selects a single fsm.
     pub(crate) tables: Vec<FsmTable>,
 }
 
-/// A node that has a replica of an fsm, or is to have one.
+/// A node with an existing or planned replica of an fsm.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct ReplicaRow {
     pub(crate) node: u64,
-    /// What it is to be: `voter`, `learner`, `witness`, or `leaving`.
+    /// The replica's target role: `voter`, `learner`, `witness` or `leaving`.
     pub(crate) role: &'static str,
-    /// Whether the node has answered.
+    /// Whether the node responded.
     pub(crate) answers: bool,
-    /// None if it does not run the fsm, or has not answered.
+    /// The replica's status. Absent if the node does not run the fsm or did not respond.
     pub(crate) replica: Option<Replica>,
-    /// The head of its outcome chain at `applied_index`. A release before 0.3.0 does not tell.
+    /// The outcome chain (a running hash of command results) at `applied_index`. Not reported before 0.3.0.
     pub(crate) chain: Option<String>,
 }
 
-/// Reply to `GET /v1/fsms/{fsm}/output`.
+/// Response to `GET /v1/fsms/{fsm}/output`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct FsmOutput {
     pub(crate) node: u64,
-    /// The oldest first.
+    /// The output lines, oldest first.
     pub(crate) lines: Vec<OutputLine>,
 }
 
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 pub(crate) struct OutputLine {
-    /// Each node counts for itself.
+    /// The line's sequence number, which is local to the node.
     pub(crate) number: u64,
     pub(crate) time_ms: u64,
     pub(crate) level: &'static str,
     pub(crate) text: String,
 }
 
-/// Reply to `GET /v1/fsms/{fsm}/log`.
+/// Response to `GET /v1/fsms/{fsm}/log`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct LogPage {
     /// The first index that the node still has.
     pub(crate) first: u64,
-    /// The last that it knows to be committed.
+    /// The last index that the node knows to be committed.
     pub(crate) last: u64,
-    /// The oldest first.
+    /// The entries, oldest first.
     pub(crate) entries: Vec<LoggedEntry>,
 }
 
@@ -210,28 +210,28 @@ pub(crate) struct LoggedEntry {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) time_ms: Option<u64>,
-    /// What it is, if it has no commands.
+    /// A description of the entry, if it contains no commands.
     pub(crate) text: Option<String>,
-    /// How many commands it has.
+    /// The number of commands in the entry.
     pub(crate) count: usize,
-    /// The first of them.
+    /// The first commands in the entry.
     pub(crate) commands: Vec<LoggedCommand>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct LoggedCommand {
-    /// Its beginning, as text.
+    /// The start of the command, as text.
     pub(crate) command: String,
-    /// Its whole length.
+    /// The full size of the command.
     pub(crate) bytes: usize,
-    /// Who gave it, if the plugin wants to know that.
+    /// The principal that sent the command. Recorded only if the plugin uses caller identities.
     pub(crate) caller: Option<String>,
 }
 
-/// Reply to `GET /v1/nodes`.
+/// Response to `GET /v1/nodes`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct NodeList {
-    /// By id.
+    /// The nodes, sorted by id.
     pub(crate) nodes: Vec<NodeRow>,
 }
 
@@ -239,69 +239,70 @@ pub struct NodeList {
 pub(crate) struct NodeRow {
     pub(crate) node: u64,
     pub(crate) zone: Option<String>,
-    /// None if it has not answered, or runs a release before 0.3.0.
+    /// The node's resources. Absent if the node did not respond or runs a release before 0.3.0.
     pub(crate) resources: Option<Resources>,
 }
 
-/// What a node has and uses.
+/// A node's resources and their usage.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Resources {
-    /// Up to ten seconds old. None if the disk has not answered in time.
+    /// The disk usage, up to ten seconds old. Absent if the measurement timed out.
     pub(crate) disk: Option<DiskUse>,
-    /// Of the process, with the images of fsms.
+    /// The memory used by the process, including the memory images of fsms.
     pub(crate) memory_bytes: u64,
-    /// That of the machine, or of the process's cgroup if that is less.
+    /// The machine's memory, or the process's cgroup limit if that is lower.
     pub(crate) memory_limit_bytes: Option<u64>,
-    /// Of the fsms that are loaded, as their limits count it.
+    /// The memory of the loaded fsms, as counted against their limits.
     pub(crate) fsm_memory_bytes: u64,
     pub(crate) processors: usize,
-    /// Processor time since the start.
+    /// The CPU time used since the node started.
     pub(crate) cpu_seconds: f64,
     pub(crate) uptime_seconds: f64,
-    /// How many fsms it leads.
+    /// The number of fsms that the node leads.
     pub(crate) leads: usize,
-    /// The last entry of the directory that it has applied.
+    /// The last index of the cluster directory's log that the node has applied.
     pub(crate) directory_index: u64,
     pub(crate) draining: bool,
-    /// Why it must not lead.
+    /// The reasons why the node is unfit to lead, if any.
     pub(crate) unfit: Vec<UnfitReason>,
 }
 
-/// The disk with a node's data folder.
+/// The usage of the disk that contains a node's data directory.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct DiskUse {
     pub(crate) total_bytes: u64,
     pub(crate) free_bytes: u64,
     pub(crate) log_bytes: u64,
     pub(crate) snapshot_bytes: u64,
-    /// The files that tables use now, also if snapshots share them.
+    /// The size of the current table files, including files shared with snapshots.
     #[serde(default)]
     pub(crate) row_bytes: u64,
     pub(crate) plugin_bytes: u64,
 }
 
-/// Reply to `GET /v1/plugin-uses`.
+/// Response to `GET /v1/plugin-uses`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct PluginUses {
-    /// By digest.
+    /// The plugins, sorted by digest.
     pub(crate) plugins: Vec<PluginUse>,
 }
 
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct PluginUse {
     pub(crate) digest: String,
-    /// The tenants that have uploaded it for themselves; a tenant sees only itself. Empty if it is there for all.
+    /// The tenants that uploaded the plugin for their own use. A tenant sees only itself. Empty if all tenants can use
+    /// the plugin.
     pub(crate) tenants: Vec<String>,
-    /// The caller's fsms that run it.
+    /// The caller's fsms that run the plugin.
     pub(crate) run_by: Names,
-    /// Those that keep it for a rollback.
+    /// The caller's fsms that retain the plugin for a rollback.
     pub(crate) kept_by: Names,
 }
 
-/// Some fsms.
+/// A count of fsms, with a truncated list of their names.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct Names {
     pub(crate) count: usize,
-    /// The first 200 by name.
+    /// The first 200 names, in sorted order.
     pub(crate) first: Vec<String>,
 }

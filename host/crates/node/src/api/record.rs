@@ -7,13 +7,13 @@ use coracle_client::{AuditTrail, Deed};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// An operation that somebody wanted, if it changes something.
+/// An audit record, which describes a request for an administrative change.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "Deed")]
 pub(crate) struct Record {
     #[serde(flatten)]
     pub(crate) deed: Deed,
-    /// Whose token or which settings it was about, where the path does not say.
+    /// The affected object, such as a token or settings, if the path does not identify it.
     #[serde(skip_serializing_if = "Option::is_none")]
     subject: Option<String>,
 }
@@ -34,11 +34,11 @@ impl From<Deed> for Record {
     }
 }
 
-/// Reply of `GET /v1/audit`.
+/// Response to `GET /v1/audit`.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "AuditTrail")]
 pub(crate) struct Records {
-    /// The latest deeds, the oldest first.
+    /// The most recent audit records, oldest first.
     deeds: Vec<Record>,
 }
 

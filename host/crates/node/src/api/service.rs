@@ -403,7 +403,7 @@ pub trait Service:
         not_served()
     }
 
-    /// The parts of an upgrade's plan that need no rehearsal.
+    /// The parts of an upgrade's plan that need no dry run.
     fn outline_upgrade(
         self: Arc<Self>,
         name: String,

@@ -24,18 +24,18 @@ pub(crate) const BOUNDS_MS: [f64; 11] = [
     0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 1000.0, 5000.0,
 ];
 
-/// Calls that have ended since the start of a node.
+/// Statistics for the calls completed since a node started.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Calls {
-    /// All of them.
+    /// The total number of calls.
     count: u64,
-    /// Those that the fsm has refused.
+    /// The number of calls that the fsm refused.
     refused: u64,
-    /// Those that had any other problem.
+    /// The number of calls that failed for any other reason.
     failed: u64,
-    /// The sum of their times.
+    /// The total duration of the calls.
     seconds: f64,
-    /// How many took up to each of `bounds_ms`, and more than the one before; the last has the rest.
+    /// A non-cumulative latency histogram with the upper bounds `bounds_ms`. The last bucket is unbounded.
     buckets: [u64; BOUNDS_MS.len() + 1],
 }
 
@@ -78,7 +78,7 @@ pub(crate) enum CallKind {
 /// The calls of one method.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct MethodCalls {
-    /// Empty for what is not in the fsm's schema.
+    /// The method's name. Empty for calls that are not in the fsm's schema.
     pub(crate) method: String,
     pub(crate) kind: CallKind,
     #[serde(flatten)]

@@ -1,7 +1,8 @@
-//! The lane for the commands of one session: it numbers them, keeps several runs on their way, and repeats what is lost.
+//! The background task (lane) that sends the commands of one session. The task numbers the commands, groups them into
+//! *runs* (batches of consecutive commands), pipelines the runs, and retries lost runs.
 //!
-//! Only the oldest run is ever repeated. If it was lost, the cluster has refused those behind it as out of order, and each
-//! is repeated when it has become the oldest. Nothing new is sent meanwhile.
+//! Only the oldest run is retried. If a run is lost, the cluster rejects later runs as out of order, and each of those
+//! is resent when it becomes the oldest. No new runs are sent during a retry.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,14 +19,14 @@ use crate::client::tries::{Failed, Tries};
 use crate::wire::{Answer, Answers, Ask, MAX_BATCH, Response, Run};
 use crate::{Applied, ClientError, Code, Problem, SessionId, SessionOptions};
 
-/// Runs of one lane that are on their way.
+/// The maximum number of runs in flight per lane.
 const MAX_RUNS: usize = 16;
-/// Commands on their way when a lane begins. They double while answers are [`QUICK`], and halve otherwise, so that a
-/// slow fsm is not given more than it can answer in time.
+/// The initial limit on in-flight commands of an ordered session. The limit doubles after a response within [`QUICK`]
+/// and halves otherwise, so that a slow fsm does not receive more than it can apply before the timeout.
 const FIRST_WINDOW: usize = 4;
 const QUICK: Duration = Duration::from_secs(1);
 
-/// Why a run is given up. None: it has not happened, and has to go by HTTP.
+/// The reason for abandoning a run. `None` means that the run was not applied, and its commands must fall back to HTTP.
 type GivenUp = Option<ClientError>;
 
 pub(in crate::client) struct Commands {
@@ -33,27 +34,29 @@ pub(in crate::client) struct Commands {
     fsm: String,
     queue: Queue<Applied>,
     session: Option<SessionId>,
-    /// Whether the lane ends with its session. Otherwise its commands do not depend on one another.
+    /// Whether the commands must be applied in order. An ordered lane stops when its session fails; an unordered lane
+    /// opens a new session.
     ordered: bool,
     strict: bool,
-    /// A run has outlasted the timeout for the sake of a wait. Later commands get another lane.
+    /// Whether a run's deadline was extended for a waiting call. The queue is then closed, so later commands use a new
+    /// lane.
     is_prolonged: bool,
-    /// Somebody else has sent the first commands, and how far that got is not known yet.
+    /// Whether the session was resumed, and the next commands may already have been applied.
     resumed: bool,
-    /// The number of the next command, and of the first one without an answer.
+    /// The sequence number of the next command. `answered` is that of the first command without a response.
     next: u64,
     answered: u64,
-    /// Commands below this number need not be sent: they had their turn before the session was resumed.
+    /// Commands below this sequence number were processed before the session was resumed, and need not be sent.
     forgotten: u64,
     out: VecDeque<(Vec<Job<Applied>>, Pending)>,
     window: usize,
     leader: Option<u64>,
-    /// The endpoint at which runs may follow one another without a wait: the leader's, while all goes well. A node that
-    /// forwards them does not keep their order.
+    /// The index of the leader's endpoint, while pipelining is possible. Runs cannot be pipelined through a follower,
+    /// because forwarding does not preserve their order.
     direct: Option<usize>,
 }
 
-/// Asks for the name of a new session; none if commands have to go by HTTP.
+/// Opens a session and returns its id, or `None` if commands must fall back to HTTP.
 pub(in crate::client) async fn open(
     client: &Inner,
     fsm: &str,
@@ -86,7 +89,7 @@ impl Commands {
         }
     }
 
-    /// Makes this the lane of one session, whose commands keep their order.
+    /// Binds the lane to `session`, whose commands are applied in order.
     pub(in crate::client) fn ordered(self, session: SessionId, options: SessionOptions) -> Self {
         Self {
             session: Some(session),
@@ -167,20 +170,21 @@ impl Commands {
             .send(at, &self.fsm, Ask::Apply(run), tries.limit())
     }
 
-    /// A stream may take any time as long as it gets on.
+    /// Returns a run's deadline. Queueing time is excluded for ordered and extended lanes, which time out only if they
+    /// stop making progress.
     fn deadline(&self, jobs: &[Job<Applied>]) -> Instant {
         let first = jobs.first().filter(|_| !self.ordered && !self.is_prolonged);
         first.map_or_else(Instant::now, |job| job.came) + self.client.timeout
     }
 
-    /// Brings the oldest run to its end, now that its first attempt is over.
+    /// Completes the oldest run, given the result of its first attempt. Retries if necessary.
     async fn conclude(&mut self, heard: Heard) {
         let (Some((mut jobs, pending)), Some(session)) = (self.out.pop_front(), self.session)
         else {
             return;
         };
         if let Err(why) = self.repeat(session, &mut jobs, pending.at, heard).await {
-            // If this one has not happened, those behind it cannot. If nobody knows, the same goes for them.
+            // Later runs share this outcome: they cannot have been applied unless this run was.
             tell(jobs, &why);
             self.out.drain(..).for_each(|(jobs, _)| tell(jobs, &why));
             (self.session, self.next, self.answered, self.forgotten) = (None, 0, 0, 0);
@@ -206,7 +210,7 @@ impl Commands {
         loop {
             match heard {
                 Ok(Some(Response::Answers(answers))) => {
-                    // Replies are large if only some have come, and so will the next ones be.
+                    // A partial response means that replies are large, so send only as many commands as were answered.
                     most = answers.each.len();
                     tries.in_doubt |= answers.withheld;
                     self.deliver(jobs, answers);
@@ -224,11 +228,12 @@ impl Commands {
                 Err(Failed::Problem(problem)) if is_first && problem.code == Code::OutOfOrder => {}
                 Err(mut failed) => {
                     if let Failed::Problem(problem) = &mut failed {
-                        // The checkpoint that ends it is on its way.
+                        // The suspension ends with a checkpoint that is already in progress.
                         problem.retryable |= self.ordered && problem.code == Code::Suspended;
                     }
                     self.leader = None;
-                    // What is surely not applied, its callers can give again themselves.
+                    // Extend the deadline only for an unknown outcome. Callers can resubmit commands that were not
+                    // applied.
                     let in_doubt = tries.in_doubt || failed.leaves_doubt();
                     tries.waits_until = self.waits_until(jobs).filter(|_| in_doubt);
                     let again = tries.again(at, failed).await;
@@ -252,7 +257,7 @@ impl Commands {
         }
     }
 
-    /// The end of the longest wait that depends on the oldest run, whose jobs these are.
+    /// Returns the latest wait deadline among `jobs`, which form the oldest run, and all later runs in flight.
     fn waits_until(&self, jobs: &[Job<Applied>]) -> Option<Instant> {
         let all = jobs
             .iter()
@@ -279,9 +284,9 @@ impl Commands {
 
     fn given_up(&self, error: ClientError, tries: &Tries<'_>) -> GivenUp {
         match error.code() {
-            // What a node says of a whole run says nothing of an earlier attempt.
+            // The rejection of this attempt does not reveal whether an earlier attempt was applied.
             Some(Code::TooLarge | Code::NotFound) if tries.in_doubt => Some(tries.give_up(None)),
-            // These are about the session or about one command: each caller gets a try of its own.
+            // These errors concern the session or a single command, so retry each command separately over HTTP.
             Some(Code::SessionEnded | Code::OutOfOrder | Code::TooLarge) if !self.ordered => None,
             _ => Some(error),
         }

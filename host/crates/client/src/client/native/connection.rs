@@ -1,4 +1,4 @@
-//! One connection: a task that writes requests in their order, and hands each response to whoever waits for it.
+//! The task for one native connection. Writes requests in order, and dispatches responses to their callers.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,23 +21,23 @@ use crate::client::send::MAX_REPLY_BYTES;
 use crate::client::tries::Failed;
 use crate::wire::{ALPN, Ask, Head, PREFACE, Request, Response};
 
-/// Bytes that are read at once, and requests that are written at once.
+/// The minimum buffer space reserved for a read.
 const READ_BYTES: usize = 16 << 10;
 const WRITTEN_AT_ONCE: usize = 16;
 
-/// A node that takes nothing for so long is gone.
+/// The time after which a blocked write fails the connection.
 const STUCK: Duration = Duration::from_secs(120);
 
-/// What came of a request. None: the endpoint speaks only HTTP.
+/// The result of a request. `Ok(None)` means that the endpoint supports only HTTP.
 pub(super) type Heard = Result<Option<Response>, Failed>;
 
-/// A request, and who waits for it. Each lane has few of them at a time, which bounds their queue.
+/// A request and the channel for its result. Each lane limits its requests in flight, which bounds the queue.
 pub(super) type Asked = (Request, oneshot::Sender<Heard>);
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// Connects, and serves until the connection breaks, is idle, or nobody holds it any more.
+/// Connects and serves requests until the connection fails, becomes idle, or all senders are dropped.
 pub(super) async fn run(
     target: Arc<Target>,
     patience: Duration,
@@ -65,7 +65,8 @@ pub(super) async fn run(
     }
 }
 
-/// The connection and the response to its hello; none if something else than a node's native protocol answers.
+/// Connects and sends the hello frame. Returns the stream and the response, or `None` if the endpoint does not support
+/// the native protocol.
 async fn enter(
     target: &Target,
     patience: Duration,
@@ -86,7 +87,7 @@ async fn enter(
         Box::new(tcp)
     };
     let hello = Request {
-        // A node that lets nobody in says why before the client gives up.
+        // Leave time for the node's error to arrive before the client times out.
         timeout: Some(patience * 3 / 4),
         subject: target
             .token
@@ -102,7 +103,7 @@ async fn enter(
     match read(&mut stream, &mut BytesMut::new()).await {
         Ok((_, response)) => Ok(response.map(|response| (stream, response))),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
-        // Some proxies hang up on what is no HTTP.
+        // Some proxies close the connection when they receive anything other than HTTP.
         Err(_) if !target.endpoint.is_https() && !target.has_welcomed.load(Ordering::Relaxed) => {
             Ok(None)
         }
@@ -110,7 +111,7 @@ async fn enter(
     }
 }
 
-/// Returns why it has ended.
+/// Exchanges frames until the connection ends, and returns the reason.
 async fn converse(
     target: &Target,
     stream: Box<dyn Stream>,
@@ -147,7 +148,7 @@ async fn converse(
             let _gone = caller.map(|caller| caller.send(Ok(Some(response))));
         }
     };
-    // Reading comes first: nothing is to be written into a connection that is known to be closed.
+    // Poll the reader first, to avoid writing to a connection that is already closed.
     let ended: io::Result<()> = tokio::select! {
         biased;
         ended = reading => ended,
@@ -160,7 +161,7 @@ async fn converse(
     error
 }
 
-/// The next frame with its id; none if it is of an unknown kind.
+/// Reads the next frame and its id. The response is `None` if the frame's kind is unknown.
 async fn read(
     from: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,

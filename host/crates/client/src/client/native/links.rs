@@ -1,4 +1,4 @@
-//! The connections of a client, one for each endpoint, and which node is behind which.
+//! Tracks a client's endpoints: the native connection, node id and last failure of each.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,16 +15,17 @@ use crate::client::{Inner, Token};
 use crate::wire::{ALPN, Ask, Request, Response};
 use crate::{AttemptError, ClientError, Endpoint};
 
-/// Time between two looks at an endpoint whose node is not known.
+/// The minimum interval between connection attempts to discover an endpoint's node id.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// An endpoint that spoke only HTTP is asked again after so long: it may have been upgraded.
+/// How long to treat an endpoint as HTTP-only before checking whether its node has been upgraded.
 const HTTP_ONLY: Duration = Duration::from_secs(60);
-/// Time in which a node that has failed is not preferred for being the leader.
+/// How long after a failure a node is not preferred, even if it is the leader.
 const SHUNNED: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(in crate::client) struct Links {
-    /// Never empty. A position may mean another link after a change of members, which costs one attempt at most.
+    /// The endpoints, which are never empty. An index may refer to a different endpoint after a membership change,
+    /// which wastes at most one attempt.
     all: Mutex<Vec<Arc<Link>>>,
     tls: Arc<ClientConfig>,
     token: Option<Token>,
@@ -34,31 +35,31 @@ pub(in crate::client) struct Links {
 #[derive(Debug)]
 struct Link {
     target: Arc<Target>,
-    /// The way to the connection's task, and when that was started.
+    /// The channel to the connection task, and the task's start time.
     connection: Mutex<Option<(mpsc::UnboundedSender<Asked>, Instant)>>,
     failed: Mutex<Option<Instant>>,
 }
 
-/// Where a connection goes, and what it has learned there.
+/// The settings and observed state of an endpoint, shared with its connection task.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) endpoint: Endpoint,
     pub(super) tls: Arc<ClientConfig>,
     pub(super) token: Option<Token>,
-    /// The id of the node; 0 if it is not known, or has not answered lately.
+    /// The node's id, or 0 if the id is unknown or the node has not responded recently.
     pub(super) node: AtomicU64,
     pub(super) has_welcomed: AtomicBool,
     spoke_http: Mutex<Option<Instant>>,
 }
 
-/// A request on its way.
+/// A request in flight.
 #[derive(Debug)]
 pub(super) struct Pending {
-    /// The position of its endpoint.
+    /// The index of the request's endpoint.
     pub(super) at: usize,
     pub(super) sent: Instant,
     limit: Duration,
-    /// How many answers it may get.
+    /// The number of commands or queries in the request, which bounds the number of answers.
     bodies: usize,
     heard: oneshot::Receiver<Heard>,
     /// Keeps the connection open.
@@ -90,7 +91,8 @@ impl Link {
         }
     }
 
-    /// None if the endpoint speaks only HTTP.
+    /// Returns the channel to the connection task, starting the task if necessary. Returns `None` if the endpoint
+    /// supports only HTTP.
     fn connect(&self, patience: Duration) -> Option<mpsc::UnboundedSender<Asked>> {
         let mut connection = lock(&self.connection);
         if let Some((open, _)) = connection.as_ref().filter(|(it, _)| !it.is_closed()) {
@@ -112,7 +114,8 @@ impl Links {
         mut tls: ClientConfig,
         token: Option<&Token>,
     ) -> Self {
-        // A server that knows none of them would end the handshake, and look like one that cannot be reached.
+        // Also offer HTTP/1.1. A server that supports no offered protocol aborts the handshake and would seem
+        // unreachable.
         tls.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
         let links = Self {
             all: Mutex::default(),
@@ -124,7 +127,7 @@ impl Links {
         links
     }
 
-    /// From now on these are asked, of which there must be one. Those that stay keep their connections.
+    /// Replaces the endpoints, which must not be empty. Unchanged endpoints keep their connections.
     pub(in crate::client) fn replace(&self, endpoints: &[Endpoint]) {
         let mut all = lock(&self.all);
         let link = |endpoint: &Endpoint| {
@@ -155,7 +158,7 @@ impl Links {
         Arc::clone(&all[at % all.len()])
     }
 
-    /// Whether any node has, so that a connection may have been kept.
+    /// Returns whether any node has responded, in which case the next request may reuse a connection.
     pub(in crate::client) fn has_answered(&self) -> bool {
         self.has_answered.load(Ordering::Relaxed)
     }
@@ -178,7 +181,8 @@ impl Links {
         self.get(at).target.attempt(reason)
     }
 
-    /// The endpoint of this node. If that is not known, the others are asked who they are, for the next time.
+    /// Returns the index of `node`'s endpoint. If that is unknown, connects to unidentified endpoints in the background
+    /// so that a later call can succeed.
     pub(super) fn find(&self, node: u64) -> Option<usize> {
         let is = |link: &Link, node| link.node() == node;
         let all = lock(&self.all);
@@ -192,7 +196,8 @@ impl Links {
         found
     }
 
-    /// The endpoint of this node, unless it has failed lately. The others are asked who they are only with `may_look`.
+    /// Returns the index of `node`'s endpoint, unless the endpoint failed recently. Connects to unidentified endpoints
+    /// only if `may_look` is set.
     pub(in crate::client) fn find_sound(&self, node: u64, may_look: bool) -> Option<usize> {
         let at = match may_look {
             true => self.find(node),
@@ -209,7 +214,7 @@ impl Links {
         link.forget_node_if_closed();
     }
 
-    /// Sends a request behind those that were sent to this endpoint before.
+    /// Queues a request for the endpoint with index `at`. Requests to one endpoint are sent in order.
     pub(super) fn send(&self, at: usize, fsm: &str, ask: Ask, limit: Duration) -> Pending {
         let bodies = match &ask {
             Ask::Apply(run) => run.bodies.len(),
@@ -240,12 +245,12 @@ impl Links {
         }
     }
 
-    /// Waits for the response, and checks that it fits the request. Nothing is lost if the wait is given up.
+    /// Waits for the response and checks that it matches the request. This method is cancel safe.
     pub(super) async fn hear(&self, pending: &mut Pending) -> Heard {
         let (link, limit) = (self.get(pending.at), pending.limit);
         let heard = timeout_at(pending.sent + limit + GRACE, &mut pending.heard).await;
         let heard = heard.ok().and_then(Result::ok).unwrap_or_else(|| {
-            // A node answers in time, if only to say that it is late. Later requests get a new connection.
+            // A live node responds in time, if only with a timeout error. Use a new connection for later requests.
             let used = pending.connection.as_ref();
             lock(&link.connection)
                 .take_if(|(it, _)| used.is_some_and(|used| used.same_channel(it)));
@@ -276,7 +281,7 @@ impl Links {
 }
 
 impl Inner {
-    /// Asks for something that changes nothing, as often as it takes. None: it has to go by HTTP.
+    /// Sends a read-only request, retrying until `deadline`. Returns `None` if the request must fall back to HTTP.
     pub(super) async fn read(
         &self,
         fsm: &str,
@@ -292,7 +297,7 @@ impl Inner {
             match self.links.hear(&mut pending).await {
                 Ok(response) => {
                     if let Some(Response::Answers(answers)) = &response {
-                        // A node that does not answer from its own state has asked the leader.
+                        // If another node's state was read, the query was forwarded, so that node is the leader.
                         let asked = self.links.get(at).node();
                         let leader = answers.node.filter(|it| *it != asked);
                         self.leaders.note(fsm, leader);

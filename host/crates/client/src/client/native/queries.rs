@@ -1,4 +1,4 @@
-//! The lane for the queries of one fsm. Those of one frame share a read point.
+//! The background task (lane) that batches the queries of one fsm. Queries in the same frame share a read point.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::client::Inner;
 use crate::wire::{Ask, MAX_BATCH, Response};
 use crate::{ClientError, Code, Outcome, Queried};
 
-/// Frames of one lane that are on their way.
+/// The maximum number of frames in flight per lane.
 const MAX_FRAMES: usize = 256;
 
 pub(super) async fn run(client: Arc<Inner>, fsm: String, mut queue: Queue<Queried>) {
@@ -38,7 +38,7 @@ async fn ask(client: &Inner, fsm: &str, mut jobs: Vec<Job<Queried>>) {
         let answers = match client.read(fsm, &ask, first.came + client.timeout).await {
             Ok(Some(Response::Answers(answers))) => answers,
             other => {
-                // That one is too large says nothing of the others.
+                // One oversized query must not fail the others, so retry each query separately over HTTP.
                 let error = other.err().filter(|it| it.code() != Some(Code::TooLarge));
                 return jobs
                     .into_iter()

@@ -1,4 +1,4 @@
-//! What waits in a lane, and when it goes.
+//! Queues commands or queries for a background sender task (lane), and groups them into batches.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::wire::{MAX_BATCH, MAX_BATCH_BYTES};
 use crate::{ClientError, QueryOptions};
 
-/// While others are on their way, a job waits so long at most for more to share its frame.
+/// How long a job may wait for its batch to fill while other batches are in flight.
 const GATHER: Duration = Duration::from_millis(2);
-/// Jobs of one frame share a deadline, so they came within this time.
+/// The maximum difference between the arrival times of jobs in a batch, which share one deadline.
 const SPREAD: Duration = Duration::from_millis(250);
-/// A lane that had nothing to do for so long ends.
+/// The idle time after which a lane stops.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// What became of a job. None: it has not happened, and has to go by HTTP.
+/// The result of a job. `None` means that the job was not applied and must fall back to HTTP.
 pub(in crate::client) type Told<T> = Option<Result<T, ClientError>>;
 
-/// A command or a query, and who waits for it.
+/// A command or query, and the channel for its result.
 #[derive(Debug)]
 pub(in crate::client) struct Job<T> {
     pub(super) body: Bytes,
@@ -58,11 +58,11 @@ impl<T> Job<T> {
     }
 }
 
-/// The jobs of a lane that are not sent yet.
+/// The unsent jobs of a lane.
 #[derive(Debug)]
 pub(in crate::client) struct Queue<T> {
     given: mpsc::Receiver<Job<T>>,
-    /// The first of them.
+    /// The oldest jobs, which have already been taken from the channel.
     front: Vec<Job<T>>,
     ends_when_idle: bool,
 }
@@ -87,7 +87,8 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The jobs of the next frame, at most `most`; none at the end. Nothing is lost if the wait is given up.
+    /// Waits for a batch of up to `most` jobs. Returns `None` once the queue is closed and empty. This method is cancel
+    /// safe.
     pub(super) async fn next(&mut self, most: usize, others_are_out: bool) -> Option<Vec<Job<T>>> {
         while self.front.is_empty() {
             match timeout(IDLE, self.receive()).await {
@@ -96,7 +97,7 @@ impl<T> Queue<T> {
                 _ => {}
             }
         }
-        // The callers that one frame has answered give their next jobs at about the same time.
+        // Callers that were woken by the same response tend to submit together. Yield so that they share a batch.
         while self.front.len() < most {
             tokio::task::yield_now().await;
             if self.given.is_empty() || !self.receive().await {
@@ -111,7 +112,7 @@ impl<T> Queue<T> {
         Some(self.take(most))
     }
 
-    /// Takes no more jobs, and gives back those that it has.
+    /// Closes the queue and returns the remaining jobs.
     pub(super) fn close(&mut self) -> Vec<Job<T>> {
         self.given.close();
         self.front

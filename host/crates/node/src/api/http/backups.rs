@@ -151,7 +151,7 @@ async fn inventory(
 #[derive(Default, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct BackupCut {
-    /// The fsms that are to form one consistent cut with it. Each takes the role `deploy`.
+    /// The linked fsms to save in the same consistent cut. Requires the role `deploy` on each.
     linked: Option<Vec<String>>,
 }
 

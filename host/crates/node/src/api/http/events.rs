@@ -27,15 +27,15 @@ use crate::events::{Subscriber, Told};
 /// The idle time after which a keep-alive comment is sent. Only a write detects a disconnected client.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// What may stand behind the question mark.
+/// The query parameters of an event subscription.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
-    /// Comma-separated; all if it is missing.
+    /// The event kinds to receive, separated by commas. The default is all kinds.
     kinds: Option<String>,
     #[schemars(regex(pattern = FSM_NAME_PATTERN))]
     fsm: Option<String>,
-    /// `Last-Event-ID` goes before it.
+    /// Start after the event with this id. The `Last-Event-ID` header takes precedence.
     from: Option<u64>,
 }
 

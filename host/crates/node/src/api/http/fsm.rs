@@ -26,11 +26,11 @@ pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) type Name = Result<Path<String>, PathRejection>;
 
-/// What may stand behind the question mark of an upgrade or an export. Nodes that check nothing ignore it there, but would
-/// refuse it in the body.
+/// The query parameters of an upgrade or export. Older nodes ignore `force` in the query string, but would reject it in
+/// the body.
 #[derive(Debug, Deserialize, JsonSchema)]
 struct Forced {
-    /// Do it without a check that the state comes back.
+    /// Skip the check that the state can be saved and restored unchanged.
     #[serde(default)]
     force: bool,
 }
@@ -159,17 +159,18 @@ struct NewFsm {
     /// The plugin's settings.
     #[serde(default)]
     config: BTreeMap<String, String>,
-    /// Limits that differ from the defaults, by name; `docs/reference/limits.md` lists them. One that is `null` has its default.
+    /// Limits that differ from the defaults, by name; `docs/reference/limits.md` lists them. `null` selects the
+    /// default.
     #[serde(default)]
     limits: BTreeMap<String, Option<u64>>,
-    /// Its log begins above this index: that of the snapshot which is to be restored into it, or a higher one.
+    /// Starts the fsm's log above this index. Use at least the index of the snapshot that will be restored.
     #[serde(default)]
     #[schemars(range(max = MAX_BASE))]
     index_above: u64,
-    /// It serves nothing until a restore has given it its state. The answer does not wait for that.
+    /// Makes the fsm serve no requests until it is restored. The response does not wait for the restore.
     #[serde(default)]
     for_restore: bool,
-    /// How many replicas it has, on nodes that the cluster chooses; without this, as the cluster's rules say.
+    /// The number of replicas, whose nodes the cluster chooses. The default comes from the placement rules.
     replicas: Option<u8>,
 }
 
@@ -312,7 +313,7 @@ async fn remove(
 struct Upgrade {
     /// The new plugin; it must have been uploaded.
     plugin: DigestHex,
-    /// Undo the upgrade if too many calls fail.
+    /// Rolls the upgrade back automatically if too many calls fail.
     #[serde(default)]
     probation: Option<Probation>,
 }

@@ -22,7 +22,7 @@ use crate::api::{ApiError, Caller};
 struct PlanUpgrade {
     /// The new plugin; it must have been uploaded.
     plugin: DigestHex,
-    /// Only compare the declarations of the plugins, without a rehearsal or a replay.
+    /// Only compare the declarations of the plugins, without a dry run or a replay.
     #[serde(default)]
     outline: bool,
 }
@@ -31,7 +31,7 @@ struct PlanUpgrade {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct PlanRollback {
-    /// The way to try.
+    /// The rollback option to test.
     way: Way,
 }
 

@@ -33,7 +33,7 @@ struct RowOptions {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct TimerOptions {
-    /// `next` of the previous page.
+    /// The value of `next` from the previous page.
     after: Option<String>,
     /// The maximum number of timers, from 1 to 10000. The default is 50.
     limit: Option<u16>,

@@ -67,7 +67,7 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// What may stand behind the question mark.
+/// The query parameters for listing leaders.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Which {

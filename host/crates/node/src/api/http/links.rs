@@ -23,7 +23,7 @@ type Listed = Result<Json<FsmLinks>, ApiError>;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Removal {
-    /// Answer its backlog `unknown`. Without this, a link with a backlog stays.
+    /// Abandon pending messages with the outcome `unknown`. Otherwise, a link with pending messages is not removed.
     #[serde(default)]
     give_up: bool,
 }

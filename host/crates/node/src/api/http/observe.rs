@@ -26,49 +26,49 @@ type Asked<T> = Result<Query<T>, QueryRejection>;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhichStats {
-    /// Only this fsm, with its methods.
+    /// Return only this fsm, and include its per-method counters.
     fsm: Option<String>,
-    /// Only fsms with this text in their name.
+    /// Return only fsms whose name contains this text.
     contains: Option<String>,
-    /// Only fsms in this state on the asked node. `states` and `total` still count the others.
+    /// Return only fsms in this state on the responding node. `states` and `total` still include the others.
     state: Option<FsmState>,
-    /// Only fsms with this availability. The counts and `total` still include the others.
+    /// Return only fsms with this availability. The counts and `total` still include the others.
     availability: Option<Availability>,
-    /// How many to leave out.
+    /// The number of fsms to skip.
     offset: Option<usize>,
-    /// How many to show, at most 200.
+    /// The maximum number of fsms to return, up to 200.
     limit: Option<usize>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhichFsm {
-    /// Only this fsm.
+    /// Return only this fsm.
     fsm: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhichSlow {
-    /// Only those of this fsm.
+    /// Return only the commands of this fsm.
     fsm: Option<String>,
-    /// How many to show, at most 1000.
+    /// The maximum number of commands to return, up to 1000.
     limit: Option<usize>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhichLines {
-    /// Only lines with a higher number.
+    /// Return only lines with a higher number.
     after: Option<u64>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct WhichEntries {
-    /// Only entries with a lower index.
+    /// Return only entries with a lower index.
     before: Option<u64>,
-    /// How many to show, at most 200.
+    /// The maximum number of entries to return, up to 200.
     limit: Option<usize>,
 }
 

@@ -80,17 +80,17 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// A rule for replicas. What is left out is no longer set.
+/// A rule for replica counts. Omitted fields are cleared.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct SetPlacement {
-    /// For a new fsm that names no number.
+    /// The default replica count for new fsms.
     replicas: Option<u8>,
-    /// The least that may be asked for.
+    /// The minimum replica count.
     min: Option<u8>,
-    /// The most that may be asked for.
+    /// The maximum replica count.
     max: Option<u8>,
-    /// How long a node may be down before its replicas are replaced. Only for the cluster.
+    /// How long a node may be down before its replicas are replaced. Not allowed in a tenant's rule.
     replace_after_seconds: Option<u64>,
 }
 
@@ -106,7 +106,7 @@ impl SetPlacement {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct SetReplicas {
-    /// How many it is to have.
+    /// The target replica count.
     replicas: u8,
 }
 
@@ -114,7 +114,7 @@ struct SetReplicas {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct CreateFsms {
-    /// Their names, without the tenant.
+    /// The names of the fsms, without the tenant.
     #[schemars(length(min = 1, max = MAX_CREATED_FSMS))]
     names: Vec<String>,
     /// The plugin to run; it must have been uploaded.
@@ -125,7 +125,7 @@ struct CreateFsms {
     /// Limits that differ from the defaults, by name.
     #[serde(default)]
     limits: BTreeMap<String, Option<u64>>,
-    /// How many replicas each has; without this, as the cluster's rules say.
+    /// The number of replicas per fsm. The default comes from the placement rules.
     replicas: Option<u8>,
 }
 

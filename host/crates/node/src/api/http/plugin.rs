@@ -92,12 +92,12 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// What may stand behind the question mark of an upload.
+/// The query parameters of a plugin upload.
 #[derive(Debug, Deserialize, JsonSchema)]
 struct Sent {
-    /// The plugin has so many bytes, and they have come in parts instead of as the body.
+    /// The plugin's total size in bytes, if it was uploaded in parts instead of in the body.
     in_parts: Option<usize>,
-    /// It is for this tenant alone, also if the token is good for the whole cluster.
+    /// Restricts the plugin to this tenant, even if the caller's token covers the whole cluster.
     tenant: Option<String>,
 }
 

@@ -313,12 +313,12 @@ async fn finish_upload(
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "Restore")]
 struct RestoreBody {
-    /// Digest of a saved snapshot that was uploaded. Required, unless `image` stands for it.
+    /// The digest of the uploaded snapshot. Required unless `image` is given.
     upload: Option<DigestHex>,
     /// The former name of `upload`.
     #[schemars(extend("deprecated" = true))]
     image: Option<DigestHex>,
-    /// Whether to refuse if any command was applied before.
+    /// Rejects the restore if the fsm has applied any command.
     #[serde(default)]
     fresh: bool,
 }

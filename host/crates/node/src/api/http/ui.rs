@@ -54,24 +54,24 @@ const MAX_SESSION_TIME: Duration = Duration::from_secs(12 * 3600);
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct SignIn {
-    /// What follows `#link=`.
+    /// The code that follows `#link=` in the sign-in link.
     link: String,
 }
 
-/// Reply to `POST /v1/console/session`.
+/// Response to `POST /v1/console/session`.
 #[derive(Serialize, JsonSchema)]
 struct SignedIn {
-    /// For the header `Coracle-Console`. It counts only with the cookie of this answer.
+    /// The value for the `Coracle-Console` header. Valid only together with the cookie that this response sets.
     secret: String,
-    /// How long the session lasts, unless its token ends first.
+    /// The lifetime of the session, unless its access token expires first.
     ttl_seconds: u64,
-    /// Whether this is `coracle demo`.
+    /// Whether the console belongs to `coracle demo`.
     demo: bool,
-    /// Whether the browser has seen the node's own certificate, and not that of a proxy.
+    /// Whether the browser received the node's own TLS certificate, rather than a proxy's.
     own_certificate: bool,
 }
 
-/// Reply to `DELETE /v1/console/session`.
+/// Response to `DELETE /v1/console/session`.
 #[derive(Serialize, JsonSchema)]
 struct SignedOut {}
 

@@ -27,13 +27,13 @@ pub(super) const WAIT: Entrance = Entrance::of("wait", READ);
 /// The time between two checks of a waiter's token.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What stands behind the question mark.
+/// The query parameters of a wait.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Awaited {
-    /// The `reply` of the problem `not-yet`.
+    /// The topic to wait for: the `reply` field of the `not-yet` problem.
     topic: String,
-    /// Its `index`.
+    /// The `index` field of the `not-yet` problem.
     index: u64,
 }
 

@@ -35,15 +35,15 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The maximum number of topics per stream.
 const MAX_TOPICS: usize = 32;
 
-/// What may stand behind the question mark.
+/// The query parameters of a watch.
 #[derive(Debug, Default, JsonSchema)]
 #[schemars(default)]
 pub(super) struct Watched {
-    /// Only events whose topic begins with this. It may be given several times.
+    /// Return only events whose topic starts with this prefix. May be repeated.
     topic: Vec<String>,
-    /// Go on behind the event or heartbeat with this id. `Last-Event-ID` goes before it.
+    /// Resume after the event or heartbeat with this id. The `Last-Event-ID` header takes precedence.
     after: Option<String>,
-    /// Go on behind what a query with this `Coracle-Index` has seen.
+    /// Start after the events that a query with this `Coracle-Index` already reflects.
     index: Option<u64>,
 }
 
