@@ -8,13 +8,13 @@ use coracle_contract::{Digest, Limits};
 use coracle_driver::operations::{AbortReason, Obstacle};
 use coracle_proto::{GroupId, LogId, NodeId};
 
-use super::configurator::wanted;
-use super::rpc::bulk::{Bulk, Given, LinkedLengths};
+use super::configurator::parse_changes;
+use super::reconciler::address_book::fuzzing as book;
+use super::rpc::bulk::{Bulk, FetchedSnapshot, LinkedLengths};
 use super::rpc::reply::CallReply;
 use super::rpc::wire::{decode_result, encode_result};
-use super::rpc::{Call, Failure, Hidden, Why, request};
+use super::rpc::{Call, Failure, FailureKind, Redacted, request};
 use super::settings::fuzzing as settings;
-use super::steward::address_book::fuzzing as book;
 use crate::config::Config;
 use crate::join::wire::{self, Admission, Fields, Refused, Request};
 
@@ -43,7 +43,7 @@ pub fn calls() -> Vec<Vec<u8>> {
         Call::Join(request::Join {
             proof: [1; 32],
             fields: vec![1, 2, 3],
-            exporter: Hidden(vec![2; 32]),
+            exporter: Redacted(vec![2; 32]),
         }),
         Call::Restore(request::Restore {
             group: GroupId(1),
@@ -69,7 +69,7 @@ pub fn read_call(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Reads the value that a call gives a setting, and applies it. Whether it could be.
 pub fn read_setting(key: &str, json: &str, config: &Config) -> bool {
-    let wanted = wanted(&BTreeMap::from([(key.to_owned(), json.to_owned())]));
+    let wanted = parse_changes(&BTreeMap::from([(key.to_owned(), json.to_owned())]));
     let changes = wanted.map(|wanted| wanted.into_iter().collect::<Vec<_>>());
     changes.is_ok_and(|changes| {
         let mut changes = changes.into_iter();
@@ -127,9 +127,9 @@ pub fn answers() -> Vec<Vec<u8>> {
             json: r#"{"unwilling":true,"troubles":{"9":"behind"},"leaderless":[9]}"#.into(),
         }),
         Ok(CallReply::Admitted(admission)),
-        Ok(CallReply::AuthorityKey(Hidden(vec![1; 9]))),
+        Ok(CallReply::AuthorityKey(Redacted(vec![1; 9]))),
         Err(Failure::unknown("a reason")),
-        Err(Why::Refused {
+        Err(FailureKind::Refused {
             reply: b"no".to_vec(),
         }
         .into()),
@@ -178,17 +178,17 @@ pub fn bulks() -> Vec<Vec<u8>> {
         Bulk::Image { digest },
     ];
     let mut all: Vec<Vec<u8>> = bulks.iter().map(|bulk| bulk.encode().to_vec()).collect();
-    all.push(Given::new(last, digest).encode().to_vec());
+    all.push(FetchedSnapshot::new(last, digest).encode().to_vec());
     all
 }
 
 /// Reads a header of a bulk stream, and a description.
 pub fn read_bulk(bytes: &[u8]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
     LinkedLengths::behind::<Bulk>(bytes);
-    LinkedLengths::behind::<Given>(bytes);
+    LinkedLengths::behind::<FetchedSnapshot>(bytes);
     (
         Bulk::decode(bytes).ok().map(|bulk| bulk.encode().to_vec()),
-        Given::decode(bytes)
+        FetchedSnapshot::decode(bytes)
             .ok()
             .map(|given| given.encode().to_vec()),
     )
@@ -265,5 +265,5 @@ pub fn manifest() -> Vec<u8> {
 pub fn tells_of_divergence(bytes: &[u8]) -> bool {
     serde_json::from_slice::<coracle_driver::divergence::Quarantine>(bytes).is_ok()
         || serde_json::from_slice::<crate::bundle::Report>(bytes).is_ok()
-        || super::library::skip_holds::decode(bytes, tokio::time::Instant::now()).is_ok()
+        || super::artifacts::skip_holds::decode(bytes, tokio::time::Instant::now()).is_ok()
 }

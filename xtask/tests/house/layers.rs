@@ -58,7 +58,7 @@ fn imports_in_the_server_run_downwards() {
         .find(|it| it.path == format!("{SERVER}mod.rs"));
     let rows = rows(&table.expect("the server has a mod.rs").text);
     let bad = File {
-        path: format!("{SERVER}known/lag.rs"),
+        path: format!("{SERVER}cluster/lag.rs"),
         text: "use super::super::router::Router;\nuse crate::server::{data, rpc};".into(),
     };
     assert_eq!(upward(&bad, &rows).len(), 2);

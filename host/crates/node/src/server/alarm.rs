@@ -13,7 +13,7 @@ pub(super) struct Alarm {
 
 /// Raises the alarm if the thread that holds it panics.
 #[derive(Debug)]
-pub(super) struct Guard(Alarm);
+pub(super) struct PanicGuard(Alarm);
 
 impl Alarm {
     pub(super) fn new() -> Self {
@@ -65,12 +65,12 @@ impl Alarm {
     }
 
     /// Returns a panic guard for a thread that the node cannot work without.
-    pub(super) fn guard(&self) -> Guard {
-        Guard(self.clone())
+    pub(super) fn guard(&self) -> PanicGuard {
+        PanicGuard(self.clone())
     }
 }
 
-impl Drop for Guard {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         let thread = thread::current();
         if thread::panicking() {

@@ -21,10 +21,17 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::migration::saved;
 use crate::server::alarm::Alarm;
+use crate::server::artifacts::inbound::InboundTransfers;
+use crate::server::artifacts::machines::Sandboxes;
+use crate::server::artifacts::plugins::{self, Plugins};
+use crate::server::artifacts::transfers::Transfers;
+use crate::server::artifacts::{ArtifactStorage, ArtifactStore};
 use crate::server::backups::runner::Runner;
 use crate::server::clock::Clock;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::consensus::event_trace::EventTrace;
-use crate::server::consensus::fitness::Fitness;
 use crate::server::consensus::log_writer::{Backlog, LogWriter};
 use crate::server::consensus::turns::Polled;
 use crate::server::consensus::{Consensus, Inbox};
@@ -39,32 +46,25 @@ use crate::server::fsms::checks::Checks;
 use crate::server::fsms::workers::Reports;
 use crate::server::health::watch::Watcher;
 use crate::server::hooks::Hooks;
-use crate::server::known::Known;
-use crate::server::library::arrivals::Arrivals;
-use crate::server::library::machines::Sandboxes;
-use crate::server::library::plugins::{self, Plugins};
-use crate::server::library::transfers::Transfers;
-use crate::server::library::{Library, Shelf};
-use crate::server::owners::Owners;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::rollback_data::RollbackCopier;
+use crate::server::reconciler::Poller;
+use crate::server::reconciler::actions::Executor;
+use crate::server::reconciler::address_book::AddressBookUpdater;
+use crate::server::reconciler::reclaimer::Reclaimer;
+use crate::server::reconciler::scrubber::Scrubber;
 use crate::server::replicas::Replicas;
-use crate::server::reserve::{self, ReservingDisk, room_for_rows};
+use crate::server::reserve::{self, ReservingDisk, space_for_rows};
 use crate::server::responder::Responder;
 use crate::server::router::Router;
 use crate::server::row_store::{ROWS, RowStore};
 use crate::server::security::admin_request::AdminRequests;
+use crate::server::services::Services;
 use crate::server::settings::file::SettingsFile;
 use crate::server::settings::required::RequiredFeatures;
 use crate::server::settings::{LogControl, Settings, node_config};
-use crate::server::steward::Poller;
-use crate::server::steward::address_book::BookKeeper;
-use crate::server::steward::reclaimer::Reclaimer;
-use crate::server::steward::scrubber::Scrubber;
-use crate::server::steward::wishes::Executor;
 use crate::server::storage::{Storage, fill_random, sound_floor};
-use crate::server::surroundings;
+use crate::server::system_limits;
 
 /// The number of election timeouts after which a silent peer is reported as down. Quiescent groups rely on this report.
 const DETECTION_TIMEOUTS: u32 = 2;
@@ -78,7 +78,7 @@ const MAX_STRANGERS: usize = 4096;
 
 /// A running node.
 pub(super) struct Running {
-    pub(super) owners: Arc<Owners>,
+    pub(super) services: Arc<Services>,
     pub(super) log: LogWriter,
     pub(super) consensus: Consensus,
     pub(super) tasks: Vec<JoinHandle<()>>,
@@ -90,7 +90,7 @@ pub(super) fn assemble(
     http: SocketAddr,
     transport: TransportConfig,
     storage: Storage,
-    book: BookKeeper,
+    book: AddressBookUpdater,
     metrics: Arc<Metrics>,
     log_control: LogControl,
 ) -> anyhow::Result<Running> {
@@ -101,7 +101,7 @@ pub(super) fn assemble(
         recovered,
         files,
     } = storage;
-    let outside = ReservingDisk::over(Arc::clone(&disk), reader.low_water_mark());
+    let outside = ReservingDisk::wrap(Arc::clone(&disk), reader.low_water_mark());
     let engine = engine(&config, &disk, reader.low_water_mark())?;
     let directory = DirectoryHandle::default();
     let plugins = Plugins::open(
@@ -122,31 +122,33 @@ pub(super) fn assemble(
         directory: directory.clone(),
         options: settings.worker_options(),
     };
-    let shelf = Shelf {
+    let shelf = ArtifactStorage {
         disk: outside,
         plugins,
         files,
         log: reader.clone(),
     };
-    let owners = owners(settings, http, transport, directory, shelf, metrics)?;
-    let parts = &owners.parts;
+    let services = services(settings, http, transport, directory, shelf, metrics)?;
+    let parts = &services.parts;
 
     let (transfers, transferred) = mpsc::channel(MAX_TRANSFERS);
     let (strangers, met) = mpsc::channel(MAX_STRANGERS);
     let groups = recovered.groups.iter();
     let dispatch = Dispatch {
-        inherited: groups.map(|(id, recovered)| (*id, recovered.initial.last)).collect(),
-        reports: Reports::to(
+        inherited: groups
+            .map(|(id, recovered)| (*id, recovered.initial.last))
+            .collect(),
+        reports: Reports::connect(
             (&parts.inbox, &parts.alarm),
-            &parts.known,
+            &parts.cluster,
             &parts.settings,
             &parts.metrics,
-            &parts.library,
+            &parts.artifacts,
             &parts.fsms,
             recovered.groups.keys().copied(),
         )?,
         fsms: Arc::clone(&parts.fsms),
-        engine: Arc::clone(&parts.library.plugins.engine),
+        engine: Arc::clone(&parts.artifacts.plugins.engine),
         peers: Arc::clone(&parts.peers),
         metrics: Arc::clone(&parts.metrics),
         backlog: Arc::clone(&parts.backlog),
@@ -158,7 +160,7 @@ pub(super) fn assemble(
     };
     for (group, recovered) in &recovered.groups {
         if recovered.kind(parts.node) == ReplicaKind::Full {
-            let floor = sound_floor(&parts.library.files, *group, &recovered.floor);
+            let floor = sound_floor(&parts.artifacts.files, *group, &recovered.floor);
             dispatch.start_worker(*group, &floor);
         }
     }
@@ -167,7 +169,7 @@ pub(super) fn assemble(
     parts.inbox.push(Event::Zone { node, zone });
     let system = recovered.groups.get(&GroupId::SYSTEM);
     if system.is_none() && !parts.settings.file.joined {
-        owners.features.note_founding()?;
+        services.features.mark_new_cluster()?;
         parts.inbox.push(host_system_group(parts));
     }
     let forced = crate::recover::forced_until(&parts.settings.file.data_dir);
@@ -175,29 +177,29 @@ pub(super) fn assemble(
     #[cfg(feature = "failpoints")]
     let store = super::failpoints::FailingLog(store);
     let (inbox, metrics) = (parts.inbox.clone(), Arc::clone(&parts.metrics));
-    let (fitness, alarm) = (Arc::clone(&parts.fitness), parts.alarm.clone());
+    let (eligibility, alarm) = (Arc::clone(&parts.eligibility), parts.alarm.clone());
     let log = LogWriter::start(
         store,
         Arc::clone(&parts.backlog),
         inbox,
-        fitness,
+        eligibility,
         metrics,
         alarm,
     )?;
     let consensus = consensus(parts, &recovered, reader, dispatch)?;
-    let mut tasks = tasks(&owners);
+    let mut tasks = tasks(&services);
     tasks.push(tokio::spawn(Arc::clone(&parts.transfers).run(transferred)));
     let executor = Executor::new(
         parts,
-        &owners.features,
-        &owners.certificates,
-        &owners.restores,
-        &owners.couriers,
+        &services.features,
+        &services.certificates,
+        &services.restores,
+        &services.relays,
     );
-    let steward = Poller::new(parts, &owners.certificates, &executor);
-    tasks.push(tokio::spawn(steward.run(mark, book, required, met)));
+    let reconciler = Poller::new(parts, &services.certificates, &executor);
+    tasks.push(tokio::spawn(reconciler.run(mark, book, required, met)));
     Ok(Running {
-        owners,
+        services,
         log,
         consensus,
         tasks,
@@ -205,21 +207,25 @@ pub(super) fn assemble(
 }
 
 /// Constructs the components and services, and starts listening for peers.
-fn owners(
+fn services(
     settings: Settings,
     http: SocketAddr,
     mut transport: TransportConfig,
     directory: DirectoryHandle,
-    shelf: Shelf,
+    shelf: ArtifactStorage,
     metrics: Arc<Metrics>,
-) -> anyhow::Result<Arc<Owners>> {
+) -> anyhow::Result<Arc<Services>> {
     let config = &settings.file;
     let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
     let node = NodeId(config.node);
     let (alarm, inbox) = (Alarm::new(), Inbox::new(node));
-    let known = Arc::new(Known::new(config, directory.clone(), Arc::clone(&metrics)));
-    transport.limits.calendar = known.time.calendar();
-    let responder = Responder::new(inbox.clone(), Arc::clone(&known));
+    let cluster = Arc::new(ClusterView::new(
+        config,
+        directory.clone(),
+        Arc::clone(&metrics),
+    ));
+    transport.limits.calendar = cluster.time.calendar();
+    let responder = Responder::new(inbox.clone(), Arc::clone(&cluster));
     let transport = {
         let runtime = super::peers::runtime()?;
         let _within = runtime.enter();
@@ -229,113 +235,119 @@ fn owners(
     let hooks = Hooks::new(vec![http, transport.local_addr()]);
     let peers = Arc::new(Peers::new(node, transport, directory));
     let files = shelf.files.clone();
-    let library = Library::open(
+    let artifacts = ArtifactStore::open(
         config,
         shelf,
         Arc::clone(&peers),
-        Arc::clone(&known),
+        Arc::clone(&cluster),
         &metrics,
     )?;
     let fsms = Arc::new(Fsms::new(&alarm));
     let checks = Checks::new(
         Arc::clone(&fsms),
-        Arc::clone(&known),
-        &library,
+        Arc::clone(&cluster),
+        &artifacts,
         Arc::clone(&metrics),
     );
     let replicas = Replicas::new(
         node,
-        Arc::clone(&known),
+        Arc::clone(&cluster),
         inbox.clone(),
         Arc::clone(&metrics),
     );
     let router = Router::new(
         node,
-        Arc::clone(&known),
+        Arc::clone(&cluster),
         Arc::clone(&peers),
         Arc::clone(&replicas),
         Arc::clone(&metrics),
     );
-    let parts = Parts {
+    let parts = Components {
         node,
         replicas,
         router,
         fsms,
         checks: Arc::new(checks),
         transfers: Arc::new(Transfers {
-            room: library.room.clone(),
+            room: artifacts.room.clone(),
             files,
             peers: Arc::clone(&peers),
             inbox: inbox.clone(),
-            known: Arc::clone(&known),
+            cluster: Arc::clone(&cluster),
             metrics: Arc::clone(&metrics),
             older: size(config.snapshot.keep.saturating_sub(1)),
             offers: Mutex::new(BTreeMap::new()),
             healings: Mutex::default(),
-            arrivals: Arrivals::default(),
+            inbound: InboundTransfers::default(),
         }),
-        library: Arc::new(library),
+        artifacts: Arc::new(artifacts),
         backlog: Arc::new(Backlog::new()),
-        fitness: Arc::new(Fitness::new(inbox.clone())),
+        eligibility: Arc::new(LeaderEligibility::new(inbox.clone())),
         settings: Arc::new(settings),
-        known,
+        cluster,
         inbox,
         peers,
         metrics,
         alarm,
     };
-    let owners = Owners::new(parts, hooks);
-    responder.serve_with(&owners);
-    Ok(owners)
+    let services = Services::new(parts, hooks);
+    responder.serve_with(&services);
+    Ok(services)
 }
 
 /// Spawns the background tasks.
-fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
-    let parts = &owners.parts;
-    let (known, settings) = (Arc::clone(&parts.known), Arc::clone(&parts.settings));
+fn tasks(services: &Services) -> Vec<JoinHandle<()>> {
+    let parts = &services.parts;
+    let (cluster, settings) = (Arc::clone(&parts.cluster), Arc::clone(&parts.settings));
     vec![
-        tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
+        tokio::spawn(Arc::clone(&parts.fsms).sweep(cluster, settings)),
         tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
         tokio::spawn(reserve::follow_settings(
-            parts.library.log.low_water_mark(),
+            parts.artifacts.log.low_water_mark(),
             parts.settings.watch(),
         )),
-        tokio::spawn(Reclaimer::new(parts, &owners.checkpoints).run()),
-        tokio::spawn(Scrubber::new(parts, &owners.checkpoints).run()),
-        tokio::spawn(Reservations::new(parts, &owners.revisions).run()),
-        tokio::spawn(Arc::clone(&owners.skips).release_holds()),
+        tokio::spawn(Reclaimer::new(parts, &services.checkpoints).run()),
+        tokio::spawn(Scrubber::new(parts, &services.checkpoints).run()),
+        tokio::spawn(Reservations::new(parts, &services.revisions).run()),
+        tokio::spawn(Arc::clone(&services.skips).release_holds()),
         tokio::spawn(StorageReporter::new(parts).run()),
-        tokio::spawn(Retention::new(parts, &owners.revisions).run()),
-        tokio::spawn(Arc::clone(&owners.backfills).run()),
-        tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),
-        tokio::spawn(Arc::clone(&owners.tokens).learn_access()),
-        tokio::spawn(Arc::clone(&owners.tokenless).watch_tokenless()),
-        tokio::spawn(Arc::clone(&owners.certificates).keep()),
-        tokio::spawn(Arc::clone(&owners.audit).follow()),
-        tokio::spawn(Arc::clone(&owners.slow).keep()),
-        tokio::spawn(Arc::clone(&owners.divergence).compare_chains()),
-        tokio::spawn(Arc::clone(&owners.clocks).compare_clocks()),
-        tokio::spawn(Arc::clone(&owners.leaderships).look_for_successors()),
-        tokio::spawn(Arc::clone(&owners.spreader).spread_after_absence()),
-        tokio::spawn(Arc::clone(&owners.spreader).hand_over_while_compiling()),
+        tokio::spawn(Retention::new(parts, &services.revisions).run()),
+        tokio::spawn(Arc::clone(&services.backfills).run()),
+        tokio::spawn(Probations::new(parts, &services.revisions, &services.rollbacks).run()),
+        tokio::spawn(Arc::clone(&services.tokens).catch_up_on_tokens()),
+        tokio::spawn(Arc::clone(&services.tokenless).watch_tokenless()),
+        tokio::spawn(Arc::clone(&services.certificates).run_renewal()),
+        tokio::spawn(Arc::clone(&services.audit).follow()),
+        tokio::spawn(Arc::clone(&services.slow).run()),
+        tokio::spawn(Arc::clone(&services.divergence).compare_chains()),
+        tokio::spawn(Arc::clone(&services.clocks).compare_clocks()),
+        tokio::spawn(Arc::clone(&services.leaderships).look_for_successors()),
+        tokio::spawn(Arc::clone(&services.balancer).rebalance_after_restart()),
+        tokio::spawn(Arc::clone(&services.balancer).hand_over_while_compiling()),
         tokio::spawn(
-            Runner::new(parts, &owners.features, &owners.inventories, &owners.states).run(),
+            Runner::new(
+                parts,
+                &services.features,
+                &services.inventories,
+                &services.states,
+            )
+            .run(),
         ),
-        tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
-        tokio::spawn(Arc::clone(&owners.couriers).run()),
-        tokio::spawn(Arc::clone(&owners.mover).run()),
+        tokio::spawn(AdminRequests::new(parts, &services.certificates).watch()),
+        tokio::spawn(Arc::clone(&services.relays).run()),
+        tokio::spawn(Arc::clone(&services.mover).run()),
         tokio::spawn(RollbackCopier::new(parts).run()),
         tokio::spawn(Watcher::new(parts).run()),
-        tokio::spawn(Arc::clone(&owners.monitor).watch_log()),
-        tokio::spawn(Arc::clone(&owners.monitor).watch_stuck()),
-        tokio::spawn(Arc::clone(&owners.monitor).watch_progress()),
-        tokio::spawn(Arc::clone(&owners.features).equip_new_cluster()),
+        tokio::spawn(Arc::clone(&services.monitor).watch_log()),
+        tokio::spawn(Arc::clone(&services.monitor).watch_stuck()),
+        tokio::spawn(Arc::clone(&services.monitor).watch_progress()),
+        tokio::spawn(Arc::clone(&services.features).enable_new_cluster_features()),
     ]
 }
 
 /// Starts the consensus thread.
 fn consensus(
-    parts: &Parts,
+    parts: &Components,
     recovered: &Recovered,
     log: Reader,
     mut dispatch: Dispatch,
@@ -361,7 +373,7 @@ fn consensus(
     let polled = Polled {
         node,
         clock,
-        time: Arc::clone(&parts.known.time),
+        time: Arc::clone(&parts.cluster.time),
         metrics: Arc::clone(&parts.metrics),
         alarm: parts.alarm.clone(),
         trace,
@@ -382,7 +394,7 @@ fn engine(
     if let Some(engine) = engine.as_ref() {
         return Ok(Arc::clone(engine));
     }
-    let memory = surroundings::memory(config);
+    let memory = system_limits::memory(config);
     let program = coracle_os::own_program().context("cannot locate the running executable")?;
     let options = EngineOptions {
         cache_reserve_bytes: config.storage.low_water_bytes,
@@ -395,12 +407,12 @@ fn engine(
     };
     let new = Engine::new(options).context("cannot start the WebAssembly engine")?;
     let folder = config.data_dir.join(ROWS);
-    let room = room_for_rows(disk, ROWS.as_ref(), mark);
+    let room = space_for_rows(disk, ROWS.as_ref(), mark);
     let rows = RowStore::emptied(folder.clone(), config.store, room)
         .with_context(|| format!("cannot empty the scratch directory {}", folder.display()))?;
     tokio::spawn(Arc::clone(&rows).count_cache(new.share()));
     let new = Arc::new(new.with_store(rows));
-    surroundings::report(&new);
+    system_limits::report(&new);
     new.retain(&plugins::stored(&**disk)?)?;
     *engine = Some(Arc::clone(&new));
     Ok(new)
@@ -415,8 +427,13 @@ pub(super) fn transport_config(
         crate::text::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
     let tls = &config.tls;
-    let identity = Credentials::from_pem(&read(&tls.cert)?, &read(&tls.key)?)
-        .with_context(|| format!("cannot load the certificate {} or its key", tls.cert.display()))?;
+    let identity =
+        Credentials::from_pem(&read(&tls.cert)?, &read(&tls.key)?).with_context(|| {
+            format!(
+                "cannot load the certificate {} or its key",
+                tls.cert.display()
+            )
+        })?;
     let transport = TransportConfig {
         node: NodeId(config.node),
         cluster: config.cluster.clone(),
@@ -437,17 +454,21 @@ pub(super) fn transport_config(
             config.raft.election_timeout() * DETECTION_TIMEOUTS,
         ),
     };
-    transport
-        .check()
-        .with_context(|| format!("cannot use {} with {}", tls.cert.display(), tls.ca.display()))?;
+    transport.check().with_context(|| {
+        format!(
+            "cannot use {} with {}",
+            tls.cert.display(),
+            tls.ca.display()
+        )
+    })?;
     Ok(transport)
 }
 
-fn host_system_group(parts: &Parts) -> Event {
+fn host_system_group(parts: &Components) -> Event {
     Event::Host {
         group: GroupId::SYSTEM,
         born: 0,
-        configuration: Configuration::initial(parts.known.nodes.founders().iter().copied()),
+        configuration: Configuration::initial(parts.cluster.nodes.founders().iter().copied()),
         base: 0,
         create: None,
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle_client::{Check, ClockInfo, TimeAhead};
 use coracle_driver::features::Feature;
-use coracle_driver::timekeeper::{ClockPeers, INTERVAL, ClockStatus};
+use coracle_driver::timekeeper::{ClockPeers, ClockStatus, INTERVAL};
 use coracle_driver::{Event, Unfit};
 use coracle_proto::{GroupId, NodeId};
 use tokio::task::JoinSet;
@@ -16,10 +16,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::metrics::Metrics;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::consensus::fitness::Fitness;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::peers::Peers;
 use crate::server::rpc::request;
 use crate::server::settings::Settings;
@@ -29,11 +29,11 @@ use crate::server::time::NANOS_PER_MILLI;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shortest pause between two rounds, and the pause while commands wait for the first answer.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
+const MIN_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The most recently reported clock state.
 #[derive(Debug)]
-struct Said {
+struct LoggedState {
     standing: ClockStatus,
     is_log_ahead: bool,
 }
@@ -41,21 +41,21 @@ struct Said {
 /// Compares this node's clock with its peers' clocks.
 #[derive(Debug)]
 pub(crate) struct Clocks {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
-    fitness: Arc<Fitness>,
+    eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
 }
 
 impl Clocks {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
-            fitness: Arc::clone(&parts.fitness),
+            eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
             metrics: Arc::clone(&parts.metrics),
         })
@@ -63,36 +63,36 @@ impl Clocks {
 
     /// Compares clocks until the node stops. The caller must have sent [`Event::Comparing`] to consensus.
     pub(crate) async fn compare_clocks(self: Arc<Self>) {
-        let time = &self.known.time;
-        let mut said = Said {
+        let time = &self.cluster.time;
+        let mut logged_state = LoggedState {
             standing: ClockStatus::Comparing,
             is_log_ahead: false,
         };
         loop {
-            let mut answers = self.ask_for_clocks().await;
-            self.say_standing(&mut said);
+            let mut answers = self.request_peer_times().await;
+            self.log_clock_status(&mut logged_state);
             while answers.join_next().await.is_some() {
-                self.say_standing(&mut said);
+                self.log_clock_status(&mut logged_state);
             }
-            sleep(SHORTEST_PAUSE).await;
-            if said.standing != ClockStatus::Comparing {
-                self.say_ahead(&mut said);
-                let _or_due = timeout(INTERVAL - SHORTEST_PAUSE, time.changed.notified()).await;
+            sleep(MIN_INTERVAL).await;
+            if logged_state.standing != ClockStatus::Comparing {
+                self.log_groups_ahead(&mut logged_state);
+                let _or_due = timeout(INTERVAL - MIN_INTERVAL, time.changed.notified()).await;
             }
         }
     }
 
-    async fn ask_for_clocks(&self) -> JoinSet<()> {
+    async fn request_peer_times(&self) -> JoinSet<()> {
         let mut answers = JoinSet::new();
-        let Some(company) = self.company().await else {
+        let Some(company) = self.clock_peers().await else {
             return answers;
         };
-        let time = &self.known.time;
+        let time = &self.cluster.time;
         for node in time.with(|keeper, now| keeper.poll(now, company)) {
             let (peers, time) = (Arc::clone(&self.peers), Arc::clone(time));
             answers.spawn(async move {
                 let asked = time.with(|_, now| now.monotonic);
-                let answer = peers.ask(node, request::Clock, Instant::now() + ANSWER_TIMEOUT);
+                let answer = peers.request(node, request::Clock, Instant::now() + ANSWER_TIMEOUT);
                 if let Ok(told) = answer.await {
                     time.with(|keeper, now| keeper.heard(now, node, asked, told));
                 }
@@ -101,7 +101,7 @@ impl Clocks {
         answers
     }
 
-    async fn company(&self) -> Option<ClockPeers> {
+    async fn clock_peers(&self) -> Option<ClockPeers> {
         // Ask consensus, because the worker's membership is stale while it replays the log.
         let system = self.inbox.system_status().await??;
         let voters = system.raft.configuration.voters.iter();
@@ -110,7 +110,7 @@ impl Clocks {
             let voters = voters.iter().copied();
             voters.filter(|voter| is(self.compares(*voter))).collect()
         };
-        let directory = self.known.workers.get(GroupId::SYSTEM);
+        let directory = self.cluster.workers.get(GroupId::SYSTEM);
         Some(ClockPeers {
             connected: those(|compares| compares.is_some()),
             older: those(|compares| compares == Some(false)),
@@ -126,29 +126,31 @@ impl Clocks {
         Some(features.contains(Feature::Clocks.name()))
     }
 
-    fn say_standing(&self, said: &mut Said) {
-        let reading = self.known.time.read();
+    fn log_clock_status(&self, logged_state: &mut LoggedState) {
+        let reading = self.cluster.time.read();
         let is_wrong = reading.standing == ClockStatus::Wrong;
         let detail = is_wrong.then(|| reading.to_string());
-        self.fitness.set(Unfit::Clock, detail);
+        self.eligibility.set(Unfit::Clock, detail);
         let metrics = &self.metrics.clock;
         metrics.show(reading.standing, reading.offset_seconds());
-        match (said.standing, reading.standing) {
+        match (logged_state.standing, reading.standing) {
             (before, now) if before == now => return,
             (_, ClockStatus::Held) => warn!("ignoring a jump of the system clock: {reading}"),
-            (ClockStatus::Held, ClockStatus::Trusted) => info!("this node is using its system clock again"),
+            (ClockStatus::Held, ClockStatus::Trusted) => {
+                info!("this node is using its system clock again")
+            }
             _ => {}
         }
-        said.standing = reading.standing;
+        logged_state.standing = reading.standing;
         self.inbox.push(Event::Comparing(false));
-        self.known.changes.notify();
+        self.cluster.changes.notify();
     }
 
-    fn say_ahead(&self, said: &mut Said) {
-        let ahead = self.ahead_of(self.known.time.now());
+    fn log_groups_ahead(&self, logged_state: &mut LoggedState) {
+        let ahead = self.ahead_of(self.cluster.time.now());
         let most = ahead.iter().map(|group| group.ahead_ms / 1000).max();
         self.metrics.clock.log_ahead.set(most.unwrap_or(0) as f64);
-        if let Some(seconds) = most.filter(|_| !said.is_log_ahead) {
+        if let Some(seconds) = most.filter(|_| !logged_state.is_log_ahead) {
             let groups = ahead.len();
             warn!(
                 groups,
@@ -157,12 +159,12 @@ impl Clocks {
                  time rewind`"
             );
         }
-        said.is_log_ahead = most.is_some();
+        logged_state.is_log_ahead = most.is_some();
     }
 
     /// Returns the local groups whose log time is far ahead of `time`.
     fn ahead_of(&self, time: u64) -> Vec<TimeAhead> {
-        let later = self.known.workers.later_than(self.far_ahead_of(time));
+        let later = self.cluster.workers.later_than(self.far_ahead_of(time));
         let ahead = later.into_iter();
         let ahead = ahead.filter_map(|(group, logged)| self.time_ahead(group, logged - time));
         ahead.collect()
@@ -177,14 +179,14 @@ impl Clocks {
     pub(crate) fn time_ahead(&self, group: GroupId, by: u64) -> Option<TimeAhead> {
         let fsm = match group {
             GroupId::SYSTEM => None,
-            _ => Some(self.known.directory().fsm_of(group)?.0.to_owned()),
+            _ => Some(self.cluster.directory().fsm_of(group)?.0.to_owned()),
         };
         Some(TimeAhead::new(fsm, by / NANOS_PER_MILLI))
     }
 
     /// Returns the clock information for `status`, or `None` if there is no problem.
     pub(crate) fn clock_info(&self) -> Option<ClockInfo> {
-        let reading = self.known.time.read();
+        let reading = self.cluster.time.read();
         let mut info = ClockInfo::default();
         let standing = match reading.standing {
             ClockStatus::Comparing => "comparing",
@@ -204,7 +206,7 @@ impl Clocks {
     /// Returns a failing `/readyz` check while the first comparison runs. A wrong clock fails the fitness check
     /// instead.
     pub(crate) fn clock_check(&self) -> Option<Check> {
-        let reading = self.known.time.read();
+        let reading = self.cluster.time.read();
         (reading.standing == ClockStatus::Comparing).then(|| Check {
             name: Unfit::Clock.name().to_owned(),
             ok: false,

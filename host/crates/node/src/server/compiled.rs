@@ -13,8 +13,8 @@ use super::storage::fill_random;
 use crate::config::Config;
 use crate::text;
 
-/// The folder of compiled code, in a node's data or in a user's cache.
-const COMPILED: &str = "compiled";
+/// The directory of compiled code, in a node's data or in a user's cache.
+const COMPILED_DIR: &str = "compiled";
 
 /// The environment variable that overrides the location of the user's cache.
 const CACHE_VARIABLE: &str = "CORACLE_CACHE";
@@ -63,11 +63,13 @@ fn author_cache() -> anyhow::Result<(PathBuf, [u8; 32])> {
     let cache = variable(CACHE_VARIABLE)
         .or_else(|| Some(variable("XDG_CACHE_HOME")?.join("coracle")))
         .or_else(|| Some(variable("HOME")?.join(".cache/coracle")));
-    let folder = std::path::absolute(cache.context("HOME is not set")?)?.join(COMPILED);
-    // Under sudo, root would leave folders in the user's home that the user cannot write.
-    let nearest = folder.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok());
+    let folder = std::path::absolute(cache.context("HOME is not set")?)?.join(COMPILED_DIR);
+    // Under sudo, root would leave directories in the user's home that the user cannot write.
+    let nearest = folder
+        .ancestors()
+        .find_map(|ancestor| fs::metadata(ancestor).ok());
     anyhow::ensure!(
-        nearest.is_some_and(|metadata| is_own(&metadata) || metadata.uid() == 0),
+        nearest.is_some_and(|metadata| is_owned_by_user(&metadata) || metadata.uid() == 0),
         "{} is owned by another user",
         folder.display()
     );
@@ -84,11 +86,13 @@ fn node_cache(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
         // The shared directory may belong to another user, or be missing after the node's directory was moved.
         match shared_secret(shared) {
             Ok(secret) => return Ok((shared.clone(), secret)),
-            Err(error) => info!("caching compiled plugins in the data directory instead of the shared cache: \
-                 {error:#}"),
+            Err(error) => info!(
+                "caching compiled plugins in the data directory instead of the shared cache: \
+                 {error:#}"
+            ),
         }
     }
-    let own = config.data_dir.join(COMPILED);
+    let own = config.data_dir.join(COMPILED_DIR);
     let secret = compiler_secret(&own)?;
     Ok((own, secret))
 }
@@ -138,7 +142,7 @@ fn publish(
 /// code.
 fn own_secret(path: &Path) -> Option<[u8; 32]> {
     let about = fs::symlink_metadata(path).ok()?;
-    let is_secret = about.is_file() && is_own(&about) && about.mode() & 0o077 == 0;
+    let is_secret = about.is_file() && is_owned_by_user(&about) && about.mode() & 0o077 == 0;
     is_secret.then(|| fs::read(path).ok()?.try_into().ok())?
 }
 
@@ -148,14 +152,14 @@ fn shared_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     let above = folder.parent().unwrap_or(folder);
     let about = fs::metadata(above).with_context(|| format!("cannot read {}", above.display()))?;
     anyhow::ensure!(
-        is_own(&about) && about.mode() & 0o002 == 0,
+        is_owned_by_user(&about) && about.mode() & 0o002 == 0,
         "{} is writable by other users",
         above.display()
     );
     compiler_secret(folder)
 }
 
-fn is_own(file: &fs::Metadata) -> bool {
+fn is_owned_by_user(file: &fs::Metadata) -> bool {
     file.uid() == rustix::process::geteuid().as_raw()
 }
 

@@ -19,12 +19,12 @@ use tracing::{error, info, warn};
 
 use self::zones::{COMMIT_ZONES, check_groups};
 use crate::config::{Config, SettingError, is_hot};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::settings::{ChangeError, Reloaded, Settings, node_config};
 
 /// How long to wait for a disconnected node.
@@ -40,7 +40,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Configurator {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     router: Arc<Router>,
@@ -50,10 +50,10 @@ pub(crate) struct Configurator {
 }
 
 impl Configurator {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
@@ -107,12 +107,12 @@ impl Configurator {
         }];
         if change.all_nodes {
             let mut others = JoinSet::new();
-            for node in self.known.nodes.serving() {
+            for node in self.cluster.nodes.serving() {
                 if node != self.node {
                     let (this, set) = (Arc::clone(self), set.clone());
 
                     let asked = async move {
-                        this.ask_patiently(node, request::Configure { set }, deadline)
+                        this.request_with_retry(node, request::Configure { set }, deadline)
                             .await
                     };
                     others.spawn(async move { (node, asked.await) });
@@ -132,7 +132,7 @@ impl Configurator {
     }
 
     /// Sends a change to `node`, retrying briefly in case the node is still reconnecting.
-    async fn ask_patiently(
+    async fn request_with_retry(
         &self,
         node: NodeId,
         change: request::Configure,
@@ -140,7 +140,7 @@ impl Configurator {
     ) -> Result<(), Failure> {
         let connected = deadline.min(Instant::now() + CONNECT_TIMEOUT);
         loop {
-            let answer = self.peers.ask(node, change.clone(), deadline).await;
+            let answer = self.peers.request(node, change.clone(), deadline).await;
             let away = matches!(&answer, Err(failure) if failure.code() == Code::Unavailable);
             if !away || Instant::now() + CONNECT_PAUSE > connected {
                 return answer;
@@ -154,7 +154,7 @@ impl Configurator {
         self: &Arc<Self>,
         set: &BTreeMap<String, String>,
     ) -> Result<(), Failure> {
-        let wanted = wanted(set)?;
+        let wanted = parse_changes(set)?;
         let this = Arc::clone(self);
         let turn = Arc::clone(&self.writing).lock_owned().await;
         if let Some(next) = self.settings.preview(&wanted) {
@@ -164,7 +164,7 @@ impl Configurator {
         let changed = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let config = this.settings.change(&wanted);
-            config.map(|config| this.put_in_force(&config, wanted.into_keys()))
+            config.map(|config| this.apply_settings(&config, wanted.into_keys()))
         });
         changed
             .await
@@ -183,9 +183,12 @@ impl Configurator {
         let needed = node_config(next).commit_zones;
         let zones = self
             .inbox
-            .look(move |node| node.zones().needing(needed))
+            .inspect(move |node| node.zones().needing(needed))
             .await;
-        check_groups(&self.known.directory(), &zones.ok_or(Why::Stopping)?)
+        check_groups(
+            &self.cluster.directory(),
+            &zones.ok_or(FailureKind::Stopping)?,
+        )
     }
 
     fn read_file(&self) -> Result<Reloaded, String> {
@@ -207,7 +210,9 @@ impl Configurator {
             ignored,
         } = match self.read_file() {
             Ok(reloaded) => reloaded,
-            Err(error) => return error!(%error, "cannot reload the configuration; keeping the current settings"),
+            Err(error) => {
+                return error!(%error, "cannot reload the configuration; keeping the current settings");
+            }
         };
         info!(?changed, "the configuration was reloaded");
         for key in ignored {
@@ -216,27 +221,31 @@ impl Configurator {
                     "ignoring {key} in the configuration file: `coracle config set` or an environment variable \
                      overrides it"
                 ),
-                false => warn!("ignoring the new value of {key} in the configuration file: the change requires a \
-                     restart"),
+                false => warn!(
+                    "ignoring the new value of {key} in the configuration file: the change requires a \
+                     restart"
+                ),
             }
         }
-        self.put_in_force(&config, changed);
+        self.apply_settings(&config, changed);
     }
 
-    fn put_in_force(&self, config: &Config, changed: impl IntoIterator<Item = String>) {
+    fn apply_settings(&self, config: &Config, changed: impl IntoIterator<Item = String>) {
         self.inbox.push(Event::Tune(Box::new(node_config(config))));
         let transport = &self.peers.transport;
         transport.set_bulk_rate(config.snapshot.rate_bytes);
         for key in changed {
             let value = config.settings().remove(&key);
             let value = value.map_or_else(String::new, |value| value.to_string());
-            self.known.events.publish_node_event(Happening::ConfigChanged { key, value });
+            self.cluster
+                .events
+                .publish_node_event(Happening::ConfigChanged { key, value });
         }
     }
 }
 
 /// Parses the JSON values of a change request.
-pub(crate) fn wanted(
+pub(crate) fn parse_changes(
     set: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, Option<Value>>, Failure> {
     let bad = |detail: String| Failure::not_applied(Code::BadRequest, detail);

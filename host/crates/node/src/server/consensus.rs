@@ -1,7 +1,7 @@
 //! The interface to the driver's `Node`, which runs consensus for all groups.
 
+pub(super) mod eligibility;
 pub(super) mod event_trace;
-pub(super) mod fitness;
 mod log_batches;
 pub(super) mod log_writer;
 pub(super) mod metered_disk;
@@ -20,17 +20,17 @@ use coracle_driver::{Event, GroupStatus, Node};
 use coracle_proto::{Envelope, GroupId, Message, NodeId};
 use coracle_transport::codec;
 
-use self::turns::{MAX_CARRIED, Polled, Turns};
+use self::turns::{MAX_INLINE_ITEMS, Polled, TurnRunner};
 use self::waiters::Waiters;
 use crate::server::queue::Queue;
 use crate::server::rpc::reply::from_answer;
-use crate::server::rpc::{Failure, Reply, Why};
+use crate::server::rpc::{Failure, FailureKind, Reply};
 
 /// The maximum number of queued events from peers and clients. Beyond it, peers must retry and clients get an error.
-const MAX_OUTSIDE_EVENTS: usize = 16_384;
+const MAX_EXTERNAL_EVENTS: usize = 16_384;
 
 /// Above this many waiting clients, requests that have already arrived are queued first and share one wakeup.
-const CROWD: usize = 24;
+const BATCHING_THRESHOLD: usize = 24;
 
 /// How long a completion may wait for a timer to trigger a turn. The commit notice timer fires within this time.
 const MAX_DELAY: Duration = Duration::from_millis(2);
@@ -44,7 +44,7 @@ enum Item {
     Event(Event),
     /// Messages from a peer, and their size in bytes.
     Received(Vec<Envelope>, usize),
-    Look(Box<dyn FnOnce(&Node) + Send>),
+    Inspect(Box<dyn FnOnce(&Node) + Send>),
 }
 
 /// A handle that queues events for the node and routes answers to the waiting callers.
@@ -52,11 +52,11 @@ enum Item {
 pub(super) struct Inbox {
     node: NodeId,
     items: Arc<Queue<Item>>,
-    turns: Arc<Turns>,
+    turns: Arc<TurnRunner>,
     received: Arc<Received>,
     waiters: Arc<Waiters>,
     /// True while a task is about to wake the consensus thread.
-    rings: Arc<AtomicBool>,
+    is_turn_scheduled: Arc<AtomicBool>,
     /// True if the disk is too full to accept commands from other leaders.
     is_full: Arc<AtomicBool>,
 }
@@ -89,7 +89,7 @@ impl Inbox {
             turns: Arc::default(),
             received: Arc::default(),
             waiters: Arc::default(),
-            rings: Arc::default(),
+            is_turn_scheduled: Arc::default(),
             is_full: Arc::default(),
         }
     }
@@ -100,8 +100,11 @@ impl Inbox {
     }
 
     /// Queues a completion for the next turn. Wakes the consensus thread only if the queue is long.
-    pub(super) fn leave(&self, event: Event) {
-        if let Err(item) = self.items.leave(Item::Event(event), MAX_CARRIED) {
+    pub(super) fn enqueue_quietly(&self, event: Event) {
+        if let Err(item) = self
+            .items
+            .enqueue_quietly(Item::Event(event), MAX_INLINE_ITEMS)
+        {
             self.items.push(item);
         }
     }
@@ -117,33 +120,34 @@ impl Inbox {
     /// Queues completions, and runs the turn on the calling thread if possible.
     ///
     /// Threads that run guests must not call this: they would hold the node's lock at low priority.
-    pub(super) fn carry(&self, events: impl IntoIterator<Item = Event>) {
-        self.items.leave_all(events.into_iter().map(Item::Event));
+    pub(super) fn push_and_run(&self, events: impl IntoIterator<Item = Event>) {
+        self.items
+            .enqueue_all_quietly(events.into_iter().map(Item::Event));
         self.turn_and_send();
     }
 
     /// Runs a turn if possible, and sends its messages after releasing the node's lock.
     fn turn_and_send(&self) {
-        coracle_transport::carry(|| self.turns.carry(self));
+        coracle_transport::carry(|| self.turns.run_inline_or_wake(self));
     }
 
     /// Queues an external event. Returns false if the queue is full.
     pub(super) fn offer(&self, event: Event) -> bool {
-        let offered = self.items.offer(Item::Event(event), MAX_OUTSIDE_EVENTS);
+        let offered = self.items.offer(Item::Event(event), MAX_EXTERNAL_EVENTS);
         offered.is_ok()
     }
 
     /// Queues an event and waits for its answer.
-    pub(super) async fn ask<T: Reply>(
+    pub(super) async fn request<T: Reply>(
         &self,
         deadline: tokio::time::Instant,
         event: impl FnOnce(WaiterId) -> Event,
     ) -> Result<T, Failure> {
-        T::from_wire(from_answer(self.ask_driver(deadline, event).await?)?)
+        T::from_wire(from_answer(self.request_raw(deadline, event).await?)?)
     }
 
     /// Queues an event and returns the driver's answer unconverted.
-    pub(super) async fn ask_driver(
+    pub(super) async fn request_raw(
         &self,
         deadline: tokio::time::Instant,
         event: impl FnOnce(WaiterId) -> Event,
@@ -151,8 +155,8 @@ impl Inbox {
         let leave = |waiter| {
             let left = self
                 .items
-                .leave(Item::Event(event(waiter)), MAX_OUTSIDE_EVENTS);
-            left.map(|()| self.ring()).is_ok()
+                .enqueue_quietly(Item::Event(event(waiter)), MAX_EXTERNAL_EVENTS);
+            left.map(|()| self.trigger_turn()).is_ok()
         };
         self.wait_for_driver(deadline, leave).await
     }
@@ -171,33 +175,33 @@ impl Inbox {
         deadline: tokio::time::Instant,
         ask: impl FnOnce(WaiterId) -> bool,
     ) -> Result<Answer, Failure> {
-        let Some(waiter) = self.waiters.enter().ok().filter(|waiter| ask(waiter.id)) else {
-            return Err(Why::Busy.into());
+        let Some(waiter) = self.waiters.register().ok().filter(|waiter| ask(waiter.id)) else {
+            return Err(FailureKind::Busy.into());
         };
         match tokio::time::timeout_at(deadline, waiter.wait()).await {
             Ok(Some(Answer::NotApplied(NotApplied::DiskFull))) => {
                 Err(Failure::disk_full(self.node))
             }
             Ok(Some(answer)) => Ok(answer),
-            Ok(None) => Err(Why::Stopped.into()),
-            Err(_) => Err(Why::Late.into()),
+            Ok(None) => Err(FailureKind::Stopped.into()),
+            Err(_) => Err(FailureKind::Late.into()),
         }
     }
 
     /// Triggers a turn. A single client runs the turn inline, while several share one on the consensus thread. Above
-    /// `CROWD` clients, the wakeup is deferred until the runnable tasks have queued their requests.
-    fn ring(&self) {
+    /// `BATCHING_THRESHOLD` clients, the wakeup is deferred until the runnable tasks have queued their requests.
+    fn trigger_turn(&self) {
         match self.waiters.len() {
             0 | 1 => return self.turn_and_send(),
-            2..=CROWD => return self.items.ring(),
+            2..=BATCHING_THRESHOLD => return self.items.notify(),
             _ => {}
         }
-        if !self.rings.swap(true, Ordering::SeqCst) {
+        if !self.is_turn_scheduled.swap(true, Ordering::SeqCst) {
             let inbox = self.clone();
             tokio::spawn(async move {
                 tokio::task::yield_now().await;
-                inbox.rings.store(false, Ordering::SeqCst);
-                inbox.items.ring();
+                inbox.is_turn_scheduled.store(false, Ordering::SeqCst);
+                inbox.items.notify();
             });
         }
     }
@@ -219,7 +223,7 @@ impl Inbox {
 
     /// Sets whether commands from other leaders are accepted. If not, they are dropped and the leader resends them. A
     /// lagging node still votes and learns of removals, whereas a failed log write would stop the node.
-    pub(super) fn take_commands(&self, has_room: bool) {
+    pub(super) fn set_accepts_commands(&self, has_room: bool) {
         self.is_full.store(!has_room, Ordering::Relaxed);
     }
 
@@ -231,16 +235,19 @@ impl Inbox {
     /// Queues messages from a peer. Returns false if the queue's count or size limit is reached.
     pub(super) fn receive(&self, mut envelopes: Vec<Envelope>) -> bool {
         if self.is_full() {
-            envelopes.retain(|envelope| !brings_commands(envelope));
+            envelopes.retain(|envelope| !contains_commands(envelope));
         }
         let bytes = envelopes.iter().map(codec::weight).sum();
         if !self.received.add(bytes) {
             return false;
         }
         let item = Item::Received(envelopes, bytes);
-        let is_taken = self.items.leave(item, MAX_OUTSIDE_EVENTS).is_ok();
+        let is_taken = self
+            .items
+            .enqueue_quietly(item, MAX_EXTERNAL_EVENTS)
+            .is_ok();
         if is_taken {
-            self.turns.carry(self);
+            self.turns.run_inline_or_wake(self);
         } else {
             self.received.remove(bytes);
         }
@@ -248,32 +255,32 @@ impl Inbox {
     }
 
     /// Inspects the node between turns. Returns `None` if the node has stopped or is overloaded.
-    pub(super) async fn look<T: Send + 'static>(
+    pub(super) async fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Node) -> T + Send + 'static,
     ) -> Option<T> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let item = Item::Look(Box::new(move |node| {
+        let item = Item::Inspect(Box::new(move |node| {
             // The caller may have been cancelled.
             let _ = sender.send(look(node));
         }));
-        self.items.offer(item, MAX_OUTSIDE_EVENTS).ok()?;
+        self.items.offer(item, MAX_EXTERNAL_EVENTS).ok()?;
         receiver.await.ok()
     }
 
     /// Returns the status of the local replica, or `None` if there is none or the node is unavailable.
     pub(super) async fn status(&self, group: GroupId) -> Option<GroupStatus> {
-        self.look(move |node| node.status(group)).await.flatten()
+        self.inspect(move |node| node.status(group)).await.flatten()
     }
 
     /// Returns the status of group 0, if it is hosted here. The outer `None` means that the node is stopping or
     /// overloaded.
     pub(super) async fn system_status(&self) -> Option<Option<GroupStatus>> {
-        self.look(|node| node.status(GroupId::SYSTEM)).await
+        self.inspect(|node| node.status(GroupId::SYSTEM)).await
     }
 }
 
-fn brings_commands(envelope: &Envelope) -> bool {
+fn contains_commands(envelope: &Envelope) -> bool {
     let Message::Append { entries, .. } = &envelope.message else {
         return false;
     };
@@ -395,7 +402,7 @@ mod tests {
             entries.push(entries[0].clone());
             entries[0].payload = commands.clone();
             entries[1].payload = payload::encode_host(1, [0; 32], &behind);
-            assert_eq!(brings_commands(&envelope), is_dropped, "{behind:?}");
+            assert_eq!(contains_commands(&envelope), is_dropped, "{behind:?}");
         }
     }
 

@@ -3,9 +3,9 @@
 pub(super) mod commands;
 pub(super) mod feeds;
 pub(super) mod inspection;
+mod liveness;
 pub(super) mod meter;
 pub(super) mod methods;
-mod pulses;
 pub(super) mod queries;
 mod read_rounds;
 pub(super) mod throttle;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_client::Happening;
 use coracle_driver::fsm::{self, ReaderOptions, Worker, WorkerContext};
-use coracle_driver::task::{Answer, UnknownReason, NotApplied, Task};
+use coracle_driver::task::{Answer, NotApplied, Task, UnknownReason};
 use coracle_driver::{Event, Floor, LeaderChange, Outbox, SnapshotRef, Stranger};
 use coracle_log::Reader;
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReplicaId};
@@ -16,12 +16,12 @@ use tokio::sync::mpsc::error::TrySendError;
 use tracing::{debug, error, info, trace, warn};
 
 use crate::metrics::Metrics;
+use crate::server::artifacts::machines::Sandboxes;
+use crate::server::artifacts::transfers::Transfer;
 use crate::server::consensus::log_writer::Backlog;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::readers::ReaderActor;
 use crate::server::fsms::workers::{Reports, WorkerActor};
-use crate::server::library::machines::Sandboxes;
-use crate::server::library::transfers::Transfer;
 use crate::server::peers::Peers;
 
 /// Routes the node's actions to the log, the transport and the workers.
@@ -74,10 +74,14 @@ impl Dispatch {
             match self.log.floor(group) {
                 Some(floor) => {
                     self.start_worker(group, &floor);
-                    self.reports.known.events.publish(group, Happening::FsmHosted);
+                    self.reports
+                        .cluster
+                        .events
+                        .publish(group, Happening::FsmHosted);
                 }
                 None => {
-                    let reason = format!("group {group} started, but this node has no record of the group");
+                    let reason =
+                        format!("group {group} started, but this node has no record of the group");
                     self.reports.alarm.raise(reason);
                 }
             }
@@ -88,7 +92,7 @@ impl Dispatch {
         pass_places(out);
         self.send(out);
         for (group, task) in out.tasks.drain(..) {
-            self.tell(group, task);
+            self.send_to_worker(group, task);
         }
         for (waiter, answer) in out.answers.drain(..) {
             self.reports.inbox.answer(waiter, answer);
@@ -118,8 +122,8 @@ impl Dispatch {
         }
         // The announcement triggers reconciliation, which finds the evicted replicas.
         for (group, _) in out.evicted.drain(..) {
-            self.reports.known.note_change(group);
-            self.reports.known.changes.notify();
+            self.reports.cluster.mark_group_changed(group);
+            self.reports.cluster.changes.notify();
         }
         for (group, reason) in out.fatal.drain(..) {
             error!(%group, reason, "a group was stopped");
@@ -137,15 +141,15 @@ impl Dispatch {
         if leader.is_some() {
             raft.leader_changes.inc();
         }
-        let known = &self.reports.known;
-        known.set_leader(change);
+        let cluster = &self.reports.cluster;
+        cluster.set_leader(change);
         let what = Happening::LeaderChanged {
             term: change.term,
             leader,
             leads: change.leads,
         };
-        known.events.publish(change.group, what);
-        known.changes.notify();
+        cluster.events.publish(change.group, what);
+        cluster.changes.notify();
     }
 
     fn configured(&self, group: GroupId, configuration: &Configuration) {
@@ -159,10 +163,10 @@ impl Dispatch {
             learners: nodes(&configuration.learners),
         };
         if configuration.index > self.inherited(group) {
-            self.reports.known.events.publish(group, what);
+            self.reports.cluster.events.publish(group, what);
         }
-        self.reports.known.note_change(group);
-        self.reports.known.changes.notify();
+        self.reports.cluster.mark_group_changed(group);
+        self.reports.cluster.changes.notify();
     }
 
     fn inherited(&self, group: GroupId) -> Index {
@@ -187,7 +191,7 @@ impl Dispatch {
 
     /// Starts the worker and the reader of a group.
     pub(crate) fn start_worker(&self, group: GroupId, floor: &Floor) {
-        let output = Some(Arc::clone(&self.reports.known.output));
+        let output = Some(Arc::clone(&self.reports.cluster.output));
         let context = WorkerContext {
             machines: self.sandboxes.writing_to(group, output).for_workers(),
             ..self.context.clone()
@@ -206,27 +210,27 @@ impl Dispatch {
             memory,
             self.inherited(group),
         );
-        let known = Arc::clone(&self.reports.known);
-        let reader = ReaderActor::new(group, reader, known, times.query.of(group));
+        let cluster = Arc::clone(&self.reports.cluster);
+        let reader = ReaderActor::new(group, reader, cluster, times.query.of(group));
         self.fsms.add(group, worker, reader);
-        self.reports.known.changes.notify();
+        self.reports.cluster.changes.notify();
     }
 
-    fn tell(&self, group: GroupId, task: Task) {
+    fn send_to_worker(&self, group: GroupId, task: Task) {
         if let Task::Install { snapshot } = &task {
             let index = snapshot.last.index;
             let what = Happening::SnapshotInstalled { index };
-            self.reports.known.events.publish(group, what);
+            self.reports.cluster.events.publish(group, what);
         }
         // Answer directly, because the worker may be busy with later entries that this read does not need.
         if let Task::Read { waiter, index } = task
-            && let Some(status) = self.reports.known.workers.get(group)
+            && let Some(status) = self.reports.cluster.workers.get(group)
             && status.state == fsm::WorkerState::Running
             && status.applied >= index
         {
             return self.reports.inbox.answer(waiter, Answer::ReadAt { index });
         }
-        let Some(task) = self.fsms.tell(group, task) else {
+        let Some(task) = self.fsms.send(group, task) else {
             return;
         };
         let inbox = &self.reports.inbox;
@@ -275,12 +279,15 @@ impl Dispatch {
         self.fsms.remove(group);
         self.metrics.fsms.forget(group);
         self.metrics.timeline.forget(group);
-        self.reports.known.events.publish(group, Happening::FsmRemoved);
-        self.reports.known.forget(group);
+        self.reports
+            .cluster
+            .events
+            .publish(group, Happening::FsmRemoved);
+        self.reports.cluster.forget(group);
         self.transfer(Transfer::Retain {
             group,
             keep: Vec::<SnapshotRef>::new(),
         });
-        self.reports.known.changes.notify();
+        self.reports.cluster.changes.notify();
     }
 }

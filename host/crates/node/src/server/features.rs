@@ -9,17 +9,17 @@ use std::time::Duration;
 use coracle_client::{Code, FeatureInfo, NodeRelease, Releases};
 use coracle_driver::Disk;
 use coracle_driver::directory::{DirectoryState, Refusal};
-use coracle_driver::features::{FeatureSupport, Feature};
+use coracle_driver::features::{Feature, FeatureSupport};
 use coracle_proto::{GroupId, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The timeout of a liveness probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,20 +54,20 @@ const FOUNDERS_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub(crate) struct Features {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     router: Arc<Router>,
     disk: Arc<dyn Disk>,
 }
 
 impl Features {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
-            disk: Arc::clone(&parts.library.room.disk),
+            disk: Arc::clone(&parts.artifacts.room.disk),
         })
     }
 
@@ -89,27 +89,31 @@ impl Features {
         lost: &BTreeSet<NodeId>,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        if self.known.directory().uses(feature) {
+        if self.cluster.directory().uses(feature) {
             return Ok(());
         }
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         if directory.uses(feature) {
             return Ok(());
         }
         if directory.members.nodes.is_empty() {
-            return Err(Why::Directory(Refusal::NotFounded).into());
+            return Err(FailureKind::Directory(Refusal::NotFounded).into());
         }
         let silent = match Feature::guaranteed(&directory).contains(&feature) {
             true => Vec::new(),
-            false => self.silent(&self.census(&directory, &[]), deadline).await,
+            false => {
+                self.unresponsive_nodes(&self.census(&directory, &[]), deadline)
+                    .await
+            }
         };
         let command = self
             .census(&directory, &silent)
             .without(lost)
             .first_use(feature);
         // Use `Conflict`, because retrying does not help and every client knows this code.
-        let command = command.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
+        let command =
+            command.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
         self.router.prepare(command, deadline).await?;
         info!(%feature, "a feature is in use: nodes can no longer be downgraded to a release without it");
         Ok(())
@@ -145,8 +149,8 @@ impl Features {
     }
 
     /// Enables restore features before a scheduled backup, but only those that rule out no further downgrade.
-    pub(crate) async fn prepare_restores_unasked(&self, deadline: Instant) {
-        if self.known.directory().uses(Feature::VerifiedBackups) {
+    pub(crate) async fn prepare_restores_at_startup(&self, deadline: Instant) {
+        if self.cluster.directory().uses(Feature::VerifiedBackups) {
             return self.try_to_use(&FOR_SCHEDULES, deadline).await;
         }
         // Every release with backup schedules supports this feature.
@@ -157,34 +161,35 @@ impl Features {
     pub(crate) async fn use_on_demand(&self, name: &str, deadline: Instant) -> Result<(), Failure> {
         let Some(feature) = ON_DEMAND.into_iter().find(|feature| feature.name() == name) else {
             let names = ON_DEMAND.map(Feature::name).join(", ");
-            let words =
-                format!("{name:.80?} is not a feature that can be enabled manually: expected {names}");
+            let words = format!(
+                "{name:.80?} is not a feature that can be enabled manually: expected {names}"
+            );
             return Err(Failure::not_applied(Code::NotFound, words));
         };
         self.use_feature_soon(feature, deadline)
             .await
             .map_err(|failure| match failure.why {
                 // The entry may be committed even though this node has not applied it.
-                Why::Behind { .. } => failure.in_doubt(),
+                FailureKind::Behind { .. } => failure.in_doubt(),
                 _ => failure,
             })
     }
 
     /// Records that this node is founding a new cluster.
-    pub(crate) fn note_founding(&self) -> io::Result<()> {
+    pub(crate) fn mark_new_cluster(&self) -> io::Result<()> {
         self.disk.open(Path::new(NEW_CLUSTER), true)?;
         self.disk.sync_dir(Path::new(""))
     }
 
     /// Enables the on-demand features in a cluster that this node founded, once all founders are connected.
-    pub(crate) async fn equip_new_cluster(self: Arc<Self>) {
+    pub(crate) async fn enable_new_cluster_features(self: Arc<Self>) {
         if self.disk.open(Path::new(NEW_CLUSTER), false).is_err() {
             return;
         }
         for feature in ON_DEMAND {
             // If a founder runs an earlier release, the cluster is being upgraded and may still need a downgrade.
-            while !self.known.directory().uses(feature) && !self.is_known_to_lack(feature) {
-                let leads = self.known.leaders.get(GroupId::SYSTEM) == Some(self.node);
+            while !self.cluster.directory().uses(feature) && !self.is_known_to_lack(feature) {
+                let leads = self.cluster.leaders.get(GroupId::SYSTEM) == Some(self.node);
                 let deadline = Instant::now() + STARTUP_TIMEOUT;
                 let may_try = leads && self.may_decide(feature);
                 if !may_try || self.use_feature(feature, deadline).await.is_err() {
@@ -198,14 +203,14 @@ impl Features {
 
     /// Whether a node that is connected runs a release without this feature.
     pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
-        let nodes = self.known.nodes.fsm_hosts().into_iter();
-        let mut said = nodes.filter_map(|node| self.peers.introduction(node));
-        said.any(|peer| !peer.features.contains(feature.name()))
+        let nodes = self.cluster.nodes.fsm_hosts().into_iter();
+        let mut introductions = nodes.filter_map(|node| self.peers.introduction(node));
+        introductions.any(|peer| !peer.features.contains(feature.name()))
     }
 
     /// Returns true if the feature is in use or guaranteed, or if all nodes have reported their features.
     fn may_decide(&self, feature: Feature) -> bool {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let nodes = &directory.members.nodes;
         let has_said = |node: &NodeId| self.peers.introduction(*node).is_some();
         directory.uses(feature)
@@ -215,10 +220,13 @@ impl Features {
 
     /// Returns the locally known releases and features of the nodes. Works without a leader.
     pub(crate) fn releases(&self, tokenless: bool) -> Releases {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let census = self.census(&directory, &[]);
         let nodes = census.nodes().map(|node| {
-            NodeRelease::new(node.0, self.peers.introduction(node).map(|peer| peer.release))
+            NodeRelease::new(
+                node.0,
+                self.peers.introduction(node).map(|peer| peer.release),
+            )
         });
         let names: BTreeSet<String> = &census.features() | &directory.features;
         let features = names.into_iter().map(|name| {
@@ -235,8 +243,10 @@ impl Features {
     }
 
     fn census(&self, directory: &DirectoryState, silent: &[NodeId]) -> FeatureSupport {
-        let system = self.known.workers.get(GroupId::SYSTEM);
-        let system = system.iter().flat_map(|status| status.configuration.members());
+        let system = self.cluster.workers.get(GroupId::SYSTEM);
+        let system = system
+            .iter()
+            .flat_map(|status| status.configuration.members());
         let named = |node| {
             let introduction = self.peers.introduction(node);
             introduction
@@ -251,13 +261,13 @@ impl Features {
     }
 
     /// Returns the nodes that fail a probe. A connection alone proves nothing, because it briefly outlives its process.
-    async fn silent(&self, census: &FeatureSupport, deadline: Instant) -> Vec<NodeId> {
+    async fn unresponsive_nodes(&self, census: &FeatureSupport, deadline: Instant) -> Vec<NodeId> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let mut asked = JoinSet::new();
         for node in census.nodes().filter(|node| *node != self.node) {
             let peers = Arc::clone(&self.peers);
             asked.spawn(async move {
-                let answer = peers.ask(node, request::Draining, deadline).await;
+                let answer = peers.request(node, request::Draining, deadline).await;
                 answer.is_err().then_some(node)
             });
         }

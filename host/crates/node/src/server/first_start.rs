@@ -1,4 +1,4 @@
-//! The file that lets a node begin with an empty data folder, once.
+//! The file that lets a node begin with an empty data directory, once.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,17 +23,20 @@ impl FirstStart {
     pub(super) fn find(config: &Config) -> Self {
         let data = config.data_dir.as_path();
         let folders = [config.path.parent(), data.parent(), Some(data)];
-        let files = folders.into_iter().flatten().map(|directory| directory.join(FIRST_START));
+        let files = folders
+            .into_iter()
+            .flatten()
+            .map(|directory| directory.join(FIRST_START));
         Self(files.filter(|file| file.exists()).collect())
     }
 
-    pub(super) fn is_there(&self) -> bool {
+    pub(super) fn is_present(&self) -> bool {
         !self.0.is_empty()
     }
 
     /// Durably removes the markers once the log exists. An undeletable marker would allow any number of empty starts,
     /// so this fails if no marker can be removed, unless the node `has_taken_part` in the cluster.
-    pub(super) fn use_up(self, has_taken_part: bool) -> anyhow::Result<()> {
+    pub(super) fn consume(self, has_taken_part: bool) -> anyhow::Result<()> {
         let (mut removed, mut stays) = (false, None);
         for file in self.0 {
             match remove(&file) {
@@ -57,7 +60,9 @@ impl FirstStart {
 
 fn remove(file: &Path) -> io::Result<()> {
     fs::remove_file(file)?;
-    let folder = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let folder = file
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
@@ -72,10 +77,10 @@ mod tests {
         fs::create_dir(&stuck).unwrap();
         fs::write(&other, "").unwrap();
 
-        assert!(FirstStart(vec![stuck.clone()]).use_up(false).is_err());
-        FirstStart(vec![stuck.clone()]).use_up(true).unwrap();
+        assert!(FirstStart(vec![stuck.clone()]).consume(false).is_err());
+        FirstStart(vec![stuck.clone()]).consume(true).unwrap();
         FirstStart(vec![stuck, other.clone()])
-            .use_up(false)
+            .consume(false)
             .unwrap();
         assert!(!other.exists());
     }

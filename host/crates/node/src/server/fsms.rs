@@ -15,7 +15,7 @@ use coracle_client::Code;
 use coracle_contract::Reply;
 use coracle_driver::divergence::ChainReport;
 use coracle_driver::events::Feed;
-use coracle_driver::fsm::{RequiredLimits, Published, QueryError, Trap, Worker, WorkerStatus};
+use coracle_driver::fsm::{Published, QueryError, RequiredLimits, Trap, Worker, WorkerStatus};
 use coracle_driver::links::LinkView;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
@@ -25,12 +25,12 @@ use tokio::time::{Instant, timeout_at};
 
 use self::idle::{Awake, Idle};
 use self::pool::{Pool, Threads};
-use self::readers::{Counted, Load, MUCH, Query, ReaderActor};
-use self::record::{Flaw, Record};
+use self::readers::{BUSY_THRESHOLD, Counted, Load, Query, ReaderActor};
+use self::record::{CheckRecord, ExportProblem};
 use self::savers::{SaverActor, Savers};
-use self::workers::{Mail, WorkerActor};
+use self::workers::{WorkerActor, WorkerMessage};
 use crate::server::alarm::Alarm;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 mod busy;
 mod growth;
@@ -48,7 +48,7 @@ pub(super) mod workers;
 pub(super) type Batch = (Arc<[Bytes]>, Option<String>);
 
 /// The index that a query has seen, and its reply.
-pub(super) type Found = Result<(Index, Bytes), Failure>;
+pub(super) type QueryResult = Result<(Index, Bytes), Failure>;
 
 /// The maximum number of threads in each pool. Further fsms queue.
 const MAX_THREADS: usize = 512;
@@ -85,7 +85,7 @@ struct Hosted {
     reader: ReaderActor,
     lanes: Vec<Load>,
     idle: Idle,
-    record: Record,
+    record: CheckRecord,
 }
 
 impl Fsms {
@@ -121,7 +121,7 @@ impl Fsms {
             reader,
             lanes: Vec::new(),
             idle: Idle::default(),
-            record: Record::default(),
+            record: CheckRecord::default(),
         };
         self.hosted().insert(group, Box::new(hosted));
         let saver = SaverActor {
@@ -138,7 +138,10 @@ impl Fsms {
 
     /// Returns the recent timer traps of the local replica.
     pub(super) fn traps(&self, group: GroupId) -> Vec<Trap> {
-        let published = self.hosted().get(&group).map(|hosted| hosted.published.clone());
+        let published = self
+            .hosted()
+            .get(&group)
+            .map(|hosted| hosted.published.clone());
         published.map_or_else(Vec::new, |published| published.traps())
     }
 
@@ -151,12 +154,12 @@ impl Fsms {
     }
 
     /// Sends a task to a group's worker. Returns the task if the group is not hosted here or its mailbox is full.
-    pub(super) fn tell(&self, group: GroupId, task: Task) -> Option<Task> {
+    pub(super) fn send(&self, group: GroupId, task: Task) -> Option<Task> {
         match self
             .workers(group)
-            .tell(group, Mail::Task(task), MAX_WAITING_TASKS)
+            .send(group, WorkerMessage::Task(task), MAX_WAITING_TASKS)
         {
-            Err(Mail::Task(task)) => Some(task),
+            Err(WorkerMessage::Task(task)) => Some(task),
             _ => None,
         }
     }
@@ -178,14 +181,14 @@ impl Fsms {
                 let _gone = sender.send(read(worker));
             }
         });
-        let visit = Mail::Visit { wakes, read };
+        let visit = WorkerMessage::Visit { wakes, read };
         self.workers(group)
-            .tell(group, visit, MAX_WAITING_QUERIES)
-            .map_err(|_| Why::Busy)?;
+            .send(group, visit, MAX_WAITING_QUERIES)
+            .map_err(|_| FailureKind::Busy)?;
         let answer = timeout_at(deadline, receiver)
             .await
-            .map_err(|_| Why::Late)?;
-        Ok(answer.map_err(|_| Why::NotHosted)?)
+            .map_err(|_| FailureKind::Late)?;
+        Ok(answer.map_err(|_| FailureKind::NotHosted)?)
     }
 
     /// Returns the local replica's report on its outcome chain at `index`.
@@ -217,8 +220,8 @@ impl Fsms {
     }
 
     /// Returns the reason that a group's fsm cannot be exported, if this node has found one.
-    pub(super) fn flaw(&self, group: GroupId) -> Option<Flaw> {
-        self.hosted().get(&group)?.record.flaw().cloned()
+    pub(super) fn export_problem(&self, group: GroupId) -> Option<ExportProblem> {
+        self.hosted().get(&group)?.record.export_problem().cloned()
     }
 
     /// Returns the resources that a group's state needed in its last local check.
@@ -251,16 +254,20 @@ impl Fsms {
         let hosted = all.get_mut(&group)?;
         hosted.idle.queried();
         if !hosted.idle.is_swept {
-            hosted.reader.known.workers.add_news(group);
+            hosted.reader.cluster.workers.mark_changed(group);
         }
         // Without an image, each lane would restore a copy of the state.
         let most = match hosted.published.has_image() {
             true => self.readers.len(),
             false => 1,
         };
-        let waits = hosted.lanes.iter().take(most).map(|lane| lane.wait().max(MUCH));
+        let waits = hosted
+            .lanes
+            .iter()
+            .take(most)
+            .map(|lane| lane.wait().max(BUSY_THRESHOLD));
         let lane = match waits.zip(0..).min() {
-            Some((wait, lane)) if wait == MUCH || hosted.lanes.len() >= most => lane,
+            Some((wait, lane)) if wait == BUSY_THRESHOLD || hosted.lanes.len() >= most => lane,
             _ => {
                 let lane = hosted.lanes.len();
                 self.readers[lane].add(group, hosted.reader.clone());
@@ -278,9 +285,9 @@ impl Fsms {
         queries: Batch,
         min_index: Index,
         deadline: Instant,
-    ) -> Result<Vec<Found>, Failure> {
+    ) -> Result<Vec<QueryResult>, Failure> {
         let (answer, receiver) = oneshot::channel();
-        let (pool, lane) = self.lane(group).ok_or(Why::NotHosted)?;
+        let (pool, lane) = self.lane(group).ok_or(FailureKind::NotHosted)?;
         let query = Query {
             lane,
             came: StdInstant::now(),
@@ -288,14 +295,14 @@ impl Fsms {
             queries,
             answer,
         };
-        let asked = pool.tell(group, query, MAX_WAITING_QUERIES);
+        let asked = pool.send(group, query, MAX_WAITING_QUERIES);
         if asked.is_err() {
-            return Err(Why::Busy.into());
+            return Err(FailureKind::Busy.into());
         }
         match timeout_at(deadline, receiver).await {
-            Ok(Ok(results)) => Ok(results.into_iter().map(found).collect()),
-            Ok(Err(_)) => Err(Why::NotHosted.into()),
-            Err(_) => Err(Why::Late.into()),
+            Ok(Ok(results)) => Ok(results.into_iter().map(to_query_result).collect()),
+            Ok(Err(_)) => Err(FailureKind::NotHosted.into()),
+            Err(_) => Err(FailureKind::Late.into()),
         }
     }
 
@@ -315,12 +322,12 @@ impl Fsms {
     }
 }
 
-fn found(result: Result<(Index, Reply), QueryError>) -> Found {
+fn to_query_result(result: Result<(Index, Reply), QueryError>) -> QueryResult {
     match result.map_err(query_failed)? {
         (index, Reply::Ok(reply)) => Ok((index, reply)),
         (index, Reply::Refused(reply)) => Err(Failure {
             index: Some(index),
-            ..Why::Refused {
+            ..FailureKind::Refused {
                 reply: reply.into(),
             }
             .into()
@@ -332,7 +339,7 @@ fn query_failed(error: QueryError) -> Failure {
     match error {
         QueryError::Failed { class, detail } => Failure {
             detail: Some(Box::new(detail)),
-            ..Why::Failed { class }.into()
+            ..FailureKind::Failed { class }.into()
         },
         QueryError::Busy { .. } => Failure::not_applied(Code::Busy, error.to_string()),
         error => Failure::not_applied(Code::Unavailable, error.to_string()),

@@ -31,24 +31,24 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use self::limits::AtLimits;
+use self::limits::LimitFindings;
 use self::progress::Samples;
 use self::stuck::Stuck;
 use self::work::{WorkProblems, WorkReport};
 use crate::server::alarm::Alarm;
+use crate::server::artifacts::plugins::Plugins;
 use crate::server::clocks::Clocks;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::work_list::WorkList;
+use crate::server::cluster::workers::{Subscriber, is_stuck_replica};
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::consensus::fitness::Fitness;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::consensus::log_writer::Backlog;
-use crate::server::couriers::Couriers;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::known::agenda::Agenda;
-use crate::server::known::workers::{Subscriber, stands_still};
-use crate::server::library::plugins::Plugins;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::mover::Mover;
+use crate::server::relays::RelayManager;
 use crate::server::replicas::{describe, state_of};
 use crate::server::rpc::reply::{HealthJson, Unwilling};
 use crate::server::rpc::request;
@@ -78,7 +78,7 @@ pub(crate) struct Report {
     /// The failing `/readyz` checks, excluding those of fsms.
     failing: Vec<Check>,
     /// The replicas that are not serving, by group, for all tenants.
-    troubles: BTreeMap<u64, Trouble>,
+    troubles: BTreeMap<u64, ReplicaProblem>,
     /// See [`Monitor::halted_here`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     halted: BTreeMap<u64, u64>,
@@ -89,7 +89,7 @@ pub(crate) struct Report {
     unfilled: BTreeSet<u64>,
     /// The groups that the node leads and that have dormant timers.
     dormant: BTreeSet<u64>,
-    at_limits: AtLimits,
+    at_limits: LimitFindings,
     /// The link problems of the fsms that the node leads.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     links: Vec<Finding>,
@@ -104,12 +104,12 @@ pub(crate) struct Report {
     zone: Option<String>,
     commit_zones: usize,
     /// A time problem that does not affect readiness.
-    time: Option<TimeTrouble>,
+    time: Option<ClockProblem>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum TimeTrouble {
+enum ClockProblem {
     Held,
     #[serde(other)]
     Ahead,
@@ -118,7 +118,7 @@ enum TimeTrouble {
 /// Why a replica does not serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Trouble {
+enum ReplicaProblem {
     Starting,
     Behind,
     Suspended,
@@ -142,24 +142,26 @@ impl Report {
     /// Describes the missing file that the node's replica of `group` needs from a peer, if any.
     pub(super) fn lost_file(&self, group: GroupId) -> Option<&'static str> {
         match self.troubles.get(&group.0)? {
-            Trouble::NoPlugin => Some("its plugin"),
-            Trouble::NoSnapshot => Some("its snapshot"),
+            ReplicaProblem::NoPlugin => Some("its plugin"),
+            ReplicaProblem::NoSnapshot => Some("its snapshot"),
             _ => None,
         }
     }
 }
 
 /// The fsms that may have a problem on this node. All others are healthy here.
-struct Notable {
+struct SuspectFsms {
     directory: Arc<DirectoryState>,
     groups: BTreeSet<GroupId>,
 }
 
-impl Notable {
-    /// Returns the notable fsms by name.
+impl SuspectFsms {
+    /// Returns the suspect fsms by name.
     fn fsms(&self) -> BTreeMap<&str, &Fsm> {
         let groups = self.groups.iter();
-        groups.filter_map(|group| self.directory.fsm_of(*group)).collect()
+        groups
+            .filter_map(|group| self.directory.fsm_of(*group))
+            .collect()
     }
 }
 
@@ -167,13 +169,13 @@ impl Notable {
 #[derive(Debug)]
 pub(crate) struct Monitor {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     fsms: Arc<Fsms>,
-    couriers: Arc<Couriers>,
+    relays: Arc<RelayManager>,
     plugins: Arc<Plugins>,
-    fitness: Arc<Fitness>,
+    eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
     alarm: Alarm,
     clocks: Arc<Clocks>,
@@ -181,27 +183,27 @@ pub(crate) struct Monitor {
     mover: Arc<Mover>,
     stuck: Mutex<Stuck>,
     samples: Mutex<Samples>,
-    /// The groups to examine. A group remains while it [is notable](Self::is_notable).
-    agenda: Mutex<Agenda>,
+    /// The groups to examine. A group remains while it [is suspect](Self::is_suspect).
+    work_list: Mutex<WorkList>,
     started: Instant,
 }
 
 impl Monitor {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         clocks: &Arc<Clocks>,
-        couriers: &Arc<Couriers>,
+        relays: &Arc<RelayManager>,
         mover: &Arc<Mover>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             fsms: Arc::clone(&parts.fsms),
-            couriers: Arc::clone(couriers),
-            plugins: Arc::clone(&parts.library.plugins),
-            fitness: Arc::clone(&parts.fitness),
+            relays: Arc::clone(relays),
+            plugins: Arc::clone(&parts.artifacts.plugins),
+            eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
             alarm: parts.alarm.clone(),
             clocks: Arc::clone(clocks),
@@ -209,7 +211,7 @@ impl Monitor {
             mover: Arc::clone(mover),
             stuck: Mutex::default(),
             samples: Mutex::default(),
-            agenda: Mutex::new(Agenda::new(Subscriber::Health)),
+            work_list: Mutex::new(WorkList::new(Subscriber::Health)),
             started: Instant::now(),
         })
     }
@@ -228,8 +230,8 @@ impl Monitor {
     /// Returns the readiness checks, which decide whether this node should receive requests.
     pub(crate) fn readiness(&self) -> Vec<Check> {
         let mut checks = self.own_checks();
-        let notable = self.notable();
-        for (name, fsm, status) in self.own_replicas(&notable) {
+        let suspects = self.suspects();
+        for (name, fsm, status) in self.own_replicas(&suspects) {
             // Requests go to the other replicas of an fsm that moves.
             if fsm
                 .replica_set()
@@ -241,12 +243,12 @@ impl Monitor {
             // Fetching a plugin is normally quick, so it counts only if the replica lags.
             let why = match status.state {
                 WorkerState::WaitingForPlugin { .. } => self.behind(&status),
-                _ if stands_still(&status) => Some(describe(&status.state)),
+                _ if is_stuck_replica(&status) => Some(describe(&status.state)),
                 _ => self.behind(&status),
             };
-            let is_own_fault = !stands_still(&status) || {
-                let known = self.stuck().is_own_fault(status.group);
-                known.unwrap_or_else(|| self.started.elapsed() < START_GRACE)
+            let is_own_fault = !is_stuck_replica(&status) || {
+                let verdict = self.stuck().is_own_fault(status.group);
+                verdict.unwrap_or_else(|| self.started.elapsed() < START_GRACE)
             };
             checks.extend(why.map(|why| Check {
                 ok: !is_own_fault,
@@ -256,43 +258,51 @@ impl Monitor {
         checks
     }
 
-    /// Returns the notable fsms, examining only those that were notable before or have changed.
-    fn notable(&self) -> Notable {
-        let mut agenda = self.agenda.lock().unwrap_or_else(PoisonError::into_inner);
-        agenda.groups.extend(self.known.lag.take_doubted());
-        let directory = agenda.update(&self.known);
-        agenda.groups.retain(|group| self.is_notable(&directory, *group));
-        Notable {
+    /// Returns the suspect fsms, examining only those that were suspect before or have changed.
+    fn suspects(&self) -> SuspectFsms {
+        let mut work_list = self
+            .work_list
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        work_list.groups.extend(self.cluster.lag.take_updated());
+        let directory = work_list.update(&self.cluster);
+        work_list
+            .groups
+            .retain(|group| self.is_suspect(&directory, *group));
+        SuspectFsms {
             directory,
-            groups: agenda.groups.clone(),
+            groups: work_list.groups.clone(),
         }
     }
 
     /// Returns true if `/readyz` or a report may mention the fsm before its next change notification. They see only
-    /// notable fsms, so every problem that they report needs a condition here.
-    fn is_notable(&self, directory: &DirectoryState, group: GroupId) -> bool {
+    /// suspect fsms, so every problem that they report needs a condition here.
+    fn is_suspect(&self, directory: &DirectoryState, group: GroupId) -> bool {
         let Some((name, fsm)) = directory.fsm_of(group).filter(|(_, fsm)| !fsm.retiring) else {
             return false;
         };
-        let Some(status) = self.known.workers.get(group) else {
-            return !self.known.is_elsewhere(directory, fsm);
+        let Some(status) = self.cluster.workers.get(group) else {
+            return !self.cluster.is_elsewhere(directory, fsm);
         };
-        state_of(&self.known, &status) != FsmState::Running
-            || self.known.lag.owes(group, status.applied)
-            || self.known.leaders.get(group).is_none()
-            || self.fsms.flaw(group).is_some()
+        state_of(&self.cluster, &status) != FsmState::Running
+            || self.cluster.lag.has_unmet_target(group, status.applied)
+            || self.cluster.leaders.get(group).is_none()
+            || self.fsms.export_problem(group).is_some()
             || self.leads_with_dormant_timers(group)
             || status.is_frozen()
             || self.has_dropped_work(&status)
             || self.leads_misplaced(directory, fsm)
-            || !AtLimits::among([(name, fsm)], &self.known, &self.fsms).is_empty()
+            || !LimitFindings::among([(name, fsm)], &self.cluster, &self.fsms).is_empty()
     }
 
-    /// Returns the default tenant's notable replicas. Other tenants do not affect readiness.
-    fn own_replicas<'a>(&self, notable: &'a Notable) -> Vec<(&'a str, &'a Fsm, Arc<WorkerStatus>)> {
-        let own = notable.fsms().into_iter();
+    /// Returns the default tenant's suspect replicas. Other tenants do not affect readiness.
+    fn own_replicas<'a>(
+        &self,
+        suspects: &'a SuspectFsms,
+    ) -> Vec<(&'a str, &'a Fsm, Arc<WorkerStatus>)> {
+        let own = suspects.fsms().into_iter();
         let own = own.filter(|(name, _)| tenant_of(name) == DEFAULT_TENANT);
-        own.filter_map(|(name, fsm)| Some((name, fsm, self.known.workers.get(fsm.group)?)))
+        own.filter_map(|(name, fsm)| Some((name, fsm, self.cluster.workers.get(fsm.group)?)))
             .collect()
     }
 
@@ -302,29 +312,29 @@ impl Monitor {
             sleep(CHECK_INTERVAL).await;
             let is_stalled = self.backlog.stall() >= LOG_STALL_TIMEOUT;
             let words = "a log write is blocked; check the node's disk";
-            self.fitness
+            self.eligibility
                 .set(Unfit::Stall, is_stalled.then(|| words.into()));
-            self.known.lag.set_stalled(is_stalled);
-            let system = self.known.workers.get(GroupId::SYSTEM);
-            let lags = system.and_then(|status| self.known.lag.lags(&status, Instant::now()));
-            self.known.contact.set_behind(lags.is_some());
+            self.cluster.lag.set_stalled(is_stalled);
+            let system = self.cluster.workers.get(GroupId::SYSTEM);
+            let lags = system.and_then(|status| self.cluster.lag.lags(&status, Instant::now()));
+            self.cluster.contact.set_behind(lags.is_some());
         }
     }
 
     /// Asks peers about the replicas that are stuck here, until the node stops.
     pub(crate) async fn watch_stuck(self: Arc<Self>) {
-        let mut changes = self.known.changes.subscribe();
+        let mut changes = self.cluster.changes.subscribe();
         loop {
             // This also drains the change notifications on a node that gets no health requests.
-            let notable = self.notable();
-            let mut stuck = self.own_replicas(&notable);
-            stuck.retain(|(.., status)| stands_still(status));
+            let suspects = self.suspects();
+            let mut stuck = self.own_replicas(&suspects);
+            stuck.retain(|(.., status)| is_stuck_replica(status));
             let survey = match stuck.is_empty() {
                 true => Survey::new(),
                 false => self.survey(Instant::now() + SURVEY_TIMEOUT).await,
             };
             let runs_elsewhere = |fsm: &Fsm| {
-                let wanted = notable.directory.wanted(fsm);
+                let wanted = suspects.directory.wanted(fsm);
                 let nodes = wanted.voters.iter().chain(&wanted.learners);
                 let mut reports = nodes.filter_map(|node| survey.get(node));
                 reports.any(|report| !report.troubles.contains_key(&fsm.group.0))
@@ -332,7 +342,7 @@ impl Monitor {
             let found = stuck
                 .iter()
                 .map(|(_, fsm, _)| (fsm.group, runs_elsewhere(fsm)));
-            self.stuck().note(found);
+            self.stuck().record_survey(found);
             sleep(CHECK_INTERVAL).await;
             if stuck.is_empty() && changes.changed().await.is_err() {
                 return;
@@ -346,21 +356,18 @@ impl Monitor {
 
     fn own_checks(&self) -> Vec<Check> {
         let unless = |ok: bool, why: &str| (!ok).then(|| why.to_owned());
-        let draining = self.fitness.is_draining() || self.alarm.is_stopping();
-        let has_leader = self.known.leaders.get(GroupId::SYSTEM).is_some();
-        let directory = match self.known.workers.get(GroupId::SYSTEM) {
+        let draining = self.eligibility.is_draining() || self.alarm.is_stopping();
+        let has_leader = self.cluster.leaders.get(GroupId::SYSTEM).is_some();
+        let directory = match self.cluster.workers.get(GroupId::SYSTEM) {
             None => Some("the cluster directory has not started".to_owned()),
-            Some(_) if !self.known.lag.has_begun() => {
+            Some(_) if !self.cluster.lag.has_begun() => {
                 Some("the cluster directory has not caught up since the node started".to_owned())
             }
             Some(status) if status.state != WorkerState::Running => Some(describe(&status.state)),
             Some(status) => self.behind(&status),
         };
         let mut checks = vec![
-            check(
-                "draining",
-                unless(!draining, "the node is being drained"),
-            ),
+            check("draining", unless(!draining, "the node is being drained")),
             check(
                 "leader",
                 unless(has_leader, "no leader of the cluster directory is known"),
@@ -368,77 +375,87 @@ impl Monitor {
             check("directory", directory),
         ];
         checks.extend(self.live());
-        checks.extend(self.fitness.checks());
+        checks.extend(self.eligibility.checks());
         checks.extend(self.clocks.clock_check());
         checks
     }
 
     fn behind(&self, status: &WorkerStatus) -> Option<String> {
-        let (lag, now) = (&self.known.lag, Instant::now());
-        let behind = match self.known.awaits_restore(status) {
+        let (lag, now) = (&self.cluster.lag, Instant::now());
+        let behind = match self.cluster.awaits_restore(status) {
             true => lag.lags(status, now)?,
             false => lag.behind(status, now)?,
         };
         Some(behind.to_string())
     }
 
-    fn trouble(&self, group: GroupId) -> Option<Trouble> {
-        let Some(status) = self.known.workers.get(group) else {
-            return Some(Trouble::Starting);
+    fn trouble(&self, group: GroupId) -> Option<ReplicaProblem> {
+        let Some(status) = self.cluster.workers.get(group) else {
+            return Some(ReplicaProblem::Starting);
         };
-        match state_of(&self.known, &status) {
-            _ if self.known.awaits_restore(&status) => Some(Trouble::Starting),
-            FsmState::Running => self.behind(&status).map(|_| Trouble::Behind),
+        match state_of(&self.cluster, &status) {
+            _ if self.cluster.awaits_restore(&status) => Some(ReplicaProblem::Starting),
+            FsmState::Running => self.behind(&status).map(|_| ReplicaProblem::Behind),
             FsmState::Retired | FsmState::Elsewhere => None,
             // The replica cannot store the next entry, so it does not count toward a majority.
-            FsmState::Starting if self.known.lag.lacks_snapshot(&status) => Some(Trouble::Behind),
+            FsmState::Starting if self.cluster.lag.lacks_snapshot(&status) => {
+                Some(ReplicaProblem::Behind)
+            }
             // A replica that has run before is only being rebuilt after a failed command, which is quick.
             FsmState::Starting if status.applied > 0 && status.spec.is_some() => {
-                self.behind(&status).map(|_| Trouble::Starting)
+                self.behind(&status).map(|_| ReplicaProblem::Starting)
             }
-            FsmState::Starting => Some(Trouble::Starting),
+            FsmState::Starting => Some(ReplicaProblem::Starting),
             FsmState::AwaitingPlugin => match status.state {
                 WorkerState::WaitingForPlugin { plugin } if self.plugins.is_missing(&plugin) => {
-                    Some(Trouble::NoPlugin)
+                    Some(ReplicaProblem::NoPlugin)
                 }
-                _ => Some(Trouble::Starting),
+                _ => Some(ReplicaProblem::Starting),
             },
             FsmState::Waiting if matches!(status.state, WorkerState::WaitingForSnapshot { .. }) => {
-                Some(Trouble::NoSnapshot)
+                Some(ReplicaProblem::NoSnapshot)
             }
-            FsmState::Suspended => Some(Trouble::Suspended),
-            FsmState::Quarantined => Some(Trouble::Quarantined),
-            FsmState::Diverged => Some(Trouble::Diverged),
-            FsmState::Waiting | FsmState::Halted => Some(Trouble::Stuck),
+            FsmState::Suspended => Some(ReplicaProblem::Suspended),
+            FsmState::Quarantined => Some(ReplicaProblem::Quarantined),
+            FsmState::Diverged => Some(ReplicaProblem::Diverged),
+            FsmState::Waiting | FsmState::Halted => Some(ReplicaProblem::Stuck),
         }
     }
 
     /// Returns true if this node leads the group and it has dormant timers. A follower may not have applied the upgrade
     /// that woke them.
     fn leads_with_dormant_timers(&self, group: GroupId) -> bool {
-        let status = self.known.workers.get(group);
+        let status = self.cluster.workers.get(group);
         let tables = status.as_ref().and_then(|status| status.tables.as_ref());
         tables.is_some_and(|tables| tables.timers.dormant > 0)
-            && self.known.leaders.get(group) == Some(self.node)
+            && self.cluster.leaders.get(group) == Some(self.node)
     }
 
     fn report(&self) -> Report {
         // Run these checks first, so that a node that reports having caught up also lists its lagging replicas.
-        let failing: Vec<Check> = self.own_checks().into_iter().filter(|check| !check.ok).collect();
-        let notable = self.notable();
-        let fsms = notable.fsms().into_values();
-        let here = fsms.filter(|fsm| self.known.counts_here(&notable.directory, fsm));
+        let failing: Vec<Check> = self
+            .own_checks()
+            .into_iter()
+            .filter(|check| !check.ok)
+            .collect();
+        let suspects = self.suspects();
+        let fsms = suspects.fsms().into_values();
+        let here = fsms.filter(|fsm| self.cluster.is_placed_here(&suspects.directory, fsm));
         let groups: Vec<_> = here.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         let those = |is: &dyn Fn(GroupId) -> bool| {
-            groups.iter().filter(|group| is(**group)).map(|group| group.0).collect()
+            groups
+                .iter()
+                .filter(|group| is(**group))
+                .map(|group| group.0)
+                .collect()
         };
         let troubles = groups
             .iter()
             .filter_map(|group| Some((group.0, self.trouble(*group)?)));
-        // A backlog ages without any change notification, so the agenda would miss it.
-        let (mut work, mut linked) = (self.work_report(&notable), Vec::new());
-        for group in self.couriers.led() {
-            if let Some(links) = self.couriers.links_here(group) {
+        // A backlog ages without any change notification, so the work list would miss it.
+        let (mut work, mut linked) = (self.work_report(&suspects), Vec::new());
+        for group in self.relays.led() {
+            if let Some(links) = self.relays.links_here(group) {
                 work.messages.extend(
                     links
                         .outgoing
@@ -449,45 +466,45 @@ impl Monitor {
                 linked.push(links);
             }
         }
-        let members = notable
+        let members = suspects
             .directory
             .active_operations()
             .flat_map(|operation| &operation.members);
         let locked: BTreeSet<&str> = members.map(|member| member.fsm.as_str()).collect();
         Report {
-            is_isolated: !self.known.contact.is_recent(),
+            is_isolated: !self.cluster.contact.is_recent(),
             is_incomplete: failing.iter().any(|check| check.name == "directory"),
             work,
-            unwilling: self.fitness.is_unwilling(),
+            unwilling: self.eligibility.is_unwilling(),
             failing,
             troubles: troubles.collect(),
-            leaderless: those(&|group| self.known.leaders.get(group).is_none()),
-            unexportable: those(&|group| self.fsms.flaw(group).is_some()),
+            leaderless: those(&|group| self.cluster.leaders.get(group).is_none()),
+            unexportable: those(&|group| self.fsms.export_problem(group).is_some()),
             unfilled: those(&|group| {
-                let status = self.known.workers.get(group);
-                self.known.leaders.get(group) == Some(self.node)
-                    && status.is_some_and(|status| self.known.awaits_restore(&status))
+                let status = self.cluster.workers.get(group);
+                self.cluster.leaders.get(group) == Some(self.node)
+                    && status.is_some_and(|status| self.cluster.awaits_restore(&status))
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
-            at_limits: AtLimits::among(notable.fsms(), &self.known, &self.fsms),
+            at_limits: LimitFindings::among(suspects.fsms(), &self.cluster, &self.fsms),
             links: links::findings(linked.into_iter(), &locked),
-            is_short: self.fitness.has(Unfit::Disk),
+            is_short: self.eligibility.has(Unfit::Disk),
             is_full: self.inbox.is_full(),
             halted: self.halted_here(),
             zone: self.settings.file.zone.clone(),
             commit_zones: self.settings.get().raft.commit_zones as usize,
-            time: match self.known.time.read().standing {
-                ClockStatus::Held => Some(TimeTrouble::Held),
+            time: match self.cluster.time.read().standing {
+                ClockStatus::Held => Some(ClockProblem::Held),
                 _ => self
                     .clocks
                     .clock_info()
-                    .and_then(|clock| clock.ahead.first().map(|_| TimeTrouble::Ahead)),
+                    .and_then(|clock| clock.ahead.first().map(|_| ClockProblem::Ahead)),
             },
         }
     }
 
     /// Returns this node's health report for a peer.
-    pub(crate) fn tell_health(&self) -> HealthJson {
+    pub(crate) fn report_for_peer(&self) -> HealthJson {
         let json = serde_json::to_string(&self.report()).expect("invariant: plain data encodes");
         HealthJson(json)
     }
@@ -495,7 +512,7 @@ impl Monitor {
     /// Collects the health reports of all nodes.
     pub(crate) async fn survey(&self, deadline: Instant) -> Survey {
         let deadline = deadline.min(Instant::now() + SURVEY_TIMEOUT);
-        let nodes = self.known.nodes.serving().into_iter();
+        let nodes = self.cluster.nodes.serving().into_iter();
         let asked =
             nodes.map(|node| async move { Some((node, self.report_of(node, deadline).await?)) });
         join_all(asked).await.into_iter().flatten().collect()
@@ -508,12 +525,16 @@ impl Monitor {
         // Reports are not persisted, so the feature need not be in use and a downgrade remains possible.
         let named = self.peers.introduction(node)?.features;
         if named.contains(Feature::Monitor.name()) {
-            let HealthJson(json) = self.peers.ask(node, request::Health, deadline).await.ok()?;
+            let HealthJson(json) = self
+                .peers
+                .request(node, request::Health, deadline)
+                .await
+                .ok()?;
             return serde_json::from_str(&json).ok();
         }
         let Unwilling(unwilling) = self
             .peers
-            .ask(node, request::Draining, deadline)
+            .request(node, request::Draining, deadline)
             .await
             .ok()?;
         Some(Report {
@@ -525,9 +546,9 @@ impl Monitor {
 
     pub(crate) async fn cluster_health(&self, deadline: Instant) -> Health {
         let survey = self.survey(deadline).await;
-        let nodes = self.known.nodes.serving();
-        let (directory, now) = (self.known.directory(), self.known.time.seconds());
-        let mut health = verdict::judge(
+        let nodes = self.cluster.nodes.serving();
+        let (directory, now) = (self.cluster.directory(), self.cluster.time.seconds());
+        let mut health = verdict::evaluate(
             &directory,
             &nodes,
             &survey,

@@ -1,13 +1,13 @@
-//! Makes one delivery attempt to a hook (docs/operators/hooks.md). Only the courier retries, because it must know what may have
-//! arrived.
+//! Makes one delivery attempt to a hook (docs/operators/hooks.md). Only the outbox relay retries, because it must know
+//! what may have arrived.
 
 mod connection;
+mod early_response;
 mod error;
 mod guard;
 mod network;
 mod payload;
 mod pool;
-mod reads_on;
 mod resolver;
 mod slots;
 #[cfg(test)]
@@ -24,12 +24,12 @@ use rustix::process::{Resource, getrlimit};
 
 use self::connection::Connector;
 pub(crate) use self::connection::RESPONSE_TIMEOUT;
-use self::error::TryError;
-use self::guard::Guard;
+use self::error::DeliveryError;
+use self::guard::AddressGuard;
 use self::network::{Network, SystemNetwork};
 use self::payload::Payload;
 use self::pool::Pool;
-use self::slots::Slots;
+use self::slots::KeyedSemaphore;
 
 /// The maximum number of hook requests in flight per node.
 const MAX_HOOK_REQUESTS: usize = 1024;
@@ -49,12 +49,12 @@ const REQUESTS_PER_IDLE: usize = 4;
 /// Sends the requests of all hooks whose fsms this node leads.
 #[derive(Debug)]
 pub(crate) struct Hooks {
-    guard: Guard,
+    guard: AddressGuard,
     connector: Connector,
     pool: Arc<Pool>,
-    by_server: Slots,
-    by_tenant: Slots,
-    by_node: Slots,
+    by_server: KeyedSemaphore,
+    by_tenant: KeyedSemaphore,
+    by_node: KeyedSemaphore,
 }
 
 impl Hooks {
@@ -62,18 +62,25 @@ impl Hooks {
     pub(crate) fn new(listeners: Vec<SocketAddr>) -> Self {
         let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
         let requests = (files / FILES_PER_REQUEST).min(MAX_HOOK_REQUESTS as u64);
-        Self::on(Arc::new(SystemNetwork), listeners, requests as usize)
+        Self::with_network(Arc::new(SystemNetwork), listeners, requests as usize)
     }
 
-    fn on(network: Arc<dyn Network>, listeners: Vec<SocketAddr>, requests: usize) -> Self {
+    fn with_network(
+        network: Arc<dyn Network>,
+        listeners: Vec<SocketAddr>,
+        requests: usize,
+    ) -> Self {
         let of_tenant = requests.div_ceil(TENANT_SHARES);
         Self {
-            guard: Guard::new(Arc::clone(&network), listeners),
+            guard: AddressGuard::new(Arc::clone(&network), listeners),
             connector: Connector::new(network),
             pool: Pool::new(requests / REQUESTS_PER_IDLE),
-            by_server: Slots::new(of_tenant.div_ceil(SERVER_SHARES), "requests to this server"),
-            by_tenant: Slots::new(of_tenant, "requests of this tenant"),
-            by_node: Slots::new(requests, "requests of this node"),
+            by_server: KeyedSemaphore::new(
+                of_tenant.div_ceil(SERVER_SHARES),
+                "requests to this server",
+            ),
+            by_tenant: KeyedSemaphore::new(of_tenant, "requests of this tenant"),
+            by_node: KeyedSemaphore::new(requests, "requests of this node"),
         }
     }
 
@@ -111,8 +118,8 @@ impl Hooks {
         hook: &Hook,
         message: &Queued,
         is_current: impl FnOnce() -> bool,
-    ) -> Result<Attempt, TryError> {
-        let payload = Payload::of(message)?;
+    ) -> Result<Attempt, DeliveryError> {
+        let payload = Payload::parse(message)?;
         let addresses = self.guard.addresses(directory, tenant, &hook.url).await?;
         let server = format!("{tenant} {}", hook.url);
         // Acquire the narrowest limit first, so that requests queued for a dead server hold no shared slot.
@@ -127,7 +134,7 @@ impl Hooks {
             None => Box::pin(self.connector.connect(&hook.url, &addresses)).await?,
         };
         if !is_current() {
-            return Err(TryError::Changed);
+            return Err(DeliveryError::Changed);
         }
         let request = payload.request(hook, SystemTime::now())?;
         let response = connection.exchange(request).await?;

@@ -14,20 +14,20 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::api::{ApiError, LeaderAction};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::consensus::fitness::Fitness;
-use crate::server::couriers::{Couriers, DrainGuard};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::peers::Peers;
+use crate::server::relays::{DrainGuard, RelayManager};
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::reply::{Observed, Unwilling};
-use crate::server::rpc::{Done, Failure, Why, request};
+use crate::server::rpc::reply::{JsonReply, Unwilling};
+use crate::server::rpc::{Done, Failure, FailureKind, request};
 use crate::server::settings::Settings;
 
 /// The maximum number of concurrent transfers while a node drains.
-const TRANSFERS_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_TRANSFERS: usize = 8;
 
 /// The delay before failed transfers are retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ type Leading = BTreeMap<u64, Term>;
 
 /// The progress of a node that gives up all its leaderships.
 #[derive(Debug, Default)]
-struct HandOvers {
+struct DrainProgress {
     done: u64,
     /// The groups in which no other node could take over.
     stuck: Vec<GroupId>,
@@ -60,29 +60,29 @@ struct HandOvers {
 
 /// Moves the leadership of groups.
 #[derive(Debug)]
-pub(crate) struct Leaderships {
+pub(crate) struct LeadershipManager {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     router: Arc<Router>,
     replicas: Arc<Replicas>,
-    fitness: Arc<Fitness>,
+    eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
-    couriers: Arc<Couriers>,
+    relays: Arc<RelayManager>,
 }
 
-impl Leaderships {
-    pub(crate) fn new(parts: &Parts, couriers: &Arc<Couriers>) -> Arc<Self> {
+impl LeadershipManager {
+    pub(crate) fn new(parts: &Components, relays: &Arc<RelayManager>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            couriers: Arc::clone(couriers),
-            known: Arc::clone(&parts.known),
+            relays: Arc::clone(relays),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
             replicas: Arc::clone(&parts.replicas),
-            fitness: Arc::clone(&parts.fitness),
+            eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
         })
     }
@@ -119,17 +119,17 @@ impl Leaderships {
 
     /// Returns the fsms that this node leads, for a peer.
     pub(crate) fn leading_here(&self) -> Leading {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let groups = directory.fsms.values().map(|fsm| fsm.group);
-        let led = groups.filter(|group| self.known.leaders.get(*group) == Some(self.node));
-        led.filter_map(|group| Some((group.0, self.known.leaders.term(group)?)))
+        let led = groups.filter(|group| self.cluster.leaders.get(*group) == Some(self.node));
+        led.filter_map(|group| Some((group.0, self.cluster.leaders.term(group)?)))
             .collect()
     }
 
     /// Asks the peers for the term and leader of each fsm without a local replica.
     async fn led_elsewhere(&self, deadline: Instant) -> BTreeMap<GroupId, (Term, NodeId)> {
-        let (directory, mut found) = (self.known.directory(), BTreeMap::new());
-        let is_remote = |group: GroupId| self.known.workers.get(group).is_none();
+        let (directory, mut found) = (self.cluster.directory(), BTreeMap::new());
+        let is_remote = |group: GroupId| self.cluster.workers.get(group).is_none();
         if !directory.fsms.values().any(|fsm| is_remote(fsm.group)) {
             return found;
         }
@@ -144,13 +144,17 @@ impl Leaderships {
             {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {
-                    let Observed(json) = peers.ask(node, request::Leading, deadline).await.ok()?;
+                    let JsonReply(json) =
+                        peers.request(node, request::Leading, deadline).await.ok()?;
                     Some((node, serde_json::from_str::<Leading>(&json).ok()?))
                 });
             }
         }
         for (node, leading) in asked.join_all().await.into_iter().flatten() {
-            for (group, term) in leading.into_iter().filter(|entry| is_remote(GroupId(entry.0))) {
+            for (group, term) in leading
+                .into_iter()
+                .filter(|entry| is_remote(GroupId(entry.0)))
+            {
                 // Prefer the highest term, because a deposed leader may not have noticed yet.
                 let newest = found.entry(GroupId(group)).or_insert((term, node));
                 *newest = (term, node).max(*newest);
@@ -172,7 +176,7 @@ impl Leaderships {
     /// Returns the leaders of all groups, from local knowledge and from peers.
     async fn all(&self, deadline: Instant) -> Leaders {
         let elsewhere = self.led_elsewhere(halfway(deadline)).await;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let system = iter::once((None, GroupId::SYSTEM));
         let fsms = directory.fsms.iter();
         let fsms = fsms.map(|(name, fsm)| (Some(name.clone()), fsm.group));
@@ -193,8 +197,8 @@ impl Leaderships {
         Leadership {
             fsm,
             group: group.0,
-            leader: self.known.leaders.get(group).map(|node| node.0),
-            term: self.known.leaders.term(group).unwrap_or(0),
+            leader: self.cluster.leaders.get(group).map(|node| node.0),
+            term: self.cluster.leaders.term(group).unwrap_or(0),
             index: None,
         }
     }
@@ -218,8 +222,8 @@ impl Leaderships {
                 self.router
                     .find_leader(group, deadline)
                     .await
-                    .ok_or_else(|| match self.known.workers.get(group) {
-                        Some(_) => Why::NoLeader.into(),
+                    .ok_or_else(|| match self.cluster.workers.get(group) {
+                        Some(_) => FailureKind::NoLeader.into(),
                         None => self.replicas.not_hosted(group),
                     })?
             }
@@ -252,22 +256,22 @@ impl Leaderships {
         to: Option<NodeId>,
         deadline: Instant,
     ) -> Result<NodeId, Failure> {
-        if to == Some(self.node) && self.known.leaders.get(group) == Some(self.node) {
+        if to == Some(self.node) && self.cluster.leaders.get(group) == Some(self.node) {
             return Ok(self.node);
         }
 
         if to == Some(self.node) {
-            self.check_fit()?;
+            self.check_eligible()?;
         }
         if let Some(to) = to {
             let status = self.inbox.status(group).await;
             let leads = |status: &&GroupStatus| status.raft.role == Role::Leader;
             if let Some(status) = status.as_ref().filter(leads) {
                 check_may_lead(Some(&status.raft.configuration), to)?;
-                self.check_fit_at(to, group, deadline).await?;
+                self.check_eligible_at(to, group, deadline).await?;
             }
         }
-        let _guard = self.couriers.drain(group, deadline).await;
+        let _guard = self.relays.drain(group, deadline).await;
         self.transfer_now(group, to, deadline).await
     }
 
@@ -278,7 +282,7 @@ impl Leaderships {
         deadline: Instant,
     ) -> Result<NodeId, Failure> {
         self.inbox
-            .ask(deadline, |waiter| Event::Transfer { group, to, waiter })
+            .request(deadline, |waiter| Event::Transfer { group, to, waiter })
             .await
     }
 
@@ -289,33 +293,35 @@ impl Leaderships {
             .await
             .map(|status| status.raft.configuration);
         check_may_lead(configuration.as_ref(), self.node)?;
-        self.check_fit()?;
+        self.check_eligible()?;
         // A campaign that has not succeeded in this time counts as lost.
         let patience = self.settings.get().raft.election_timeout() * CAMPAIGN_TIMEOUTS;
         let deadline = deadline.min(Instant::now() + patience);
         if !self.inbox.offer(Event::Campaign { group }) {
-            return Err(Why::Busy.into());
+            return Err(FailureKind::Busy.into());
         }
         let won = || {
-            self.known
-                .leaders.get(group)
+            self.cluster
+                .leaders
+                .get(group)
                 .filter(|leader| *leader == self.node)
         };
-        self.known
-            .changes.wait_for(deadline, won)
+        self.cluster
+            .changes
+            .wait_for(deadline, won)
             .await
             .ok_or_else(|| Failure {
-                leader: self.known.leaders.get(group).map(|leader| leader.0),
-                ..Why::NotElected.into()
+                leader: self.cluster.leaders.get(group).map(|leader| leader.0),
+                ..FailureKind::NotElected.into()
             })
     }
 
     fn forget(&self, fsm: Option<String>, group: GroupId) -> Result<Leadership, Failure> {
-        if self.known.leaders.get(group) == Some(self.node) {
-            return Err(Why::Leads.into());
+        if self.cluster.leaders.get(group) == Some(self.node) {
+            return Err(FailureKind::Leads.into());
         }
         if !self.inbox.offer(Event::ForgetLeader { group }) {
-            return Err(Why::Busy.into());
+            return Err(FailureKind::Busy.into());
         }
         Ok(self.leadership(fsm, group))
     }
@@ -334,21 +340,23 @@ impl Leaderships {
         patience: Duration,
         deadline: Instant,
     ) -> (Drained, Vec<DrainGuard>) {
-        let before = self.fitness.set_draining(on);
+        let before = self.eligibility.set_draining(on);
         let priority = if on {
             DRAINED_PRIORITY
         } else {
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             let node = directory.members.nodes.get(&self.node);
             node.map_or(DEFAULT_PRIORITY, |node| node.priority)
         };
         self.inbox.push(Event::SetPriority(priority));
         if before != on {
-            self.known.events.publish_node_event(Happening::Draining { on });
+            self.cluster
+                .events
+                .publish_node_event(Happening::Draining { on });
         }
         let progress = match on {
             true => self.hand_over_all(patience, deadline).await,
-            false => HandOvers::default(),
+            false => DrainProgress::default(),
         };
         let drained = Drained {
             node: self.node.0,
@@ -360,13 +368,17 @@ impl Leaderships {
     }
 
     /// Hands over every group. A group with hooks first waits for its requests, without delaying the other groups.
-    async fn hand_over_all(self: &Arc<Self>, patience: Duration, deadline: Instant) -> HandOvers {
-        let (mut progress, mut drains) = (HandOvers::default(), JoinSet::new());
-        for group in self.couriers.led() {
-            if self.couriers.has_hooks(group) {
-                let couriers = Arc::clone(&self.couriers);
+    async fn hand_over_all(
+        self: &Arc<Self>,
+        patience: Duration,
+        deadline: Instant,
+    ) -> DrainProgress {
+        let (mut progress, mut drains) = (DrainProgress::default(), JoinSet::new());
+        for group in self.relays.led() {
+            if self.relays.has_hooks(group) {
+                let relays = Arc::clone(&self.relays);
                 progress.draining.insert(group);
-                drains.spawn(async move { (group, couriers.drain(group, deadline).await) });
+                drains.spawn(async move { (group, relays.drain(group, deadline).await) });
             }
         }
         loop {
@@ -384,7 +396,7 @@ impl Leaderships {
     }
 
     /// Hands over the groups that wait for no request, a few at a time.
-    async fn hand_over_ready(self: &Arc<Self>, progress: &mut HandOvers, deadline: Instant) {
+    async fn hand_over_ready(self: &Arc<Self>, progress: &mut DrainProgress, deadline: Instant) {
         loop {
             let mut led = self.led(&progress.stuck).await;
             led.retain(|group| !progress.draining.contains(group));
@@ -393,7 +405,7 @@ impl Leaderships {
             }
             let mut transfers = JoinSet::new();
             let mut pause = false;
-            for group in led.into_iter().take(TRANSFERS_AT_ONCE) {
+            for group in led.into_iter().take(MAX_CONCURRENT_TRANSFERS) {
                 let this = Arc::clone(self);
                 let is_drained = progress.drained.contains_key(&group);
                 transfers.spawn(async move {
@@ -407,7 +419,7 @@ impl Leaderships {
             while let Some(Ok((group, result))) = transfers.join_next().await {
                 match result {
                     Ok(_) => progress.done += 1,
-                    Err(failure) if is_hopeless(&failure) => progress.stuck.push(group),
+                    Err(failure) if is_permanent_failure(&failure) => progress.stuck.push(group),
                     Err(_) => pause = true,
                 }
             }
@@ -419,7 +431,7 @@ impl Leaderships {
 
     /// Groups that this node leads and others could lead.
     async fn led(&self, without: &[GroupId]) -> Vec<GroupId> {
-        let statuses = self.inbox.look(|node| node.statuses()).await;
+        let statuses = self.inbox.inspect(|node| node.statuses()).await;
         let led = statuses.into_iter().flatten().filter(|status| {
             status.raft.role == Role::Leader
                 && status.raft.configuration.voters.len() > 1
@@ -429,16 +441,16 @@ impl Leaderships {
     }
 
     /// While this node is unfit, tells consensus which peers are unwilling or unable to take over.
-    pub(crate) async fn look_for_successors(self: Arc<Self>) {
+    pub(crate) async fn find_successors(self: Arc<Self>) {
         loop {
-            self.fitness.until_unfit().await;
+            self.eligibility.wait_until_ineligible().await;
             let mut asked = JoinSet::new();
-            let others = self.known.nodes.fsm_hosts().into_iter();
+            let others = self.cluster.nodes.fsm_hosts().into_iter();
             for node in others.filter(|node| *node != self.node) {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {
                     let deadline = Instant::now() + ANSWER_TIMEOUT;
-                    let answer = peers.ask(node, request::Draining, deadline).await;
+                    let answer = peers.request(node, request::Draining, deadline).await;
                     (!matches!(answer, Ok(Unwilling(false)))).then_some(node)
                 });
             }
@@ -449,8 +461,8 @@ impl Leaderships {
     }
 
     /// Refuses if this node is unfit.
-    fn check_fit(&self) -> Result<(), Failure> {
-        match self.fitness.reasons().first() {
+    fn check_eligible(&self) -> Result<(), Failure> {
+        match self.eligibility.reasons().first() {
             None => Ok(()),
             Some(reason) => {
                 let words = format!("{} must not lead: {}", self.node, reason.detail);
@@ -461,7 +473,7 @@ impl Leaderships {
 
     /// Fails if `node` reports that it is unfit. The probe asks it to transfer the group to itself, to which a fit
     /// node, and any node of release 944e5cb, only replies that it is not the leader.
-    async fn check_fit_at(
+    async fn check_eligible_at(
         &self,
         node: NodeId,
         group: GroupId,
@@ -472,7 +484,7 @@ impl Leaderships {
             group,
             to: Some(node),
         };
-        match self.peers.ask(node, transfer, deadline).await {
+        match self.peers.request(node, transfer, deadline).await {
             Err(failure) if failure.code() == Code::Conflict => Err(failure),
             _ => Ok(()),
         }
@@ -495,7 +507,7 @@ fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result
     }
     let witness = set.witnesses.iter().any(|witness| witness.node == node);
     let node = node.0;
-    Err(Why::CannotLead {
+    Err(FailureKind::CannotLead {
         node,
         witness,
         able,
@@ -504,7 +516,7 @@ fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result
 }
 
 /// Returns true if a prompt retry would fail in the same way.
-fn is_hopeless(failure: &Failure) -> bool {
+fn is_permanent_failure(failure: &Failure) -> bool {
     matches!(failure.code(), Code::Conflict | Code::Timeout)
         || (failure.code() == Code::Unavailable && failure.leader().is_none())
 }

@@ -1,4 +1,4 @@
-//! Serves client requests for links. A change is one write to the directory, which the couriers then follow.
+//! Serves client requests for links. A change is one write to the directory, which the outbox relays then follow.
 
 mod error;
 mod gap;
@@ -19,51 +19,51 @@ use tokio::time::{Instant, sleep};
 
 use self::error::{LinkError, Obstacle};
 use self::name::LinkName;
-use self::reader::{LinkReader, check_empty, check_removed, soon};
+use self::reader::{LinkReader, check_empty, check_removed, short_deadline};
 use crate::api::ApiError;
-use crate::server::couriers::Couriers;
-use crate::server::couriers::ends::Ends;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::data::methods::Methods;
 use crate::server::features::Features;
-use crate::server::known::Known;
 use crate::server::operations::{Operations, Support};
-use crate::server::parts::Parts;
+use crate::server::relays::RelayManager;
+use crate::server::relays::ends::Ends;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
 
 /// The initial and maximum delay between checks that a sender has applied its route.
-const LOOK_DELAYS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
+const POLL_DELAYS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
 
 /// Makes, changes and removes links.
 #[derive(Debug)]
 pub(crate) struct Links {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     features: Arc<Features>,
     methods: Arc<Methods>,
-    couriers: Arc<Couriers>,
+    relays: Arc<RelayManager>,
     reader: Arc<LinkReader>,
     operations: Arc<Operations>,
 }
 
 impl Links {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         methods: &Arc<Methods>,
-        couriers: &Arc<Couriers>,
+        relays: &Arc<RelayManager>,
         reader: &Arc<LinkReader>,
         operations: &Arc<Operations>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
             methods: Arc::clone(methods),
-            couriers: Arc::clone(couriers),
+            relays: Arc::clone(relays),
             reader: Arc::clone(reader),
             operations: Arc::clone(operations),
         })
@@ -90,7 +90,7 @@ impl Links {
         deadline: Instant,
     ) -> Result<FsmLinks, ApiError> {
         let group = self.group_of(fsm, deadline).await?;
-        let sender = self.known.directory().fsm(name.fsm).map(|fsm| fsm.group);
+        let sender = self.cluster.directory().fsm(name.fsm).map(|fsm| fsm.group);
         let route = sender.and_then(|group| self.route(group, name));
         // Without a route to this fsm, the sender's queue of that name may belong to another receiver.
         let route = route.filter(|route| route.receiver == Receiver::Fsm(group));
@@ -121,7 +121,7 @@ impl Links {
                 return Err(LinkError::Missing.of(name));
             }
         }
-        // Giving up needs no reply from the sender: one entry removes the route, and the courier closes the queue.
+        // Giving up needs no reply from the sender: one entry removes the route, and the outbox relay closes the queue.
         let needs_sender = !give_up || self.is_restored_queue(name, sender, deadline).await;
         let mut closed = Ok(());
         if needs_sender && matches!(self.operations.enable(deadline).await?, Support::Enabled) {
@@ -144,20 +144,22 @@ impl Links {
             }
         }
         if let Some(Receiver::Fsm(receiver)) = route.map(|route| route.receiver) {
-            // Best effort: on failure, the receiver's courier ends the link, or it remains listed as held.
-            let _later = self.end(receiver, name.sender(), soon(deadline)).await;
+            // Best effort: on failure, the receiver's outbox relay ends the link, or it remains listed as held.
+            let _later = self
+                .end(receiver, name.sender(), short_deadline(deadline))
+                .await;
         }
         closed.map_err(|obstacle| LinkError::NotClosed(obstacle).of(name))
     }
 
-    /// Whether the sender has a queue without a generation, which no courier closes.
+    /// Whether the sender has a queue without a generation, which no outbox relay closes.
     async fn is_restored_queue(
         &self,
         name: LinkName<'_>,
         sender: GroupId,
         deadline: Instant,
     ) -> bool {
-        let ends = self.reader.ends(sender, soon(deadline)).await;
+        let ends = self.reader.ends(sender, short_deadline(deadline)).await;
         ends.is_ok_and(|ends| {
             ends.outgoing
                 .get(name.link)
@@ -195,7 +197,8 @@ impl Links {
         Ok(())
     }
 
-    /// Closes a queue that has no route. The courier does so if it can, because it first settles the known outcomes.
+    /// Closes a queue that has no route. The outbox relay does so if it can, because it first settles the known
+    /// outcomes.
     async fn close(
         &self,
         name: LinkName<'_>,
@@ -206,12 +209,13 @@ impl Links {
         if ends.outgoing.contains_key(name.link) && self.route(sender, name).is_none() {
             let (link, generation) = (name.link.to_owned(), 0);
             let entry = LinkEntry::Close { link, generation };
-            self.couriers.propose(sender, entry, deadline).await?;
+            self.relays.propose(sender, entry, deadline).await?;
         }
         Ok(())
     }
 
-    /// Waits until the courier has closed the queue. The courier ignores restored queues without a generation.
+    /// Waits until the outbox relay has closed the queue. The outbox relay ignores restored queues without a
+    /// generation.
     async fn wait_closed(
         &self,
         name: LinkName<'_>,
@@ -240,13 +244,13 @@ impl Links {
         };
         // The link may have been created again.
         self.router.catch_up(deadline).await?;
-        let routes = self.known.directory().routes(receiver);
+        let routes = self.cluster.directory().routes(receiver);
         if routes
             .incoming
             .get(&sender.fsm)
             .is_none_or(|links| !links.contains(&sender.link))
         {
-            self.couriers
+            self.relays
                 .propose(receiver, LinkEntry::End { sender, generation }, deadline)
                 .await?;
         }
@@ -285,7 +289,7 @@ impl Links {
         if !ends.names().any(|link| link == name.link) {
             return Err(LinkError::Missing.of(name));
         }
-        self.couriers.propose(group, entry, deadline).await?;
+        self.relays.propose(group, entry, deadline).await?;
         Ok(self.reader.show(name.fsm, group, deadline).await.0)
     }
 
@@ -297,7 +301,7 @@ impl Links {
         is_wanted: impl Fn(&Ends) -> bool,
         deadline: Instant,
     ) -> Result<Ends, Obstacle> {
-        let ([mut delay, longest], until) = (LOOK_DELAYS, halfway(deadline));
+        let ([mut delay, longest], until) = (POLL_DELAYS, halfway(deadline));
         loop {
             let mut ends = self.reader.ends(sender, halfway(deadline)).await?;
             if is_wanted(&ends) {
@@ -305,7 +309,7 @@ impl Links {
             }
             if Instant::now() + delay >= until {
                 let error = ends.last_errors.remove(name.link);
-                return Err(error.map_or(Obstacle::Timeout, Obstacle::Courier));
+                return Err(error.map_or(Obstacle::Timeout, Obstacle::Relay));
             }
             sleep(delay).await;
             delay = longest.min(2 * delay);
@@ -319,7 +323,7 @@ impl Links {
     }
 
     fn route(&self, sender: GroupId, name: LinkName<'_>) -> Option<Route> {
-        self.known
+        self.cluster
             .directory()
             .link(sender, name.link)
             .map(|link| link.route)

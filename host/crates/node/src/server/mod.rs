@@ -1,39 +1,42 @@
-//! A running node: the threads and tasks around the driver's polled objects.
+//! A running node: the threads and tasks around the driver's sans-I/O state machines.
 //!
-//! Its modules are layers. Each imports only from the rows below its own, which `xtask/tests/house/layers.rs` checks by this table.
+//! Its modules are layers. Each imports only from the rows below its own, which `xtask/tests/house/layers.rs` checks by
+//! this table.
 //!
 //! | modules | responsibility |
 //! |---|---|
 //! | `start` | startup and shutdown |
 //! | `assemble` | construction of a node |
 //! | `service`, `responder` | dispatch of client requests; dispatch of peer requests |
-//! | `owners` | all of the services below, in one value |
-//! | `backups`, `leadership`, `steward` | backup data and schedule; leadership; execution of the steward's actions |
+//! | `services` | all of the services below, in one value |
+//! | `backups`, `leadership`, `reconciler` | backup data and schedule; leadership; execution of the reconciler's actions |
 //! | `observe` | fsm diagnostics |
 //! | `health` | node and cluster health |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; cluster membership |
 //! | `clocks`, `links`, `placement`, `security` | clock checks; links; replica placement; tokens, tenants, certificates and auditing |
-//! | `couriers`, `operations` | message delivery; restores and removals in progress |
+//! | `relays`, `operations` | message delivery; restores and removals in progress |
 //! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
-//! | `parts` | all of the components below, in one value |
+//! | `components` | all of the components below, in one value |
 //! | `router`, `dispatch` | forwarding to leaders; dispatch of consensus output |
 //! | `replicas`, `fsms` | proposals to local replicas; state machines and their threads |
-//! | `library`, `compiled` | storage and transfer of plugins, uploads and snapshots; compiled code |
+//! | `artifacts`, `compiled` | storage and transfer of plugins, uploads and snapshots; compiled code |
 //! | `storage` | the data directory |
 //! | `consensus`, `peers` | the consensus and log threads; requests to peers |
-//! | `known` | the watchable view of the directory, leaders, fsm status and tenant usage |
+//! | `cluster` | the watchable view of the directory, leaders, fsm status and tenant usage |
 //! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; effective settings; the time source |
-//! | `alarm`, `clock`, `epochs`, `first_start`, `kept_file`, `queue`, `reserve`, `row_store`, `surroundings` | modules without dependencies |
+//! | `alarm`, `clock`, `epochs`, `first_start`, `state_file`, `queue`, `reserve`, `row_store`, `system_limits` | modules without dependencies |
 
 mod alarm;
+mod artifacts;
 mod assemble;
 mod backups;
 mod clock;
 mod clocks;
+mod cluster;
 mod compiled;
+mod components;
 mod configurator;
 mod consensus;
-mod couriers;
 mod data;
 mod deploy;
 mod dispatch;
@@ -48,19 +51,16 @@ mod fsms;
 pub mod fuzzing;
 mod health;
 mod hooks;
-mod kept_file;
-mod known;
 mod leadership;
-mod library;
 mod links;
 mod membership;
 mod observe;
 mod operations;
-mod owners;
-mod parts;
 mod peers;
 mod placement;
 mod queue;
+mod reconciler;
+mod relays;
 mod repair;
 mod replicas;
 mod reserve;
@@ -70,11 +70,12 @@ pub(crate) mod row_store;
 mod rpc;
 mod security;
 mod service;
+mod services;
 mod settings;
 mod start;
-mod steward;
+mod state_file;
 mod storage;
-mod surroundings;
+mod system_limits;
 mod time;
 
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Begins replicated operations for clients, and watches them. The stewards carry them out.
+//! Begins replicated operations for clients, and watches them. The reconcilers carry them out.
 
 pub(super) mod outcome;
 
@@ -16,12 +16,12 @@ use tokio::time::{Duration, Instant, sleep};
 use self::outcome::{created_groups, describe, failure_of};
 use crate::api::admission::Needs;
 use crate::api::{ApiError, Caller};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::storage::fill_random;
 
 /// How long a request waits for a conflicting change to end before it is refused as busy.
@@ -45,16 +45,16 @@ pub(crate) enum Support {
 /// The clients' side of replicated operations.
 #[derive(Debug)]
 pub(crate) struct Operations {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     features: Arc<Features>,
 }
 
 impl Operations {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
@@ -100,7 +100,10 @@ impl Operations {
             self.replicas
                 .wait_applied(GroupId::SYSTEM, applied.index, deadline)
                 .await?;
-            let id = applied.reply.try_into().map_err(|_| Why::Nonsense)?;
+            let id = applied
+                .reply
+                .try_into()
+                .map_err(|_| FailureKind::Nonsense)?;
             Ok(u64::from_le_bytes(id))
         })
         .await
@@ -114,13 +117,13 @@ impl Operations {
     ) -> Result<Operation, Failure> {
         let has_ended = || {
             let is_active = self
-                .known
+                .cluster
                 .directory()
                 .operation(id)
                 .is_some_and(Operation::is_active);
             (!is_active).then_some(())
         };
-        self.known.changes.wait_for(deadline, has_ended).await;
+        self.cluster.changes.wait_for(deadline, has_ended).await;
         let operation = self.recorded(id)?;
         if operation.is_active() {
             return Err(Failure::unknown(format!(
@@ -134,7 +137,7 @@ impl Operations {
 
     /// The record of an operation that has begun.
     pub(crate) fn recorded(&self, id: OperationId) -> Result<Operation, Failure> {
-        let operation = self.known.directory().operation(id).cloned();
+        let operation = self.cluster.directory().operation(id).cloned();
         operation.ok_or_else(|| {
             Failure::unknown(format!(
                 "operation {id} has ended, and its outcome is no longer retained"
@@ -166,7 +169,7 @@ impl Operations {
         deadline: Instant,
     ) -> Result<OperationList, ApiError> {
         self.router.catch_up(deadline).await?;
-        let (directory, mut list) = (self.known.directory(), OperationList::default());
+        let (directory, mut list) = (self.cluster.directory(), OperationList::default());
         let readable = directory
             .operations()
             .filter(|operation| check_role(caller, Role::Read, operation).is_ok());
@@ -236,11 +239,12 @@ impl Operations {
                 }
             }
             OperationPhase::Aborted(_) => {
-                let is_gone = |group| self.known.directory().fsm_of(group).is_none();
+                let is_gone = |group| self.cluster.directory().fsm_of(group).is_none();
                 let is_released = |group| {
                     let mark = self
-                        .known
-                        .workers.get(group)
+                        .cluster
+                        .workers
+                        .get(group)
                         .and_then(|status| status.operation.clone());
                     mark.is_none_or(|mark| mark.id != operation.id || !mark.needs_decision())
                 };
@@ -248,7 +252,7 @@ impl Operations {
                     (created_groups(operation).all(is_gone) && operation.groups().all(is_released))
                         .then_some(())
                 };
-                self.known.changes.wait_for(deadline, is_undone).await;
+                self.cluster.changes.wait_for(deadline, is_undone).await;
             }
         }
     }
@@ -260,7 +264,7 @@ impl Operations {
             && check_role(caller, Role::Deploy, operation).is_ok()
         {
             let error = match &info.failed_fsm {
-                Some(fsm) => failure.of(fsm, &self.known.hints),
+                Some(fsm) => failure.of(fsm, &self.cluster.hints),
                 None => failure.into(),
             };
             info.error = Some(*error.into_problem());

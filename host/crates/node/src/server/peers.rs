@@ -1,6 +1,6 @@
 //! Sends requests to other nodes, individually or by broadcast.
 
-pub(super) mod ways;
+pub(super) mod limiters;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -15,17 +15,17 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use self::ways::{Party, Ways};
+use self::limiters::{Account, PeerLimiters};
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::reply::CallReply;
 use crate::server::rpc::wire::decode_result;
-use crate::server::rpc::{Call, Failure, Reply as _, Request, Why, request};
+use crate::server::rpc::{Call, Failure, FailureKind, Reply as _, Request, request};
 
 /// The time after which a connected but unresponsive node is given up on.
-const SILENCE: Duration = Duration::from_secs(30);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval between liveness probes during a long request.
-const LISTENING_PAUSE: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a node that an operator has declared lost may take to show that it runs.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,31 +56,39 @@ pub(super) struct Peers {
     pub(super) node: NodeId,
     pub(super) transport: Transport,
     /// Addresses announced by peers that are not yet in the address book.
-    told: Mutex<BTreeMap<NodeId, Address>>,
+    announced: Mutex<BTreeMap<NodeId, Address>>,
     /// Used to attribute each call to a tenant and an fsm.
     pub(super) directory: DirectoryHandle,
-    pub(super) ways: Ways,
+    pub(super) limiters: PeerLimiters,
 }
 
 impl Peers {
     pub(super) fn new(node: NodeId, transport: Transport, directory: DirectoryHandle) -> Self {
-        let told = Mutex::default();
+        let announced = Mutex::default();
         Self {
             node,
             transport,
             directory,
-            ways: Ways::default(),
-            told,
+            limiters: PeerLimiters::default(),
+            announced,
         }
     }
 
-    pub(super) fn note_told(&self, node: NodeId, address: Address) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        told.insert(node, address);
+    pub(super) fn record_announced_address(&self, node: NodeId, address: Address) {
+        let mut announced = self
+            .announced
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        announced.insert(node, address);
     }
 
-    pub(super) fn take_told(&self) -> BTreeMap<NodeId, Address> {
-        std::mem::take(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner))
+    pub(super) fn take_announced_addresses(&self) -> BTreeMap<NodeId, Address> {
+        std::mem::take(
+            &mut self
+                .announced
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
     }
 
     /// Whether `node` is this node or a connected peer.
@@ -94,7 +102,10 @@ impl Peers {
         if node == self.node {
             return Some(self.transport.introduction());
         }
-        let state = self.transport.peer_state(node).filter(|state| state.connected)?;
+        let state = self
+            .transport
+            .peer_state(node)
+            .filter(|state| state.connected)?;
         Some(state.introduction.unwrap_or_else(|| Introduction {
             release: UNNAMED_RELEASE.to_owned(),
             ..Introduction::default()
@@ -102,7 +113,7 @@ impl Peers {
     }
 
     /// Sends a typed request to one node and waits for the reply.
-    pub(super) async fn ask<R: Request>(
+    pub(super) async fn request<R: Request>(
         &self,
         node: NodeId,
         request: R,
@@ -126,8 +137,12 @@ impl Peers {
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         let encoded = call.encode_for(|| self.epochs_of(node));
-        let party = Party::of(call, &self.directory.state());
-        let permit = timeout_at(deadline, self.ways.enter(node, party, encoded.len())).await;
+        let account = Account::of(call, &self.directory.state());
+        let permit = timeout_at(
+            deadline,
+            self.limiters.acquire(node, account, encoded.len()),
+        )
+        .await;
         let permit = permit.map_err(|_| {
             let words = format!(
                 "too many calls for the same fsm or tenant wait for {node}: send fewer at a time"
@@ -148,15 +163,20 @@ impl Peers {
     }
 
     /// Sends a long-running call. Keeps waiting as long as the node answers liveness probes.
-    async fn ask_patiently(
+    async fn request_while_alive(
         &self,
         node: NodeId,
         call: &Call,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         let answer = self.send(node, call, deadline);
-        let answer = while_it_hears(answer, || self.hears(node), LISTENING_PAUSE).await;
-        let silent = || format!("no answer of any kind within {} s", SILENCE.as_secs());
+        let answer = while_responsive(answer, || self.is_responsive(node), PROBE_INTERVAL).await;
+        let silent = || {
+            format!(
+                "no answer of any kind within {} s",
+                UNRESPONSIVE_TIMEOUT.as_secs()
+            )
+        };
         answer.unwrap_or_else(|| Err(Failure::unknown(silent())))
     }
 
@@ -165,12 +185,16 @@ impl Peers {
         if node == self.node {
             return false;
         }
-        let answer = self.ask(node, request::Draining, Instant::now() + PROBE_TIMEOUT);
+        let answer = self.request(node, request::Draining, Instant::now() + PROBE_TIMEOUT);
         !self.reaches(node) || answer.await.is_err_and(|failure| !is_answer(&failure))
     }
 
-    async fn hears(&self, node: NodeId) -> bool {
-        let asked = self.ask(node, request::Draining, Instant::now() + SILENCE);
+    async fn is_responsive(&self, node: NodeId) -> bool {
+        let asked = self.request(
+            node,
+            request::Draining,
+            Instant::now() + UNRESPONSIVE_TIMEOUT,
+        );
         asked
             .await
             .map_or_else(|failure| is_answer(&failure), |_| true)
@@ -178,21 +202,23 @@ impl Peers {
 
     /// Broadcasts a request to fetch something that this node has, reserving a quarter of the time for later steps.
     /// Stops at the first failure for which `is_fatal` returns true, and returns it with its node.
-    pub(super) async fn ask_all(
+    pub(super) async fn broadcast(
         self: &Arc<Self>,
         all: &[NodeId],
         request: impl Request,
         deadline: Instant,
         is_fatal: fn(&Failure) -> bool,
-    ) -> Result<Asked, (NodeId, Failure)> {
+    ) -> Result<BroadcastResult, (NodeId, Failure)> {
         let now = Instant::now();
         let deadline = now + deadline.saturating_duration_since(now) * 3 / 4;
         let (call, mut answers): (Call, _) = (request.into(), JoinSet::new());
         for peer in all.iter().copied().filter(|peer| *peer != self.node) {
             let (peers, call) = (Arc::clone(self), call.clone());
-            answers.spawn(async move { (peer, peers.ask_patiently(peer, &call, deadline).await) });
+            answers.spawn(
+                async move { (peer, peers.request_while_alive(peer, &call, deadline).await) },
+            );
         }
-        let mut asked = Asked {
+        let mut asked = BroadcastResult {
             nodes: all.len(),
             have: vec![self.node],
             missing: Vec::new(),
@@ -218,7 +244,7 @@ impl Peers {
 
 /// The result of a broadcast.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct BroadcastResult {
     nodes: usize,
     /// The nodes that succeeded, including this one.
     pub(super) have: Vec<NodeId>,
@@ -226,13 +252,13 @@ pub(super) struct Asked {
     pub(super) missing: Vec<String>,
 }
 
-impl Asked {
+impl BroadcastResult {
     /// Fails unless a majority succeeded, and returns the other nodes' errors. `what` names the requested item.
     pub(super) fn by_a_majority(self, what: &str) -> Result<Vec<String>, Failure> {
         if self.have.len() >= majority(self.nodes) {
             return Ok(self.missing);
         }
-        Err(Why::NoMajority {
+        Err(FailureKind::NoMajority {
             what: what.to_owned(),
             have: self.have.len() as u64,
             nodes: self.nodes as u64,
@@ -250,15 +276,15 @@ pub(super) fn is_answer(failure: &Failure) -> bool {
     )
 }
 
-/// Awaits `answer` while probing with `hears` after every `pause`. Returns `None` once a probe fails.
-async fn while_it_hears<T, H: Future<Output = bool>>(
+/// Awaits `answer` while probing with `is_responsive` after every `pause`. Returns `None` once a probe fails.
+async fn while_responsive<T, H: Future<Output = bool>>(
     answer: impl Future<Output = T>,
-    hears: impl Fn() -> H,
+    is_responsive: impl Fn() -> H,
     pause: Duration,
 ) -> Option<T> {
     let silent = async {
         tokio::time::sleep(pause).await;
-        while hears().await {
+        while is_responsive().await {
             tokio::time::sleep(pause).await;
         }
     };
@@ -278,7 +304,7 @@ mod tests {
     async fn who_is_slow_is_waited_for_and_who_is_silent_is_not() {
         const PAUSE: Duration = Duration::from_millis(1);
         let looks = Cell::new(0);
-        let hears = || {
+        let is_responsive = || {
             looks.set(looks.get() + 1);
             std::future::ready(true)
         };
@@ -288,17 +314,20 @@ mod tests {
             }
             "done"
         };
-        assert_eq!(while_it_hears(slow, hears, PAUSE).await, Some("done"));
+        assert_eq!(
+            while_responsive(slow, is_responsive, PAUSE).await,
+            Some("done")
+        );
         let silent = std::future::pending::<()>();
         assert_eq!(
-            while_it_hears(silent, || std::future::ready(false), PAUSE).await,
+            while_responsive(silent, || std::future::ready(false), PAUSE).await,
             None
         );
     }
 
     #[test]
     fn half_of_the_nodes_are_no_majority() {
-        let asked = |nodes, have| Asked {
+        let asked = |nodes, have| BroadcastResult {
             nodes,
             have: (1..=have).map(NodeId).collect(),
             missing: vec!["n3: no answer".into()],

@@ -17,18 +17,18 @@ use tokio::time::Instant;
 
 use self::mover::Mover;
 use crate::api::Caller;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::halfway;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
 /// Shows and changes how many replicas fsms have.
 #[derive(Debug)]
 pub(crate) struct Placements {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     settings: Arc<Settings>,
     features: Arc<Features>,
@@ -36,9 +36,13 @@ pub(crate) struct Placements {
 }
 
 impl Placements {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, mover: &Arc<Mover>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        features: &Arc<Features>,
+        mover: &Arc<Mover>,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
@@ -57,7 +61,7 @@ impl Placements {
         deadline: Instant,
     ) -> Result<FsmReplicas, Failure> {
         self.router.catch_up(deadline).await?;
-        replicas(&self.known.directory(), name)
+        replicas(&self.cluster.directory(), name)
     }
 
     pub(crate) async fn set_replicas(
@@ -80,7 +84,7 @@ impl Placements {
             deadline,
         )
         .await?;
-        replicas(&self.known.directory(), name).map_err(Failure::in_doubt)
+        replicas(&self.cluster.directory(), name).map_err(Failure::in_doubt)
     }
 
     pub(crate) async fn set_cluster_rule(
@@ -89,7 +93,7 @@ impl Placements {
         replace_after_seconds: Option<u64>,
         deadline: Instant,
     ) -> Result<ClusterPlacement, Failure> {
-        let rule = stored(rule);
+        let rule = rule_from_api(rule);
         self.record(
             PlacementStep::SetClusterRule {
                 rule,
@@ -107,7 +111,7 @@ impl Placements {
         rule: ReplicaRule,
         deadline: Instant,
     ) -> Result<ClusterPlacement, Failure> {
-        let rule = stored(rule);
+        let rule = rule_from_api(rule);
         self.router.catch_up(deadline).await?;
         self.record(PlacementStep::SetTenantRule { tenant, rule }, deadline)
             .await?;
@@ -116,11 +120,17 @@ impl Placements {
 
     /// Refuses a number of replicas that an fsm may not have, or that the cluster cannot give it.
     pub(crate) fn check_count(&self, name: &str, count: u8) -> Result<(), Failure> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let rule = directory.placement.of(tenant_of(name));
-        rule.check_count(count).map_err(Why::Directory)?;
-        let mut nodes = self.known.nodes.fsm_hosts();
-        nodes.retain(|id| directory.members.nodes.get(id).is_none_or(|node| !node.leaving));
+        rule.check_count(count).map_err(FailureKind::Directory)?;
+        let mut nodes = self.cluster.nodes.fsm_hosts();
+        nodes.retain(|id| {
+            directory
+                .members
+                .nodes
+                .get(id)
+                .is_none_or(|node| !node.leaving)
+        });
         let (nodes, zones) = (nodes.len(), self.settings.get().raft.commit_zones as usize);
         let words = match usize::from(count) {
             count if count > nodes => format!(
@@ -138,7 +148,7 @@ impl Placements {
     /// Returns the placement overview, including the capacity that each node reports.
     async fn survey(&self, deadline: Instant) -> ClusterPlacement {
         let reports = self.mover.reports(halfway(deadline)).await;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let mut all = overview(&directory);
         for node in directory.members.nodes.keys() {
             let free = reports
@@ -156,8 +166,10 @@ impl Placements {
     async fn record(&self, step: PlacementStep, deadline: Instant) -> Result<(), Failure> {
         let command = DirectoryCommand::Placement(step);
         // Validate first: a rejected command must not enable the feature, which would prevent a downgrade.
-        let mut trial = DirectoryState::clone(&self.known.directory());
-        trial.apply(0, 0, command.clone()).map_err(Why::Directory)?;
+        let mut trial = DirectoryState::clone(&self.cluster.directory());
+        trial
+            .apply(0, 0, command.clone())
+            .map_err(FailureKind::Directory)?;
         self.features
             .use_feature_soon(Feature::Placement, deadline)
             .await?;
@@ -194,14 +206,19 @@ fn holders(fsm: &Fsm) -> impl Iterator<Item = u64> {
 
 fn overview(directory: &DirectoryState) -> ClusterPlacement {
     let (rules, mut all) = (&directory.placement, ClusterPlacement::default());
-    all.rule = shown(rules.cluster);
+    all.rule = rule_to_api(rules.cluster);
     all.tenants = rules
         .tenants
         .iter()
-        .map(|(name, rule)| (name.clone(), shown(*rule)))
+        .map(|(name, rule)| (name.clone(), rule_to_api(*rule)))
         .collect();
     all.replace_after_seconds = rules.replace_after_seconds;
-    all.replicas = directory.members.nodes.keys().map(|node| (node.0, 0)).collect();
+    all.replicas = directory
+        .members
+        .nodes
+        .keys()
+        .map(|node| (node.0, 0))
+        .collect();
     for node in directory.fsms.values().flat_map(holders) {
         all.replicas.entry(node).and_modify(|count| *count += 1);
     }
@@ -211,17 +228,17 @@ fn overview(directory: &DirectoryState) -> ClusterPlacement {
 
 fn replicas(directory: &DirectoryState, name: String) -> Result<FsmReplicas, Failure> {
     let Some(fsm) = directory.fsm(&name) else {
-        return Err(Why::NoFsm { name }.into());
+        return Err(FailureKind::NoFsm { name }.into());
     };
     let mut its = FsmReplicas::default();
     its.replicas = fsm.replica_set().map(|set| set.count);
     its.nodes = holders(fsm).collect();
     its.moving = move_of(&name, fsm);
-    its.rule = shown(directory.placement.of(tenant_of(&name)));
+    its.rule = rule_to_api(directory.placement.of(tenant_of(&name)));
     Ok(its)
 }
 
-fn stored(
+fn rule_from_api(
     ReplicaRule {
         replicas, min, max, ..
     }: ReplicaRule,
@@ -229,7 +246,7 @@ fn stored(
     directory::ReplicaRule { replicas, min, max }
 }
 
-fn shown(stored: directory::ReplicaRule) -> ReplicaRule {
+fn rule_to_api(stored: directory::ReplicaRule) -> ReplicaRule {
     let mut rule = ReplicaRule::default();
     (rule.replicas, rule.min, rule.max) = (stored.replicas, stored.min, stored.max);
     rule

@@ -72,16 +72,16 @@ impl<T> Queue<T> {
 
     /// Adds an item unless `limit` or more are waiting; gives it back if so.
     pub(super) fn offer(&self, item: T, limit: usize) -> Result<(), T> {
-        self.leave(item, limit).map(|()| self.ring())
+        self.enqueue_quietly(item, limit).map(|()| self.notify())
     }
 
     /// Wakes a reader if any items are queued.
-    pub(super) fn ring(&self) {
+    pub(super) fn notify(&self) {
         self.wake(self.state.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Like `offer`, but no reader is woken for it.
-    pub(super) fn leave(&self, item: T, limit: usize) -> Result<(), T> {
+    pub(super) fn enqueue_quietly(&self, item: T, limit: usize) -> Result<(), T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.closed || state.items.len() >= limit {
             return Err(item);
@@ -91,7 +91,7 @@ impl<T> Queue<T> {
     }
 
     /// Like `push_all`, but no reader is woken for them.
-    pub(super) fn leave_all(&self, items: impl IntoIterator<Item = T>) {
+    pub(super) fn enqueue_all_quietly(&self, items: impl IntoIterator<Item = T>) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if !state.closed {
             state.items.extend(items);
@@ -99,7 +99,7 @@ impl<T> Queue<T> {
     }
 
     /// Interrupts the current or next [`wait`](Self::wait), even if the queue is empty.
-    pub(super) fn rouse(&self) {
+    pub(super) fn interrupt(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if !std::mem::replace(&mut state.woken, true) {
             drop(state);
@@ -118,10 +118,14 @@ impl<T> Queue<T> {
         !state.closed
     }
 
-    /// Moves up to `most(items)` items to `into` without blocking. Wakes a reader if any remain.
-    pub(super) fn take_now(&self, into: &mut Vec<T>, most: impl FnOnce(&VecDeque<T>) -> usize) {
+    /// Moves up to `max_items(items)` items to `into` without blocking. Wakes a reader if any remain.
+    pub(super) fn take_now(
+        &self,
+        into: &mut Vec<T>,
+        max_items: impl FnOnce(&VecDeque<T>) -> usize,
+    ) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = most(&state.items).min(state.items.len());
+        let count = max_items(&state.items).min(state.items.len());
         into.extend(state.items.drain(..count));
         self.wake(state);
     }
@@ -135,9 +139,14 @@ impl<T> Queue<T> {
         self.filled.notify_one();
     }
 
-    /// Waits for an item, closure or the timeout, then moves up to `most` items to `into`. Returns false once the queue
-    /// is closed and empty.
-    pub(super) fn take(&self, into: &mut Vec<T>, most: usize, patience: Option<Duration>) -> bool {
+    /// Waits for an item, closure or the timeout, then moves up to `max_items` items to `into`. Returns false once the
+    /// queue is closed and empty.
+    pub(super) fn take(
+        &self,
+        into: &mut Vec<T>,
+        max_items: usize,
+        patience: Option<Duration>,
+    ) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = |state: &mut State<T>| state.items.is_empty() && !state.closed;
         let mut state = match patience {
@@ -151,7 +160,7 @@ impl<T> Queue<T> {
             }
         };
         state.woken = false;
-        let count = state.items.len().min(most);
+        let count = state.items.len().min(max_items);
         into.extend(state.items.drain(..count));
         if !state.items.is_empty() {
             // The producer woke only one reader.
@@ -190,7 +199,8 @@ mod tests {
         let hours = Duration::from_hours;
         for (sleep, is_woken) in [(Some(1), false), (Some(3), true), (None, true)] {
             let queue = Queue::new();
-            queue.state.lock().unwrap().waits_until = sleep.map(|count| Instant::now() + hours(count));
+            queue.state.lock().unwrap().waits_until =
+                sleep.map(|count| Instant::now() + hours(count));
             queue.push_within(1, hours(2));
             let state = queue.state.lock().unwrap();
             assert_eq!((state.items.len(), state.woken), (1, is_woken), "{sleep:?}");
@@ -211,11 +221,11 @@ mod tests {
     fn what_another_thread_does_not_take_wakes_the_reader() {
         let (queue, mut out) = (Queue::new(), Vec::new());
         let is_woken = |queue: &Queue<u8>| queue.state.lock().unwrap().woken;
-        queue.leave_all([1, 2]);
+        queue.enqueue_all_quietly([1, 2]);
         queue.take_now(&mut out, VecDeque::len);
         assert!(!is_woken(&queue));
 
-        queue.leave_all([3]);
+        queue.enqueue_all_quietly([3]);
         queue.take_now(&mut out, |_| 0);
         assert!(is_woken(&queue));
         assert_eq!(out, [1, 2]);
@@ -281,7 +291,7 @@ mod tests {
                 begin.wait();
                 queue.take(&mut out, 1, None);
                 took.send(out).unwrap();
-                // Like a guest that takes its time: the other must get its item meanwhile.
+                // Simulates a slow guest: the other reader must receive its item meanwhile.
                 done.wait();
             });
         }

@@ -14,14 +14,14 @@ use coracle_proto::{GroupId, Index, LogId, NodeId, ReadMode};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::metrics::{Ended, Metrics};
+use crate::server::cluster::ClusterView;
+pub(crate) use crate::server::cluster::workers::is_stuck_replica;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-pub(crate) use crate::server::known::workers::stands_still;
-use crate::server::rpc::reply::{Applied, CallReply, Entered, RunReply};
-use crate::server::rpc::{Failure, Reply, Why, request};
+use crate::server::rpc::reply::{Applied, AppliedEntry, CallReply, RunReply};
+use crate::server::rpc::{Failure, FailureKind, Reply, request};
 
 /// The interval between checks that an awaited replica still receives entries.
-const LAG_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const LAG_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const RETIRED: &str = "the fsm is retired";
 
@@ -33,7 +33,7 @@ pub(super) const AWAITS_RESTORE: &str =
 #[derive(Debug)]
 pub(crate) struct Replicas {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     metrics: Arc<Metrics>,
 }
@@ -41,13 +41,13 @@ pub(crate) struct Replicas {
 impl Replicas {
     pub(crate) fn new(
         node: NodeId,
-        known: Arc<Known>,
+        cluster: Arc<ClusterView>,
         inbox: Inbox,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
-            known,
+            cluster,
             inbox,
             metrics,
         })
@@ -55,19 +55,19 @@ impl Replicas {
 
     /// Fails with `NotLeader` unless this node leads the group.
     pub(crate) fn check_leads(&self, group: GroupId) -> Result<(), Failure> {
-        let leader = self.known.leaders.get(group);
+        let leader = self.cluster.leaders.get(group);
         if leader == Some(self.node) {
             return Ok(());
         }
         Err(Failure {
             leader: leader.map(|leader| leader.0),
-            ..Why::NotLeader.into()
+            ..FailureKind::NotLeader.into()
         })
     }
 
     /// Fails fast on the leader if the fsm is halted, quarantined, retired or awaiting a restore.
     pub(crate) fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
-        let status = self.known.workers.get(group);
+        let status = self.cluster.workers.get(group);
         let cause = match status.as_ref().map(|status| &status.state) {
             Some(state @ (WorkerState::Halted { .. } | WorkerState::Quarantined(_))) => {
                 describe(state)
@@ -75,24 +75,24 @@ impl Replicas {
             Some(WorkerState::Retired) => RETIRED.into(),
             _ if status
                 .as_ref()
-                .is_some_and(|status| self.known.awaits_restore(status)) =>
+                .is_some_and(|status| self.cluster.awaits_restore(status)) =>
             {
                 AWAITS_RESTORE.into()
             }
             _ => return Ok(()),
         };
-        match self.known.leaders.get(group) == Some(self.node) {
-            true => Err(Why::Ended { cause }.into()),
+        match self.cluster.leaders.get(group) == Some(self.node) {
+            true => Err(FailureKind::Ended { cause }.into()),
             false => Ok(()),
         }
     }
 
     /// Fails if the local replica is waiting for a restore to provide its initial state.
     pub(crate) fn check_filled(&self, group: GroupId) -> Result<(), Failure> {
-        let status = self.known.workers.get(group);
-        if status.is_some_and(|status| self.known.awaits_restore(&status)) {
+        let status = self.cluster.workers.get(group);
+        if status.is_some_and(|status| self.cluster.awaits_restore(&status)) {
             let cause = AWAITS_RESTORE.into();
-            return Err(Why::Ended { cause }.into());
+            return Err(FailureKind::Ended { cause }.into());
         }
         Ok(())
     }
@@ -100,28 +100,28 @@ impl Replicas {
     /// Fails if the fsm is retired. Its replicas can be removed at any time, so a new entry might never be applied and
     /// its outcome would be unknown.
     pub(crate) fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
-        let status = self.known.workers.get(group);
+        let status = self.cluster.workers.get(group);
         if status.is_some_and(|status| status.state == WorkerState::Retired) {
             let cause = RETIRED.into();
-            return Err(Why::Ended { cause }.into());
+            return Err(FailureKind::Ended { cause }.into());
         }
         Ok(())
     }
 
     /// Whether a local replica exists and, according to its applied log, is neither being added nor removed.
     pub(crate) fn is_settled(&self, group: GroupId) -> bool {
-        let Some(status) = self.known.workers.get(group) else {
+        let Some(status) = self.cluster.workers.get(group) else {
             return false;
         };
         let set = &status.configuration;
         let stays_learner = || {
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             let fsm = directory.fsm_of(group);
             fsm.is_some_and(|(_, fsm)| directory.wanted(fsm).learners.contains(&self.node))
         };
         group == GroupId::SYSTEM
             || set.voters.iter().any(|voter| voter.node == self.node)
-            || self.known.leaders.get(group) == Some(self.node)
+            || self.cluster.leaders.get(group) == Some(self.node)
             || (set.learners.iter().any(|learner| learner.node == self.node) && stays_learner())
     }
 
@@ -132,9 +132,9 @@ impl Replicas {
 
     /// Whether an fsm is to run on other nodes only. A replica that is still here may never hear of its removal.
     pub(crate) fn is_elsewhere(&self, group: GroupId) -> bool {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let fsm = directory.fsm_of(group);
-        fsm.is_some_and(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
+        fsm.is_some_and(|(_, fsm)| self.cluster.is_elsewhere(&directory, fsm))
     }
 
     /// Whether a read may have failed here only because the replica moves, so that the leader should answer it.
@@ -142,20 +142,22 @@ impl Replicas {
         matches!(
             failure.code(),
             Code::Unavailable | Code::Busy | Code::TooStale
-        ) && (failure.why == Why::NotHosted || !self.is_settled(group) || self.is_elsewhere(group))
+        ) && (failure.why == FailureKind::NotHosted
+            || !self.is_settled(group)
+            || self.is_elsewhere(group))
     }
 
     /// Returns the error for a group that has no local worker.
     pub(crate) fn not_hosted(&self, group: GroupId) -> Failure {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let fsm = directory.fsm_of(group);
-        let Some((name, fsm)) = fsm.filter(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
+        let Some((name, fsm)) = fsm.filter(|(_, fsm)| self.cluster.is_elsewhere(&directory, fsm))
         else {
-            return Why::NotHosted.into();
+            return FailureKind::NotHosted.into();
         };
         let wanted = directory.wanted(fsm);
         let nodes = wanted.voters.iter().chain(&wanted.learners);
-        Why::Elsewhere {
+        FailureKind::Elsewhere {
             fsm: name.to_owned(),
             node: self.node.0,
             nodes: nodes.map(|node| node.0).collect(),
@@ -171,7 +173,7 @@ impl Replicas {
         deadline: Instant,
     ) -> Result<T, Failure> {
         let (commands, began) = (proposal.bodies().len(), std::time::Instant::now());
-        let proposed = self.inbox.ask(deadline, |waiter| Event::Propose {
+        let proposed = self.inbox.request(deadline, |waiter| Event::Propose {
             group,
             proposal,
             waiter,
@@ -213,7 +215,10 @@ impl Replicas {
         self.metrics.raft.proposed(ended, commands);
         self.metrics.api.replays.inc_by(replayed as u64);
         // A command that failed in the guest was still committed.
-        let was_committed = result.as_ref().err().is_none_or(|failure| failure.index.is_some());
+        let was_committed = result
+            .as_ref()
+            .err()
+            .is_none_or(|failure| failure.index.is_some());
         if ended == Ended::Applied || was_committed {
             let took = began.elapsed().as_secs_f64();
             self.metrics.raft.commit_latency.observe(took);
@@ -253,10 +258,10 @@ impl Replicas {
         group: GroupId,
         entry: Body,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.check_entry(group, &entry)?;
         self.inbox
-            .ask(deadline, |waiter| Event::ProposeHost {
+            .request(deadline, |waiter| Event::ProposeHost {
                 group,
                 entry,
                 waiter: Some(waiter),
@@ -271,7 +276,7 @@ impl Replicas {
         entry: Body,
         seen: LogId,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.check_entry(group, &entry)?;
         let propose = |waiter| Event::ProposeRevision {
             group,
@@ -279,15 +284,16 @@ impl Replicas {
             seen,
             waiter,
         };
-        self.inbox.ask(deadline, propose).await
+        self.inbox.request(deadline, propose).await
     }
 
     fn check_entry(&self, group: GroupId, entry: &Body) -> Result<(), Failure> {
         // The commit of a restore returns to the time of its preparation, which would undo the rewind.
         if *entry == Body::Rewind
             && self
-                .known
-                .workers.get(group)
+                .cluster
+                .workers
+                .get(group)
                 .is_some_and(|status| status.is_frozen())
         {
             return Err(Failure::not_applied(Code::Unavailable, FROZEN));
@@ -318,7 +324,7 @@ impl Replicas {
             is_paused,
             waiter,
         };
-        self.inbox.ask(deadline, pause).await
+        self.inbox.request(deadline, pause).await
     }
 
     /// Confirms that this node leads, and waits until what was committed by then is applied.
@@ -328,7 +334,7 @@ impl Replicas {
         mode: ReadMode,
         deadline: Instant,
     ) -> Result<Index, Failure> {
-        let read = self.inbox.ask(deadline, |waiter| Event::Read {
+        let read = self.inbox.request(deadline, |waiter| Event::Read {
             group,
             mode,
             waiter,
@@ -336,8 +342,13 @@ impl Replicas {
         // The worker answers once it has applied the read index. If it stalls, leadership soon moves.
         let is_passed_on = async {
             loop {
-                sleep(LAG_LOOK_INTERVAL).await;
-                if self.known.workers.get(group).is_some_and(|status| stands_still(&status)) {
+                sleep(LAG_POLL_INTERVAL).await;
+                if self
+                    .cluster
+                    .workers
+                    .get(group)
+                    .is_some_and(|status| is_stuck_replica(&status))
+                {
                     self.check_leads(group)?;
                 }
             }
@@ -378,31 +389,38 @@ impl Replicas {
 
     /// Whether the replica here applies what is committed, as far as this node knows.
     pub(crate) fn keeps_up(&self, group: GroupId) -> bool {
-        let status = self.known.workers.get(group).filter(|status| is_at_work(&status.state));
-        let lags = |status: Arc<WorkerStatus>| self.known.lag.lags(&status, Instant::now()).is_some();
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .filter(|status| is_active(&status.state));
+        let lags =
+            |status: Arc<WorkerStatus>| self.cluster.lag.lags(&status, Instant::now()).is_some();
         !status.is_none_or(lags) && !self.takes_no_entries(group)
     }
 
     /// Completes when the local replica falls behind.
     pub(crate) async fn falls_behind(&self, group: GroupId) {
         while self.keeps_up(group) {
-            sleep(LAG_LOOK_INTERVAL).await;
+            sleep(LAG_POLL_INTERVAL).await;
         }
     }
 
     /// Whether the log of this node is stalled, or has no room for what the leader of an fsm sends.
     fn takes_no_entries(&self, group: GroupId) -> bool {
-        let follows =
-            || group != GroupId::SYSTEM && self.known.leaders.get(group) != Some(self.known.node);
-        self.known.lag.is_stalled() || (self.inbox.is_full() && follows())
+        let follows = || {
+            group != GroupId::SYSTEM && self.cluster.leaders.get(group) != Some(self.cluster.node)
+        };
+        self.cluster.lag.is_stalled() || (self.inbox.is_full() && follows())
     }
 
     /// Waits, on a best-effort basis, until the local replica has applied `index`, so that the client can read its own
     /// write.
     pub(crate) async fn follow(&self, group: GroupId, index: Index, deadline: Instant) {
-        let status = self.known.workers.watch(group);
+        let status = self.cluster.workers.watch(group);
         if let Some(mut status) = status {
-            let ended = status.wait_for(|status| status.applied >= index || !is_at_work(&status.state));
+            let ended =
+                status.wait_for(|status| status.applied >= index || !is_active(&status.state));
             tokio::select! {
                 _ = timeout_at(halfway(deadline), ended) => {}
                 () = self.falls_behind(group) => {}
@@ -418,7 +436,10 @@ impl Replicas {
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let deposed = self.known.changes.wait_for(deadline, || self.check_leads(group).err());
+        let deposed = self
+            .cluster
+            .changes
+            .wait_for(deadline, || self.check_leads(group).err());
         tokio::select! {
             biased;
             applied = self.wait_applied(group, index, deadline) => applied,
@@ -428,23 +449,24 @@ impl Replicas {
 
     /// Waits until `index` is applied. A stalled follower fails, so that the client tries another node. A stalled
     /// leader keeps waiting.
-    pub(crate) async fn wait_at_work(
+    pub(crate) async fn wait_while_active(
         &self,
         group: GroupId,
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let stuck = self.known.changes.wait_for(deadline, || {
-            let follows = self.known.leaders.get(group) != Some(self.node);
-            self.known
-                .workers.get(group)
-                .filter(|status| follows && stands_still(status))
+        let stuck = self.cluster.changes.wait_for(deadline, || {
+            let follows = self.cluster.leaders.get(group) != Some(self.node);
+            self.cluster
+                .workers
+                .get(group)
+                .filter(|status| follows && is_stuck_replica(status))
         });
         tokio::select! {
             biased;
             Some(status) = stuck => {
                 let (applied, cause) = (status.applied, describe(&status.state));
-                Err(Why::Stuck { applied, cause }.into())
+                Err(FailureKind::Stuck { applied, cause }.into())
             }
             applied = self.wait_applied(group, index, deadline) => applied,
         }
@@ -457,29 +479,29 @@ impl Replicas {
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let status = self.known.workers.watch(group);
+        let status = self.cluster.workers.watch(group);
         let mut status = status.ok_or_else(|| self.not_hosted(group))?;
         let ready = status.wait_for(|status| {
-            let waits = is_at_work(&status.state) || is_waiting(&status.state);
+            let waits = is_active(&status.state) || is_waiting(&status.state);
             !waits || status.applied >= index
         });
         let gives_up = async {
-            sleep(LAG_LOOK_INTERVAL).await;
+            sleep(LAG_POLL_INTERVAL).await;
             while !self.takes_no_entries(group) {
-                sleep(LAG_LOOK_INTERVAL).await;
+                sleep(LAG_POLL_INTERVAL).await;
             }
         };
         let (applied, state) = tokio::select! {
             biased;
             ready = ready => match ready {
                 Ok(status) => (status.applied, status.state.clone()),
-                Err(_) => return Err(Why::NotHosted.into()),
+                Err(_) => return Err(FailureKind::NotHosted.into()),
             },
-            _ = timeout_at(deadline, gives_up) => return Err(Why::Behind { index }.into()),
+            _ = timeout_at(deadline, gives_up) => return Err(FailureKind::Behind { index }.into()),
         };
         if applied < index {
             let cause = describe(&state);
-            return Err(Why::Stuck { applied, cause }.into());
+            return Err(FailureKind::Stuck { applied, cause }.into());
         }
         Ok(())
     }
@@ -488,7 +510,9 @@ impl Replicas {
 /// Makes the permanent failure of a removed worker retryable, because the fsm may still run on other nodes.
 fn retry_if_removed(failure: Failure) -> Failure {
     match &failure.why {
-        Why::Ended { cause } if *cause == UnknownReason::Removed.to_string() => Why::NotHosted.into(),
+        FailureKind::Ended { cause } if *cause == UnknownReason::Removed.to_string() => {
+            FailureKind::NotHosted.into()
+        }
         _ => failure,
     }
 }
@@ -496,8 +520,8 @@ fn retry_if_removed(failure: Failure) -> Failure {
 /// Decodes the directory's refusal inside a failure.
 pub(crate) fn directory_refusal(failure: Failure) -> Failure {
     let why = match failure.why {
-        Why::Refused { reply } => {
-            Refusal::decode(&reply).map_or(Why::Refused { reply }, Why::Directory)
+        FailureKind::Refused { reply } => {
+            Refusal::decode(&reply).map_or(FailureKind::Refused { reply }, FailureKind::Directory)
         }
         why => why,
     };
@@ -510,7 +534,7 @@ pub(crate) fn halfway(deadline: Instant) -> Instant {
 }
 
 /// Whether a worker applies entries, or will in a moment.
-fn is_at_work(state: &WorkerState) -> bool {
+fn is_active(state: &WorkerState) -> bool {
     matches!(state, WorkerState::Starting | WorkerState::Running)
 }
 
@@ -549,9 +573,9 @@ pub(crate) fn describe(state: &WorkerState) -> String {
 }
 
 /// Converts a worker's state to its API representation.
-pub(crate) fn state_of(known: &Known, status: &WorkerStatus) -> FsmState {
+pub(crate) fn state_of(cluster: &ClusterView, status: &WorkerStatus) -> FsmState {
     match &status.state {
-        _ if known.awaits_restore(status) => FsmState::Waiting,
+        _ if cluster.awaits_restore(status) => FsmState::Waiting,
         WorkerState::Running if status.failures >= MAX_FAILURES => FsmState::Suspended,
         WorkerState::Starting => FsmState::Starting,
         WorkerState::Running => FsmState::Running,

@@ -22,11 +22,11 @@ use crate::config::Config;
 
 /// The divisor of `storage.low_water_bytes` that gives the space which snapshots, images and plugins leave to the log.
 /// Checkpoints continue below the mark, because they allow log compaction.
-const SHARE: u64 = 2;
+const RESERVE_DIVISOR: u64 = 2;
 
 /// A small file only has to leave its own size plus this many bytes free. Small snapshots therefore succeed on a nearly
 /// full disk, and no such file takes more than half of the remaining space.
-const LEAST_BYTES: u64 = 4 << 20;
+const MIN_RESERVE_BYTES: u64 = 4 << 20;
 
 /// The chunk size for writes. During a large write, the p99 log sync latency was 112 ms with a single sync of the file,
 /// 35 ms with chunks of this size, and 29 ms with pauses between them.
@@ -65,7 +65,7 @@ pub(super) struct ReservingDisk {
 }
 
 impl ReservingDisk {
-    pub(super) fn over(disk: Arc<dyn Disk>, mark: LowWaterMark) -> Arc<dyn Disk> {
+    pub(super) fn wrap(disk: Arc<dyn Disk>, mark: LowWaterMark) -> Arc<dyn Disk> {
         let states = disk
             .real_path(Path::new(""))
             .map(|data| Volumes::of_states(&data));
@@ -74,15 +74,15 @@ impl ReservingDisk {
 }
 
 /// Keeps the same reserve from flushes and merges, which write their files into `folder` without a [`Disk`].
-pub(super) fn room_for_rows(disk: &Arc<dyn Disk>, folder: &Path, mark: LowWaterMark) -> Room {
+pub(super) fn space_for_rows(disk: &Arc<dyn Disk>, folder: &Path, mark: LowWaterMark) -> Room {
     let volume = volume_of(&**disk, folder);
-    // The engine outlives its node, and must not keep the data folder locked.
+    // The engine outlives its node, and must not keep the data directory locked.
     let disk = Arc::downgrade(disk);
     Arc::new(move |bytes| match disk.upgrade() {
-        Some(disk) => check_room(
+        Some(disk) => check_capacity(
             free_bytes(&*disk, volume.as_ref())?,
             bytes,
-            mark.get() / SHARE,
+            mark.get() / RESERVE_DIVISOR,
         ),
         None => Ok(()),
     })
@@ -100,7 +100,7 @@ fn free_bytes(disk: &dyn Disk, volumes: Option<&Volumes>) -> io::Result<Option<u
     }
 }
 
-fn check_room(free: Option<u64>, bytes: u64, reserve: u64) -> io::Result<()> {
+fn check_capacity(free: Option<u64>, bytes: u64, reserve: u64) -> io::Result<()> {
     if free.is_some_and(|free| free < reserve.saturating_add(bytes)) {
         let reason = format!("the last {reserve} bytes of the disk are kept for the log");
         return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
@@ -167,8 +167,9 @@ impl File for ReservingFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let reserve = (self.mark.get() / SHARE).min(offset.saturating_add(LEAST_BYTES));
-        check_room(
+        let reserve =
+            (self.mark.get() / RESERVE_DIVISOR).min(offset.saturating_add(MIN_RESERVE_BYTES));
+        check_capacity(
             free_bytes(&*self.disk, self.volume.as_ref())?,
             data.len() as u64,
             reserve,
@@ -208,7 +209,7 @@ mod tests {
         let memory = MemoryDisk::new();
         memory.set_capacity(Some(1000));
         let disk: Arc<dyn Disk> = Arc::new(memory);
-        let room = room_for_rows(&disk, Path::new("rows"), LowWaterMark::new(600));
+        let room = space_for_rows(&disk, Path::new("rows"), LowWaterMark::new(600));
         room(700).unwrap();
         assert_eq!(room(701).unwrap_err().kind(), io::ErrorKind::StorageFull);
     }
@@ -217,7 +218,7 @@ mod tests {
     fn a_small_file_finds_room_far_below_the_mark_and_a_large_one_leaves_half() {
         let memory = MemoryDisk::new();
         memory.set_capacity(Some(16 << 20));
-        let others = ReservingDisk::over(Arc::new(memory), LowWaterMark::new(128 << 20));
+        let others = ReservingDisk::wrap(Arc::new(memory), LowWaterMark::new(128 << 20));
         let snapshot = others.open("snapshot".as_ref(), true).unwrap();
         let fits = |at: &u64| snapshot.write_at(at << 20, &vec![0; 1 << 20]).is_ok();
         assert_eq!((0..16).take_while(fits).count(), 6);
@@ -228,7 +229,7 @@ mod tests {
         let memory = MemoryDisk::new();
         memory.set_capacity(Some(1000));
         let disk: Arc<dyn Disk> = Arc::new(memory);
-        let others = ReservingDisk::over(Arc::clone(&disk), LowWaterMark::new(600));
+        let others = ReservingDisk::wrap(Arc::clone(&disk), LowWaterMark::new(600));
         let snapshot = others.open("snapshot".as_ref(), true).unwrap();
         snapshot.write_at(0, &[0; 700]).unwrap();
         let full = snapshot.write_at(700, &[0]).unwrap_err();

@@ -13,21 +13,23 @@ use coracle_driver::features::Feature;
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::{Instant, timeout_at};
 
-use self::remote::{RemoteLeaders, is_turned_away, search};
+use self::remote::{RemoteLeaders, is_rejected, search};
 use self::retry::{may_retry, no_leader};
 use crate::metrics::Metrics;
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
 use crate::server::peers::Peers;
 use crate::server::replicas::{AWAITS_RESTORE, Replicas, directory_refusal, halfway};
 use crate::server::rpc::reply::{Applied, CallReply};
 use crate::server::rpc::request::Question;
-use crate::server::rpc::{Attempts, Call, Done, Failure, Reply as _, Request, Why, request};
+use crate::server::rpc::{
+    Attempts, Call, Done, Failure, FailureKind, Reply as _, Request, request,
+};
 
 /// The delay between retries while no leader is known or reachable.
 const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
 /// The minimum time left for a retry. A shorter attempt would probably end with an unknown outcome.
-const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
+const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(250);
 
 /// The maximum time to search for a leader, regardless of the client's deadline. A longer outage needs an operator.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -39,7 +41,7 @@ const AWAITS_RESTORE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct Router {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     metrics: Arc<Metrics>,
@@ -49,14 +51,14 @@ pub(crate) struct Router {
 impl Router {
     pub(crate) fn new(
         node: NodeId,
-        known: Arc<Known>,
+        cluster: Arc<ClusterView>,
         peers: Arc<Peers>,
         replicas: Arc<Replicas>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
-            known,
+            cluster,
             peers,
             replicas,
             metrics,
@@ -76,7 +78,7 @@ impl Router {
         R: Question,
         F: Future<Output = Result<R::Reply, Failure>>,
     {
-        self.go_on(request, None, deadline, here).await
+        self.retry_loop(request, None, deadline, here).await
     }
 
     /// Runs a write on the leader. Retries only if the write was certainly not applied or is idempotent.
@@ -90,7 +92,7 @@ impl Router {
         R: Request,
         F: Future<Output = Result<R::Reply, Failure>>,
     {
-        self.go_on(request, None, deadline, here)
+        self.retry_loop(request, None, deadline, here)
             .await
             .map(Done::new)
     }
@@ -108,17 +110,17 @@ impl Router {
         F: Future<Output = Result<R::Reply, Failure>>,
     {
         let mut first = None;
-        if self.known.leaders.get(group) == Some(self.node) {
+        if self.cluster.leaders.get(group) == Some(self.node) {
             match here(request.clone()).await {
                 Ok(reply) => return Ok(reply),
                 Err(failure) => first = Some(failure),
             }
         }
-        Box::pin(self.go_on(request, first, deadline, here)).await
+        Box::pin(self.retry_loop(request, first, deadline, here)).await
     }
 
     /// Runs the retry loop. `first` is the failure of an attempt that the caller already made.
-    async fn go_on<R, F>(
+    async fn retry_loop<R, F>(
         &self,
         request: R,
         mut first: Option<Failure>,
@@ -132,7 +134,7 @@ impl Router {
         let call: Call = request.clone().into();
         let attempt = || async {
             let result = match self.other_leader(&call) {
-                Some(leader) => self.ask_leader(leader, &call, deadline).await,
+                Some(leader) => self.send_to_leader(leader, &call, deadline).await,
                 None => match here(request.clone()).await {
                     Ok(reply) => Ok(reply.into_wire()),
                     Err(failure) => self.forward(&call, failure, deadline).await,
@@ -140,7 +142,7 @@ impl Router {
             };
             match (result, call.group()) {
                 (Err(failure), Some(group)) if self.needs_members(group, &failure) => {
-                    let asked = Box::pin(self.ask_members(group, &call, deadline));
+                    let asked = Box::pin(self.send_to_members(group, &call, deadline));
                     asked.await.unwrap_or(Err(failure))
                 }
                 (result, _) => result,
@@ -158,10 +160,10 @@ impl Router {
                 Ok(Err(failure)) if may_retry(&call, &failure) => failure,
                 Ok(Err(failure)) => return Err(attempts.failed(failure)),
                 Err(_) if call.is_read() => return Err(no_leader(last)),
-                Err(_) => return Err(Why::TooLong.into()),
+                Err(_) => return Err(FailureKind::TooLong.into()),
             };
-            attempts.note(&failure);
-            if Instant::now() + RETRY_PAUSE + SHORTEST_ATTEMPT >= deadline.min(leaderless_deadline)
+            attempts.record_failure(&failure);
+            if Instant::now() + RETRY_PAUSE + MIN_ATTEMPT_TIME >= deadline.min(leaderless_deadline)
             {
                 return Err(attempts.failed(no_leader(Some(failure))));
             }
@@ -174,7 +176,11 @@ impl Router {
     /// unhealthy. A healthy replica instead gets read points through consensus, which batches readers.
     fn other_leader(&self, call: &Call) -> Option<NodeId> {
         let group = call.group()?;
-        let leader = self.known.leaders.get(group).filter(|leader| *leader != self.node)?;
+        let leader = self
+            .cluster
+            .leaders
+            .get(group)
+            .filter(|leader| *leader != self.node)?;
         let reads_here = matches!(call, Call::ReadPoint(_)) && self.replicas.serves_reads(group);
         (!reads_here).then_some(leader)
     }
@@ -189,22 +195,24 @@ impl Router {
         let is_not_leader =
             failure.code() == Code::NotLeader && failure.outcome() == Outcome::NotApplied;
         match failure.leader().filter(|_| is_not_leader) {
-            Some(leader) if leader != self.node => self.ask_leader(leader, call, deadline).await,
+            Some(leader) if leader != self.node => {
+                self.send_to_leader(leader, call, deadline).await
+            }
             _ => Err(failure),
         }
     }
 
     /// Whether to search the members: the call missed the leader, and no local replica is sure to learn who leads.
     fn needs_members(&self, group: GroupId, failure: &Failure) -> bool {
-        let is_missed = self.known.leaders.get(group).is_none()
-            || matches!(failure.why, Why::NotLeader | Why::NotHosted);
-        is_turned_away(failure)
+        let is_missed = self.cluster.leaders.get(group).is_none()
+            || matches!(failure.why, FailureKind::NotLeader | FailureKind::NotHosted);
+        is_rejected(failure)
             && is_missed
             && (!self.replicas.is_settled(group) || self.replicas.is_elsewhere(group))
     }
 
     /// Tries an fsm's last known leader, then its other members. Returns `None` if none is reachable.
-    async fn ask_members(
+    async fn send_to_members(
         &self,
         group: GroupId,
         call: &Call,
@@ -230,7 +238,7 @@ impl Router {
 
     /// Returns an fsm's current nodes, followed by its desired voters. May contain duplicates.
     pub(crate) fn members_of(&self, group: GroupId) -> Vec<NodeId> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let Some((_, fsm)) = directory.fsm_of(group) else {
             return Vec::new();
         };
@@ -249,15 +257,15 @@ impl Router {
                 .get(group)
                 .filter(|_| !self.replicas.is_settled(group))
         };
-        self.known.leaders.get(group).or_else(remote)
+        self.cluster.leaders.get(group).or_else(remote)
     }
 
     /// Returns a group's leader. A node without a replica asks the members once.
     pub(crate) async fn find_leader(&self, group: GroupId, deadline: Instant) -> Option<NodeId> {
-        if self.known.leaders.get(group).is_none() && !self.replicas.is_settled(group) {
+        if self.cluster.leaders.get(group).is_none() && !self.replicas.is_settled(group) {
             // Only a leader answers this request, even in earlier releases, and it neither writes nor wakes anything.
             let call: Call = request::OpenSession { group }.into();
-            let answer = self.ask_members(group, &call, deadline).await?;
+            let answer = self.send_to_members(group, &call, deadline).await?;
             // A release without sessions cannot read it.
             if answer.is_err_and(|failure| failure.code() == Code::BadRequest) {
                 return None;
@@ -268,7 +276,7 @@ impl Router {
 
     /// Sends a call to the leader. Detecting a dead leader takes seconds, so an idempotent call gives up as soon as
     /// another leader is known.
-    async fn ask_leader(
+    async fn send_to_leader(
         &self,
         leader: NodeId,
         call: &Call,
@@ -279,12 +287,17 @@ impl Router {
         match call.group().filter(|_| call.is_idempotent()) {
             None => asked.await,
             Some(group) => {
-                let another = || self.known.leaders.get(group).filter(|next| *next != leader);
+                let another = || {
+                    self.cluster
+                        .leaders
+                        .get(group)
+                        .filter(|next| *next != leader)
+                };
                 tokio::select! {
                     result = asked => result,
-                    Some(next) = self.known.changes.wait_for(deadline, another) => {
+                    Some(next) = self.cluster.changes.wait_for(deadline, another) => {
                         let (asked, leads) = (leader.0, next.0);
-                        Err(Why::Succeeded { asked, leads }.into())
+                        Err(FailureKind::Succeeded { asked, leads }.into())
                     }
                 }
             }
@@ -347,12 +360,12 @@ impl Router {
         lease: bool,
         deadline: Instant,
     ) -> Result<Index, Failure> {
-        let (asked, began) = (self.known.freshness.now(), StdInstant::now());
+        let (asked, began) = (self.cluster.freshness.now(), StdInstant::now());
         let here = |request| self.replicas.read_point_here(request, deadline);
         let index = self
             .at_leader(request::ReadPoint { group, lease }, deadline, here)
             .await?;
-        self.known.freshness.confirmed(group, index, asked);
+        self.cluster.freshness.confirmed(group, index, asked);
         let took = began.elapsed().as_secs_f64();
         self.metrics.raft.read_index.observe(took);
         Ok(index)
@@ -366,18 +379,23 @@ impl Router {
             .await
     }
 
-    /// Whether an fsm certainly waits for its first state. The replica here may merely be behind, so the leader is asked.
+    /// Whether an fsm certainly waits for its first state. The replica here may merely be behind, so the leader is
+    /// asked.
     pub(crate) async fn awaits_restore(&self, group: GroupId, deadline: Instant) -> bool {
-        let has_none = self.known.workers.get(group).is_none_or(|status| status.spec.is_none());
-        if !has_none || !self.known.directory().is_for_restore(group) {
+        let has_none = self
+            .cluster
+            .workers
+            .get(group)
+            .is_none_or(|status| status.spec.is_none());
+        if !has_none || !self.cluster.directory().is_for_restore(group) {
             return false;
         }
         let deadline = halfway(deadline).min(Instant::now() + AWAITS_RESTORE_TIMEOUT);
-        if self.known.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
-            let here = |_| std::future::ready(Err(Why::NotHosted.into()));
+        if self.cluster.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
+            let here = |_| std::future::ready(Err(FailureKind::NotHosted.into()));
             let described = self.at_leader(request::Describe { group }, deadline, here);
             let why = described.await.err().map(|failure| failure.why);
-            return matches!(why, Some(Why::Ended { cause }) if cause == AWAITS_RESTORE);
+            return matches!(why, Some(FailureKind::Ended { cause }) if cause == AWAITS_RESTORE);
         }
         let Ok(point) = self.confirm(group, false, deadline).await else {
             return false;
@@ -392,26 +410,26 @@ impl Router {
 
     /// Whether a feature is enabled. Catches up with the leader of group 0 before returning false.
     pub(crate) async fn uses(&self, feature: Feature, deadline: Instant) -> Result<bool, Failure> {
-        if !self.known.directory().uses(feature) {
+        if !self.cluster.directory().uses(feature) {
             self.catch_up(deadline).await?;
         }
-        Ok(self.known.directory().uses(feature))
+        Ok(self.cluster.directory().uses(feature))
     }
 
     /// Looks up an fsm by name. Catches up with the leader of group 0 before reporting it missing.
     pub(crate) async fn resolve(&self, name: &str, deadline: Instant) -> Result<Fsm, Failure> {
-        if let Some(fsm) = self.known.directory().fsm(name) {
+        if let Some(fsm) = self.cluster.directory().fsm(name) {
             return Ok(fsm.clone());
         }
         self.catch_up(deadline).await?;
-        let fsm = self.known.directory().fsm(name).cloned();
+        let fsm = self.cluster.directory().fsm(name).cloned();
         let name = name.to_owned();
-        fsm.ok_or(Why::NoFsm { name }.into())
+        fsm.ok_or(FailureKind::NoFsm { name }.into())
     }
 
     /// The group of an fsm, which is found as in [`resolve`](Self::resolve).
     pub(crate) async fn group_of(&self, name: &str, deadline: Instant) -> Result<GroupId, Failure> {
-        match self.known.directory().fsm(name) {
+        match self.cluster.directory().fsm(name) {
             Some(fsm) => Ok(fsm.group),
             None => Ok(Box::pin(self.resolve(name, deadline)).await?.group),
         }

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use crate::config;
 use crate::files::{create_private_folder, empty_folder};
 
-/// The scratch folder of the trees, in the data folder.
+/// The scratch directory of the trees, in the data directory.
 pub(crate) const ROWS: &str = "rows";
 
 /// The interval at which the cache's size is counted toward the memory for guests.

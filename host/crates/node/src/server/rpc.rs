@@ -14,16 +14,16 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::done::{Attempts, Done};
-pub(super) use self::failure::{Failure, Why};
+pub(super) use self::failure::{Failure, FailureKind};
 pub(super) use self::hints::Hints;
 pub(super) use self::reply::Reply;
 pub(super) use self::request::{Call, Request};
 
 /// Secret bytes, redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Hidden(pub(crate) Vec<u8>);
+pub(crate) struct Redacted(pub(crate) Vec<u8>);
 
-impl fmt::Debug for Hidden {
+impl fmt::Debug for Redacted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("hidden")
     }

@@ -52,8 +52,8 @@ use crate::events::Subscriber;
 use crate::server::epochs::epochs;
 use crate::server::links::name::LinkName;
 use crate::server::observe::uses::plugin_uses;
-use crate::server::owners::Owners;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
+use crate::server::services::Services;
 
 /// Generates trait methods that delegate to a component.
 macro_rules! serve {
@@ -64,7 +64,7 @@ macro_rules! serve {
     )*};
 }
 
-impl Service for Owners {
+impl Service for Services {
     serve! {
         fn apply(fsm: String, command: Message, key: Option<String>, deadline: Instant) -> Applied
             = commands.apply(&fsm, command, (key, false), deadline);
@@ -111,7 +111,7 @@ impl Service for Owners {
         fn outline_upgrade(name: String, plugin: DigestHex, deadline: Instant) -> UpgradePlan
             = plans.outline(&name, Digest(plugin.0), deadline);
         fn plan_upgrade(name: String, plugin: DigestHex, deadline: Instant) -> UpgradePlan
-            = plans.of_upgrade(&name, Digest(plugin.0), deadline);
+            = plans.plan_upgrade(&name, Digest(plugin.0), deadline);
         fn history(caller: Caller, name: String, deadline: Instant) -> FsmHistory
             = trials.history(&caller, name, deadline);
         fn stale_history(caller: Caller, name: String, deadline: Instant) -> FsmHistory
@@ -171,7 +171,7 @@ impl Service for Owners {
     }
 
     fn spread(self: Arc<Self>, deadline: Instant) -> Future<Spread> {
-        Box::pin(async move { Ok(self.spreader.spread_leaders(deadline).await) })
+        Box::pin(async move { Ok(self.balancer.spread_leaders(deadline).await) })
     }
 
     fn backups(self: Arc<Self>) -> Arc<dyn BackupService> {
@@ -188,9 +188,12 @@ impl Service for Owners {
     }
 
     fn follow(&self, filter: EventFilter, from: Option<u64>) -> Result<Subscriber, ApiError> {
-        let directory = self.parts.known.directory();
-        let named = filter.fsm.as_ref().and_then(|name| directory.fsms.get(name));
-        let followed = self.parts.known.events.stream.subscribe(filter, from);
+        let directory = self.parts.cluster.directory();
+        let named = filter
+            .fsm
+            .as_ref()
+            .and_then(|name| directory.fsms.get(name));
+        let followed = self.parts.cluster.events.stream.subscribe(filter, from);
         let mut followed =
             followed.map_err(|error| ApiError::new(Code::Busy, error.to_string()))?;
         if let Some(fsm) = named {
@@ -240,7 +243,7 @@ fn above(base: u64, for_restore: bool) -> CreateOptions {
     options
 }
 
-impl PlacementService for Owners {
+impl PlacementService for Services {
     serve! {
         fn create_placed(name: String, spec: CreateFsm, options: CreateOptions, deadline: Instant) -> FsmInfo
             = lifecycle.create(name, spec, options, deadline);
@@ -257,7 +260,7 @@ impl PlacementService for Owners {
     }
 }
 
-impl LinkService for Owners {
+impl LinkService for Services {
     serve! {
         fn list(fsm: String, deadline: Instant) -> FsmLinks = link_reader.list(&fsm, deadline);
         fn link(caller: Caller, fsm: String, link: String, wanted: SetLink, deadline: Instant) -> FsmLinks
@@ -276,7 +279,7 @@ impl LinkService for Owners {
     }
 }
 
-impl MethodService for Owners {
+impl MethodService for Services {
     serve! {
         fn schema(fsm: String, current: bool, deadline: Instant) -> Arc<Schema>
             = methods.schema(&fsm, current, deadline);
@@ -302,7 +305,7 @@ impl MethodService for Owners {
     }
 
     fn leader_of(&self, fsm: &str) -> Option<u64> {
-        let group = self.parts.known.directory().fsm(fsm)?.group;
+        let group = self.parts.cluster.directory().fsm(fsm)?.group;
         self.parts.router.last_leader(group).map(|node| node.0)
     }
 
@@ -313,12 +316,13 @@ impl MethodService for Owners {
 
     fn allows_name(&self, name: &str) -> bool {
         let allowed = self.parts.settings.file.allowed_origins.iter();
-        let mut names = allowed.filter_map(|origin| origin.split_once("://")?.1.split([':', '/']).next());
+        let mut names =
+            allowed.filter_map(|origin| origin.split_once("://")?.1.split([':', '/']).next());
         names.any(|allowed| allowed.eq_ignore_ascii_case(name))
     }
 }
 
-impl ObserveService for Owners {
+impl ObserveService for Services {
     serve! {
         fn stats(wanted: Selection, deadline: Instant) -> Stats = statistics.stats(wanted, deadline);
         fn availability(scope: Scope, deadline: Instant) -> AvailabilityList
@@ -329,18 +333,18 @@ impl ObserveService for Owners {
             = tails.output(&fsm, after, deadline);
         fn log(fsm: String, before: u64, limit: usize, deadline: Instant) -> LogPage
             = tails.log(&fsm, before, limit, deadline);
-        fn nodes(deadline: Instant) -> NodeList = gauges.nodes(deadline);
+        fn nodes(deadline: Instant) -> NodeList = resource_monitor.nodes(deadline);
     }
 
     fn plugin_uses(self: Arc<Self>, scope: Scope, deadline: Instant) -> Future<PluginUses> {
         Box::pin(async move {
             self.parts.router.catch_up(deadline).await?;
-            Ok(plugin_uses(&self.parts.known.directory(), &scope))
+            Ok(plugin_uses(&self.parts.cluster.directory(), &scope))
         })
     }
 }
 
-impl SnapshotService for Owners {
+impl SnapshotService for Services {
     serve! {
         fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> UploadReceived
             = restores.add_to_upload(caller, image, offset, part);
@@ -360,7 +364,7 @@ impl SnapshotService for Owners {
     }
 }
 
-impl OperationService for Owners {
+impl OperationService for Services {
     serve! {
         fn begin_restore(caller: Caller, restore: RestoreFsms, key: Option<String>, deadline: Instant) -> OperationInfo
             = restore_requests.begin(&caller, restore, key, deadline);
@@ -372,7 +376,7 @@ impl OperationService for Owners {
     }
 }
 
-impl BackupService for Owners {
+impl BackupService for Services {
     serve! {
         fn inventory(caller: Caller, of: BackupOf, deadline: Instant) -> Inventory
             = inventories.of(&caller.access, of, deadline);
@@ -382,11 +386,11 @@ impl BackupService for Owners {
             = states.cut(fsms, deadline);
         fn restore_signer(
             caller: Caller, plugin: DigestHex, signer: [u8; 32], deadline: Instant
-        ) -> PluginInfo = catalog.note_signer(caller, plugin, signer, deadline);
+        ) -> PluginInfo = catalog.record_signer(caller, plugin, signer, deadline);
         fn set_schedule(schedule: BackupSchedule, deadline: Instant) -> BackupStatus
             = schedules.set(schedule, deadline);
         fn end_schedule(deadline: Instant) -> BackupStatus = schedules.end(deadline);
-        fn run_schedule(deadline: Instant) -> BackupStatus = schedules.want(deadline);
+        fn run_schedule(deadline: Instant) -> BackupStatus = schedules.request_run(deadline);
     }
 
     fn backup_status(self: Arc<Self>) -> Future<BackupStatus> {
@@ -394,7 +398,7 @@ impl BackupService for Owners {
     }
 }
 
-impl MemberService for Owners {
+impl MemberService for Services {
     serve! {
         fn members() -> MemberList = roster.members();
         fn create_token(token: CreateTicket, deadline: Instant) -> TicketCreated
@@ -408,10 +412,10 @@ impl MemberService for Owners {
     }
 }
 
-impl AccessService for Owners {
+impl AccessService for Services {
     serve! {
         fn enable_tokens(wanted: EnableTokens, deadline: Instant) -> TokensEnabled
-            = tokenless.turn_tokens_on(&wanted.token, deadline);
+            = tokenless.enable_access_tokens(&wanted.token, deadline);
         fn begin_deed(deed: Deed, deadline: Instant) -> Option<u64> = audit.begin(deed, deadline);
         fn end_deed(id: u64, outcome: String, deadline: Instant) -> ()
             = audit.end(id, outcome, deadline);
@@ -428,7 +432,7 @@ impl AccessService for Owners {
     }
 }
 
-impl TenantService for Owners {
+impl TenantService for Services {
     serve! {
         fn set_tenant(name: String, tenant: SetTenant, deadline: Instant) -> TenantInfo
             = tenants.set(name, tenant, deadline);
@@ -444,18 +448,18 @@ impl TenantService for Owners {
     }
 
     fn weight(&self, tenant: &str) -> u64 {
-        weight(&self.parts.known.directory(), tenant)
+        weight(&self.parts.cluster.directory(), tenant)
     }
 
     fn connect(&self, tenant: &str) -> Result<Connected, ApiError> {
-        let connection = self.parts.known.usage.connect(tenant);
-        Ok(Box::new(
-            connection.map_err(|refusal| Failure::from(Why::Directory(refusal)))?,
-        ))
+        let connection = self.parts.cluster.usage.connect(tenant);
+        Ok(Box::new(connection.map_err(|refusal| {
+            Failure::from(FailureKind::Directory(refusal))
+        })?))
     }
 }
 
-impl AuthorityService for Owners {
+impl AuthorityService for Services {
     serve! {
         fn replace_authority(deadline: Instant) -> AuthorityInfo
             = rotation.replace_authority(deadline);
@@ -468,7 +472,7 @@ impl AuthorityService for Owners {
     }
 }
 
-impl TimeService for Owners {
+impl TimeService for Services {
     serve! {
         fn rewind(deadline: Instant) -> Rewound = rewinds.rewind_all(deadline);
     }

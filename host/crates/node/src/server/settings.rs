@@ -42,7 +42,12 @@ impl LogControl {
 
     /// Creates a control that rejects changes, for a process whose logging the node does not own.
     pub fn none() -> Self {
-        Self::new(|_| Err("cannot change the log level: the node does not control this process's logging".to_owned()))
+        Self::new(|_| {
+            Err(
+                "cannot change the log level: the node does not control this process's logging"
+                    .to_owned(),
+            )
+        })
     }
 }
 
@@ -68,7 +73,7 @@ pub(super) enum ChangeError {
     },
     /// The change could not be persisted.
     #[error("cannot save the change in {FILE}: {0}")]
-    NotKept(io::Error),
+    Persist(io::Error),
 }
 
 /// The result of reloading the configuration file.
@@ -103,8 +108,9 @@ impl Settings {
         log: LogControl,
     ) -> anyhow::Result<Self> {
         let changes = kept.contents().changes;
-        let current = merge(&file, &changes)
-            .with_context(|| format!("invalid {FILE} in the data directory: correct or remove the file"))?;
+        let current = merge(&file, &changes).with_context(|| {
+            format!("invalid {FILE} in the data directory: correct or remove the file")
+        })?;
         if current.log.level != file.log.level {
             // This fails harmlessly if the node does not own the process's logging.
             let _ = (log.set)(&current.log.level);
@@ -207,7 +213,7 @@ impl Settings {
         self.set_level(&config)?;
         self.kept
             .update(|contents| contents.changes.clone_from(&next))
-            .map_err(ChangeError::NotKept)?;
+            .map_err(ChangeError::Persist)?;
         *changes = next;
         Ok(self.publish(config))
     }

@@ -23,31 +23,31 @@ use crate::server::assemble::{Running, assemble, transport_config};
 use crate::server::configurator::Configurator;
 use crate::server::consensus::Consensus;
 use crate::server::consensus::log_writer::LogWriter;
-use crate::server::couriers::FULL_DRAIN;
-use crate::server::owners::Owners;
+use crate::server::reconciler::address_book::AddressBookUpdater;
+use crate::server::relays::FULL_DRAIN;
 use crate::server::security::tokenless;
+use crate::server::services::Services;
 use crate::server::settings::LogControl;
-use crate::server::steward::address_book::BookKeeper;
 use crate::server::storage;
 use crate::systemd;
 
 /// The timeout for leadership transfers at shutdown. Each takes a few round trips.
-const HANDOVER: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The listen backlog. With the usual 128, a burst of connections is delayed by a second or more.
-const BACKLOG: u32 = 4096;
+const LISTEN_BACKLOG: u32 = 4096;
 
 /// The grace period for in-flight requests at shutdown.
-const DRAIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout and polling interval for tasks to release a stopped node.
-const RELEASE: Duration = Duration::from_secs(10);
-const RELEASE_POLL: Duration = Duration::from_millis(2);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A running node. Dropping it leaves the node running until the process ends; stop it by
 /// [`Handle::shutdown`] or [`Handle::kill`].
 pub struct Handle {
-    owners: Arc<Owners>,
+    services: Arc<Services>,
     http: SocketAddr,
     log: LogWriter,
     consensus: Consensus,
@@ -85,10 +85,10 @@ where
         _ = terminate.recv() => return Ok(()),
     }
     let node = start_with(config, log).await?;
-    let alarm = node.owners.parts.alarm.clone();
+    let alarm = node.services.parts.alarm.clone();
     let beside = tokio::spawn(beside(node.service()));
     let failed = tokio::select! {
-        () = reload_at(hangup, &node.owners.configurator) => None,
+        () = reload_at(hangup, &node.services.configurator) => None,
         () = systemd::attend(node.service()) => None,
         _ = terminate.recv() => None,
         _ = tokio::signal::ctrl_c() => None,
@@ -130,9 +130,9 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     let quic = address::to_bind(&config.listen.quic).await;
     let quic = quic.with_context(|| format!("cannot listen on {}", config.listen.quic))?;
     // Check before any write, so that a node started with the wrong identity changes nothing.
-    super::surroundings::check(&config)?;
+    super::system_limits::check(&config)?;
     let mut transport = transport_config(&config, quic)?;
-    let listener = address::listen(&config.listen.http, BACKLOG)
+    let listener = address::listen(&config.listen.http, LISTEN_BACKLOG)
         .await
         .with_context(|| format!("cannot listen on {} for HTTP", config.listen.http))?;
     let http = listener.local_addr()?;
@@ -141,28 +141,28 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
         let (config, metrics) = (config.clone(), Arc::clone(&metrics));
         tokio::task::spawn_blocking(move || storage::open(&config, metrics)).await??
     };
-    let book = BookKeeper::open(Arc::clone(&opened.disk), &config)?;
+    let book = AddressBookUpdater::open(Arc::clone(&opened.disk), &config)?;
     transport.peers = book.peers();
     transport.introduction.migrated = tokenless::is_migrated(&*opened.disk)?;
     let disk = Arc::downgrade(&opened.disk);
     let Running {
-        owners,
+        services,
         log,
         consensus,
         tasks,
     } = assemble(config, http, transport, opened, book, metrics, log)?;
     let (config, calendar) = (
-        &owners.parts.settings.file,
-        owners.parts.known.time.calendar(),
+        &services.parts.settings.file,
+        services.parts.cluster.time.calendar(),
     );
     let (authority, names) = (config.authority(), config.names());
     let https = Https::with_reader(authority, names, crate::text::read, calendar);
     let https = https.or_own(config.tls.cert.clone(), config.tls.key.clone());
     let (stop_http, mut stopped) = watch::channel(false);
-    let service = Arc::<Owners>::clone(&owners);
-    let limits = owners.parts.settings.http();
+    let service = Arc::<Services>::clone(&services);
+    let limits = services.parts.settings.http();
     let connections = *limits.borrow();
-    let router = http::router(service, limits, Arc::clone(&owners.parts.metrics));
+    let router = http::router(service, limits, Arc::clone(&services.parts.metrics));
     let serving = tokio::spawn(http::serve(
         listener,
         router,
@@ -175,9 +175,9 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
             }
         },
     ));
-    info!(node = owners.parts.node.0, %http, %quic, "the node serves");
+    info!(node = services.parts.node.0, %http, %quic, "the node serves");
     Ok(Handle {
-        owners,
+        services,
         http,
         log,
         consensus,
@@ -196,7 +196,7 @@ impl Handle {
 
     /// Returns the client API for in-process calls.
     pub fn service(&self) -> Arc<dyn Service> {
-        Arc::<Owners>::clone(&self.owners)
+        Arc::<Services>::clone(&self.services)
     }
 
     /// Subscribes to the node's events. A slow subscriber never blocks the node.
@@ -204,7 +204,12 @@ impl Handle {
     /// # Errors
     /// Fails if there are too many subscribers or the node is stopping.
     pub fn events(&self, filter: EventFilter) -> Result<Subscriber, TooMany> {
-        self.owners.parts.known.events.stream.subscribe(filter, None)
+        self.services
+            .parts
+            .cluster
+            .events
+            .stream
+            .subscribe(filter, None)
     }
 
     /// Stops the node gracefully: transfers leadership, drains in-flight requests and closes the log.
@@ -212,28 +217,28 @@ impl Handle {
         let deadline = tokio::time::Instant::now() + FULL_DRAIN;
         // The guards keep the hooks of sole replicas from sending again before the node stops.
         let (drained, _guards) = self
-            .owners
+            .services
             .leaderships
-            .drain_node(true, HANDOVER, deadline)
+            .drain_node(true, HANDOVER_TIMEOUT, deadline)
             .await;
         info!(
             handed_over = drained.handed_over,
             kept = drained.still_leads.len(),
             "leaderships handed over"
         );
-        self.owners.parts.known.events.stream.close();
-        self.owners.feeds.close();
+        self.services.parts.cluster.events.stream.close();
+        self.services.feeds.close();
         self.stop_http.send_replace(true);
         // Requests that outlast the timeout get an unknown outcome.
-        let _ = tokio::time::timeout(DRAIN, &mut self.serving).await;
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, &mut self.serving).await;
         // Drain the requests that other nodes forwarded.
-        let _ = tokio::time::timeout(DRAIN, self.answered()).await;
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.wait_for_responses()).await;
         self.end(false).await;
     }
 
-    async fn answered(&self) {
-        while self.owners.parts.inbox.waiting() > 0 {
-            tokio::time::sleep(RELEASE_POLL).await;
+    async fn wait_for_responses(&self) {
+        while self.services.parts.inbox.waiting() > 0 {
+            tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
         }
     }
 
@@ -243,9 +248,9 @@ impl Handle {
     }
 
     async fn end(mut self, abrupt: bool) {
-        self.owners.parts.alarm.stop();
-        self.owners.parts.known.events.stream.close();
-        self.owners.feeds.close();
+        self.services.parts.alarm.stop();
+        self.services.parts.cluster.events.stream.close();
+        self.services.feeds.close();
         self.serving.abort();
         for task in &self.tasks {
             task.abort();
@@ -254,8 +259,8 @@ impl Handle {
             // The result only reports the cancellation.
             let _ = task.await;
         }
-        self.owners.parts.peers.transport.shutdown().await;
-        let owners = self.owners;
+        self.services.parts.peers.transport.shutdown().await;
+        let services = self.services;
         let stopped = tokio::task::spawn_blocking(move || {
             self.consensus.stop();
             if abrupt {
@@ -263,8 +268,8 @@ impl Handle {
             } else {
                 self.log.stop();
             }
-            owners.parts.fsms.stop();
-            owners.parts.inbox.abandon();
+            services.parts.fsms.stop();
+            services.parts.inbox.abandon();
         });
         if let Err(error) = stopped.await {
             error!(%error, "a panic occurred while stopping the node's threads");
@@ -272,10 +277,13 @@ impl Handle {
         // Aborted connections and running compilations finish asynchronously.
         let released = async {
             while self.disk.strong_count() > 0 {
-                tokio::time::sleep(RELEASE_POLL).await;
+                tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(RELEASE, released).await.is_err() {
+        if tokio::time::timeout(RELEASE_TIMEOUT, released)
+            .await
+            .is_err()
+        {
             warn!("a task is still running after shutdown, and keeps the data directory locked");
         }
     }
@@ -284,7 +292,7 @@ impl Handle {
 impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handle")
-            .field("node", &self.owners.parts.node)
+            .field("node", &self.services.parts.node)
             .field("http", &self.http)
             .finish_non_exhaustive()
     }

@@ -20,10 +20,10 @@ use crate::files::{create_private_folder, make_private, write_private};
 use crate::metrics::Metrics;
 use crate::migration::{self, MigrationError};
 
-/// File in a data folder that holds the cluster's name.
+/// File in a data directory that holds the cluster's name.
 pub const CLUSTER: &str = "cluster";
 
-/// Folder of the snapshot files.
+/// The directory of the snapshot files.
 pub const SNAPSHOTS: &str = "snapshots";
 
 /// A node's open log and snapshot storage.
@@ -46,7 +46,7 @@ impl log_writer::Store for Store {
     }
 }
 
-/// Opens the data folder. Blocks; takes a moment after a crash, when the log is checked in full.
+/// Opens the data directory. Blocks; takes a moment after a crash, when the log is checked in full.
 pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Storage> {
     #[cfg(feature = "failpoints")]
     super::failpoints::announce()?;
@@ -61,36 +61,38 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let options = options(config)?;
     migration::open(&disk, folder, &options).map_err(|error| match error {
-        MigrationError::Log(error) => advise(error, config.node),
+        MigrationError::Log(error) => with_advice(error, config.node),
         error => anyhow::anyhow!("{}: {error}", folder.display()),
     })?;
     let first_start = FirstStart::find(config);
     let fresh = !Store::has_state(disk.as_ref()).context("cannot check whether the log exists")?;
-    if fresh && !first_start.is_there() {
+    if fresh && !first_start.is_present() {
         bail!(
             "the data directory {} is empty, but this node has run before: its data is lost. Put the original \
              directory back; if it is gone, this node must not rejoin with the id {1}, because it no longer knows \
              which votes it cast and which entries it acknowledged. {2}",
             folder.display(),
             config.node,
-            another_instead(config.node),
+            replacement_advice(config.node),
         );
     }
     if config.rewrite_log && !fresh {
         Store::open(Arc::clone(&disk), options.clone())
             .and_then(|(store, ..)| store.rewrite(&*disk))
-            .map_err(|error| advise(error, config.node))?;
+            .map_err(|error| with_advice(error, config.node))?;
         info!("the log file was rewritten");
     }
     info!(folder = %folder.display(), "opening the log; after a crash, this reads the entire log");
     let (mut store, reader, recovered) =
-        Store::open(Arc::clone(&disk), options).map_err(|error| advise(error, config.node))?;
-    first_start.use_up(!recovered.groups.is_empty())?;
-    store.shrink().map_err(|error| advise(error, config.node))?;
-    close_to_others(folder);
-    name_cluster(folder, &config.cluster)?;
+        Store::open(Arc::clone(&disk), options).map_err(|error| with_advice(error, config.node))?;
+    first_start.consume(!recovered.groups.is_empty())?;
+    store
+        .shrink()
+        .map_err(|error| with_advice(error, config.node))?;
+    restrict_permissions(folder);
+    write_cluster_name(folder, &config.cluster)?;
     info!(groups = recovered.groups.len(), fresh, "the log is open");
-    let outside = ReservingDisk::over(Arc::clone(&disk), reader.low_water_mark());
+    let outside = ReservingDisk::wrap(Arc::clone(&disk), reader.low_water_mark());
     let files = SnapshotFiles::open(outside, Path::new(SNAPSHOTS))?;
     files.retain_groups(|group| recovered.groups.contains_key(&group))?;
     Ok(Storage {
@@ -122,7 +124,7 @@ pub(super) fn sound_floor(files: &SnapshotFiles, group: GroupId, floor: &Floor) 
 }
 
 /// Restricts the data directory to its owner. An earlier release or an operator may have made it world-readable.
-fn close_to_others(folder: &Path) {
+fn restrict_permissions(folder: &Path) {
     const STICKY: u32 = 0o1000;
     let closed =
         fs::File::open(folder).and_then(|opened| match opened.metadata()?.mode() & STICKY {
@@ -142,7 +144,7 @@ fn close_to_others(folder: &Path) {
 }
 
 /// Returns instructions for replacing a node that must not rejoin.
-fn another_instead(node: u64) -> String {
+fn replacement_advice(node: u64) -> String {
     format!(
         "To replace the node, run `coracle ticket create --role learner` on another node, `coracle start \
          NEW_FOLDER --join TICKET`, then `coracle members replace n{node} NEW`"
@@ -150,13 +152,13 @@ fn another_instead(node: u64) -> String {
 }
 
 /// Adds recovery instructions to a log error.
-fn advise(error: LogError, node: u64) -> anyhow::Error {
+fn with_advice(error: LogError, node: u64) -> anyhow::Error {
     let remedy = match &error {
         LogError::Lost { .. } | LogError::Damaged { .. } => format!(
             ". This node must not rejoin with the same id, but can be replaced while a majority of the cluster is \
              running. {}. Keep this directory until `coracle health` shows that every fsm is available without \
              it. If no majority can be started, see `coracle recover`",
-            another_instead(node)
+            replacement_advice(node)
         ),
         LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {
             ". Nothing is lost: free a megabyte on that disk, and start the node again".to_owned()
@@ -167,7 +169,7 @@ fn advise(error: LogError, node: u64) -> anyhow::Error {
 }
 
 /// Records the cluster's name in the data directory, for tools that read it without the configuration.
-fn name_cluster(folder: &Path, cluster: &str) -> anyhow::Result<()> {
+fn write_cluster_name(folder: &Path, cluster: &str) -> anyhow::Result<()> {
     let path = folder.join(CLUSTER);
     if path.exists() {
         return Ok(());

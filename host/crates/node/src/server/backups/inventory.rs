@@ -20,24 +20,24 @@ use tokio::time::Instant;
 use crate::api::ApiError;
 use crate::backup::catalog::record_of;
 use crate::backup::{is_carried, scope_of};
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::operations::outcome::created_groups;
-use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::settings::Settings;
 
 /// Builds backup inventories.
 #[derive(Debug)]
-pub(crate) struct Inventories {
-    known: Arc<Known>,
+pub(crate) struct InventoryBuilder {
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     settings: Arc<Settings>,
 }
 
-impl Inventories {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+impl InventoryBuilder {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
         })
@@ -51,7 +51,7 @@ impl Inventories {
     ) -> Result<Inventory, ApiError> {
         let scope = allowed(access, of)?;
         self.router.catch_up(deadline).await?;
-        let (index, directory) = self.known.latest_directory();
+        let (index, directory) = self.cluster.latest_directory();
         // An fsm that an undecided restore has created has never had a state, so a backup is complete without it.
         let undecided = directory
             .active_operations()
@@ -77,7 +77,7 @@ impl Inventories {
             cluster: self.settings.file.cluster.clone(),
             scope: scope_of(&scope),
             index,
-            time: self.known.time.now() / 1000,
+            time: self.cluster.time.now() / 1000,
             nodes: nodes.map(|(node, _)| node.0).collect(),
             last_node: directory.members.last_node,
             plugins: plugins(&directory, &fsms, &scope, access),
@@ -88,7 +88,10 @@ impl Inventories {
                 .collect(),
             lineage: directory.lineage.as_ref().map(record_of),
             placement: rules(&directory, &scope, access),
-            links: links(&directory, &fsms.iter().map(|entry| entry.1.group).collect()),
+            links: links(
+                &directory,
+                &fsms.iter().map(|entry| entry.1.group).collect(),
+            ),
             ..Inventory::default()
         };
         for end in inventory
@@ -101,7 +104,9 @@ impl Inventories {
         if !matches!(scope, Scope::Fsm(_)) {
             inventory.last_joined = fsms
                 .iter()
-                .filter_map(|(name, fsm)| Some(((*name).clone(), directory.last_joined(fsm.group)?)))
+                .filter_map(|(name, fsm)| {
+                    Some(((*name).clone(), directory.last_joined(fsm.group)?))
+                })
                 .collect();
         }
         if !inventory.links.is_empty() {
@@ -171,7 +176,8 @@ fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
     let (of, role) = (scope_of(&scope), role.word());
     let detail =
         format!("a backup of {of} requires the role {role}, but the token has only {access}");
-    Err(ApiError::new(Code::Forbidden, detail).with_hint("specify a tenant or an fsm that the token can access"))
+    Err(ApiError::new(Code::Forbidden, detail)
+        .with_hint("specify a tenant or an fsm that the token can access"))
 }
 
 /// Whether the state of an fsm may have delivery settings, which older programs cannot read.
@@ -200,7 +206,11 @@ fn record(fsm: &Fsm) -> FsmRecord {
 pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> Vec<LinkRecord> {
     let mut all = BTreeSet::new();
     for &group in groups {
-        all.extend(directory.links_of(group).map(|link| (group, link.0.as_str())));
+        all.extend(
+            directory
+                .links_of(group)
+                .map(|link| (group, link.0.as_str())),
+        );
         all.extend(directory.links_to(group));
     }
     let name_of = |group| directory.fsm_of(group).map(|entry| entry.0.to_owned());
@@ -279,7 +289,10 @@ fn plugins(
             name: plugin.name.clone(),
             version: plugin.version.clone(),
             owners: owners.cloned().collect(),
-            signers: directory.signers_of(digest).map(|signer| Hash(signer.0)).collect(),
+            signers: directory
+                .signers_of(digest)
+                .map(|signer| Hash(signer.0))
+                .collect(),
             is_readable: access
                 .scope
                 .tenant()

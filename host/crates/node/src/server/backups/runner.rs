@@ -8,20 +8,20 @@ use coracle_contract::printable;
 use coracle_driver::backups::{Catalog, Report, Scheduler, Step};
 use coracle_driver::directory::{BackupOutcome, BackupSchedule, BackupStep, DirectoryCommand};
 use coracle_proto::GroupId;
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::backup::catalog::{Contents, catalog_of};
 use crate::backup::take::{TakeError, take};
-use crate::server::backups::inventory::Inventories;
+use crate::server::backups::inventory::InventoryBuilder;
 use crate::server::backups::schedule::reopen;
 use crate::server::backups::scratch;
-use crate::server::backups::source::Local;
+use crate::server::backups::source::NodeSource;
 use crate::server::backups::states::States;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
@@ -38,57 +38,57 @@ const MAX_ERROR_CHARS: usize = 600;
 /// Takes the backups that are due.
 #[derive(Debug)]
 pub(crate) struct Runner {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     features: Arc<Features>,
-    source: Local,
-    cluster: String,
-    verifying: Arc<Turn<()>>,
+    source: NodeSource,
+    cluster_name: String,
+    verifying: Arc<AsyncMutex<()>>,
 }
 
 /// The state shared by the steps of one backup run.
 #[derive(Debug, Default)]
-struct Opened {
+struct RunState {
     repository: Option<Repository>,
     contents: Option<Arc<Contents>>,
 }
 
 impl Runner {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
-        inventories: &Arc<Inventories>,
+        inventories: &Arc<InventoryBuilder>,
         states: &Arc<States>,
     ) -> Self {
         Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
-            source: Local {
-                library: Arc::clone(&parts.library),
+            source: NodeSource {
+                artifacts: Arc::clone(&parts.artifacts),
                 inventories: Arc::clone(inventories),
                 states: Arc::clone(states),
             },
-            cluster: parts.settings.file.cluster.clone(),
+            cluster_name: parts.settings.file.cluster.clone(),
             verifying: Arc::default(),
         }
     }
 
     pub(crate) async fn run(self) {
-        let mut scheduler = Scheduler::new(self.known.node);
+        let mut scheduler = Scheduler::new(self.cluster.node);
         loop {
             sleep(POLL_INTERVAL).await;
-            let mut opened = Opened::default();
+            let mut opened = RunState::default();
             while let Some(step) = self.poll(&mut scheduler) {
                 let replaced = async {
-                    while !scheduler.is_replaced(&self.known.directory()) {
+                    while !scheduler.is_replaced(&self.cluster.directory()) {
                         sleep(POLL_INTERVAL).await;
                     }
                 };
                 let report = tokio::select! {
-                    report = self.carry_out(step, &scheduler, &mut opened) => report,
+                    report = self.execute(step, &scheduler, &mut opened) => report,
                     () = replaced => break,
                 };
                 scheduler.report(report);
@@ -102,26 +102,33 @@ impl Runner {
 
     fn poll(&self, scheduler: &mut Scheduler) -> Option<Step> {
         let leads = self.replicas.check_leads(GroupId::SYSTEM).is_ok();
-        scheduler.poll(self.known.time.seconds(), leads, &self.known.directory())
+        scheduler.poll(
+            self.cluster.time.seconds(),
+            leads,
+            &self.cluster.directory(),
+        )
     }
 
-    async fn carry_out(&self, step: Step, scheduler: &Scheduler, opened: &mut Opened) -> Report {
+    async fn execute(&self, step: Step, scheduler: &Scheduler, opened: &mut RunState) -> Report {
         let deadline = Instant::now() + ENTRY_TIMEOUT;
         let in_directory = match (step, &opened.repository, &opened.contents) {
             (Step::CatchUp, ..) => {
-                *opened = Opened::default();
+                *opened = RunState::default();
                 self.router.catch_up(deadline).await.map(|_| Report::Done)
             }
             (Step::Begin(step), ..) => self.begin(step, deadline).await,
             (Step::Record(step), ..) => self.record(step, deadline).await,
             (Step::Take(schedule), ..) => {
-                self.features.prepare_restores_unasked(deadline).await;
-                return self.take(&schedule, opened).await;
+                self.features.prepare_restores_at_startup(deadline).await;
+                return self.take_backup(&schedule, opened).await;
             }
             (Step::Survey, Some(repository), _) => {
                 let contents = Contents::of(repository).await.map(Arc::new);
                 opened.contents = contents.as_ref().ok().cloned();
-                return contents.map_or_else(|error| failed("", &error), |contents| self.surveyed(&contents));
+                return contents.map_or_else(
+                    |error| failure_report("", &error),
+                    |contents| self.report_contents(&contents),
+                );
             }
             (Step::Verify(id), _, Some(contents)) => {
                 return self.verify(Arc::clone(contents), id).await;
@@ -164,19 +171,19 @@ impl Runner {
         Ok(Report::Done)
     }
 
-    async fn take(&self, schedule: &BackupSchedule, opened: &mut Opened) -> Report {
+    async fn take_backup(&self, schedule: &BackupSchedule, opened: &mut RunState) -> Report {
         // Reuse the open repository, which remembers the writes that failed on a full disk.
         let repository = match opened.repository.clone() {
             Some(repository) => repository,
             None => match reopen(schedule).await {
                 Ok(repository) => opened.repository.insert(repository).clone(),
-                Err(error) => return Report::Failed(short(&error.to_string())),
+                Err(error) => return Report::Failed(truncate_error(&error.to_string())),
             },
         };
         let taken = match take(&self.source, &repository, true).await {
             Ok(taken) => taken,
-            Err(TakeError::Repository(error)) => return failed("", &error),
-            Err(error) => return Report::Failed(short(&error.to_string())),
+            Err(TakeError::Repository(error)) => return failure_report("", &error),
+            Err(error) => return Report::Failed(truncate_error(&error.to_string())),
         };
         for digest in &taken.lost_plugins {
             warn!(%digest, "no node has an intact copy of a plugin, so backups omit it: upload the plugin again");
@@ -185,23 +192,23 @@ impl Runner {
             fsms: taken.manifest.states.len() as u64,
             bytes: taken.manifest.bytes(),
             written_bytes: taken.written_bytes,
-            error: taken.lacks().map(|missing| short(&missing)),
+            error: taken.lacks().map(|missing| truncate_error(&missing)),
             backup: Some(taken.id),
         })
     }
 
-    fn surveyed(&self, contents: &Contents) -> Report {
+    fn report_contents(&self, contents: &Contents) -> Report {
         for id in contents.survey.missing() {
             warn!(backup = %printable(id), "the manifest of a backup is missing: see `coracle backup list`");
         }
-        let (index, directory) = self.known.latest_directory();
-        let own = Catalog::identity_of(&self.cluster, directory.lineage.as_ref(), index);
+        let (index, directory) = self.cluster.latest_directory();
+        let own = Catalog::identity_of(&self.cluster_name, directory.lineage.as_ref(), index);
         Report::Surveyed(contents.catalog.clone(), own)
     }
 
     async fn verify(&self, contents: Arc<Contents>, id: String) -> Report {
         let turn = Arc::clone(&self.verifying).lock_owned().await;
-        let verdict = scratch::verify(&self.source.library, (contents, id.clone()), turn).await;
+        let verdict = scratch::verify(&self.source.artifacts, (contents, id.clone()), turn).await;
         let fsms = match verdict {
             Ok(verdict) => verdict.fsms.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
@@ -212,7 +219,7 @@ impl Runner {
                 info!(backup = id, not_compared, "a scheduled backup was verified");
                 Report::Done
             }
-            Err(why) => Report::Failed(short(&format!(
+            Err(why) => Report::Failed(truncate_error(&format!(
                 "the trial restore of {id} has failed: {why}"
             ))),
         }
@@ -220,7 +227,7 @@ impl Runner {
 
     async fn prune(&self, repository: &Repository, scheduler: &Scheduler) -> Report {
         let choose =
-            |survey: &Survey| scheduler.to_prune(&catalog_of(survey), &self.known.directory());
+            |survey: &Survey| scheduler.to_prune(&catalog_of(survey), &self.cluster.directory());
         let how = if scheduler.makes_room() {
             Pruning::Real
         } else {
@@ -229,19 +236,19 @@ impl Runner {
         match repository.remove(how, &choose).await {
             Ok(pruned) => Report::Pruned(pruned.removed, pruned.freed_bytes),
             Err(Error::MayNotDelete(_)) => Report::MayNotDelete,
-            Err(error) => failed("old backups were not pruned: ", &error),
+            Err(error) => failure_report("old backups were not pruned: ", &error),
         }
     }
 }
 
-fn failed(context: &str, error: &Error) -> Report {
-    let why = short(&format!("{context}{error}"));
+fn failure_report(context: &str, error: &Error) -> Report {
+    let why = truncate_error(&format!("{context}{error}"));
     match error {
         Error::Full(_) => Report::Full(why),
         _ => Report::Failed(why),
     }
 }
 
-fn short(why: &str) -> String {
+fn truncate_error(why: &str) -> String {
     printable(why).chars().take(MAX_ERROR_CHARS).collect()
 }

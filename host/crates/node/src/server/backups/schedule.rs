@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use crate::api::ApiError;
 use crate::backup::{BackupError, read_key};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::router::Router;
 
 /// The longest interval: a year.
@@ -37,15 +37,15 @@ pub(super) enum OpenError {
 /// Sets and shows the schedule.
 #[derive(Debug)]
 pub(crate) struct Schedules {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     features: Arc<Features>,
 }
 
 impl Schedules {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
         })
@@ -57,8 +57,8 @@ impl Schedules {
         deadline: Instant,
     ) -> Result<BackupStatus, ApiError> {
         let verify_every = wanted.verify_every_seconds;
-        let schedule = checked(wanted)?;
-        let node = self.known.node;
+        let schedule = validate_schedule(wanted)?;
+        let node = self.cluster.node;
         open(&schedule)
             .await
             .map_err(|why| bad_request(format!("on {node}: {why}")))?;
@@ -85,9 +85,9 @@ impl Schedules {
         }
     }
 
-    pub(crate) async fn want(&self, deadline: Instant) -> Result<BackupStatus, ApiError> {
+    pub(crate) async fn request_run(&self, deadline: Instant) -> Result<BackupStatus, ApiError> {
         self.router.catch_up(deadline).await?;
-        if self.known.directory().backups.is_none() {
+        if self.cluster.directory().backups.is_none() {
             let error = ApiError::new(Code::Conflict, "the cluster has no backup schedule");
             return Err(error.with_hint("set one with `coracle backup schedule`"));
         }
@@ -103,11 +103,11 @@ impl Schedules {
 
     /// Returns the status from the local copy of the directory, so it works without a leader.
     pub(crate) fn status(&self) -> BackupStatus {
-        let (directory, mut status) = (self.known.directory(), BackupStatus::default());
+        let (directory, mut status) = (self.cluster.directory(), BackupStatus::default());
         let Some(backups) = &directory.backups else {
             return status;
         };
-        let (its, now) = (&backups.schedule, self.known.time.seconds());
+        let (its, now) = (&backups.schedule, self.cluster.time.seconds());
         let mut schedule = BackupSchedule::new(&its.to, its.every_seconds, its.keep.get());
         schedule.key_file.clone_from(&its.key_file);
         if directory.uses(Feature::VerifiedBackups) {
@@ -125,12 +125,12 @@ impl Schedules {
         status.next = Some(backups.due(now));
         status.age_seconds = backups.last_good.map(|_| backups.age(now));
         status.failures = backups.failures;
-        status.runs = backups.runs.iter().map(shown).collect();
+        status.runs = backups.runs.iter().map(run_to_api).collect();
         status
     }
 }
 
-fn shown(run: &directory::BackupRun) -> BackupRun {
+fn run_to_api(run: &directory::BackupRun) -> BackupRun {
     let (mut shown, outcome) = (BackupRun::default(), run.outcome.clone());
     (shown.began, shown.ended, shown.node) = (run.start.time, run.ended, run.start.node.0);
     (shown.backup, shown.error, shown.fsms) = (outcome.backup, outcome.error, outcome.fsms);
@@ -142,11 +142,13 @@ fn bad_request(detail: impl Into<String>) -> ApiError {
     ApiError::new(Code::BadRequest, detail)
 }
 
-fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError> {
+fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError> {
     let location = wanted.to.parse::<Location>();
     let location = location.map_err(|error| bad_request(format!("to: {error}")))?;
     if matches!(&location, Location::Folder(path) if path.is_relative()) {
-        let words = format!("{location} is a relative path: specify the absolute path of a directory on the nodes");
+        let words = format!(
+            "{location} is a relative path: specify the absolute path of a directory on the nodes"
+        );
         return Err(bad_request(words));
     }
     // The error leaves the value out, since that may be the key itself.
@@ -155,22 +157,27 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
         .as_ref()
         .is_some_and(|path| Path::new(path).is_relative())
     {
-        let words = "the key file has a relative path: specify the absolute path of a file on the nodes";
+        let words =
+            "the key file has a relative path: specify the absolute path of a file on the nodes";
         return Err(bad_request(words));
     }
     for (name, seconds) in [
         ("every", Some(wanted.every_seconds)),
         ("verify every", wanted.verify_every_seconds),
     ] {
-        if let Some(seconds) = seconds.filter(|seconds| !(1..=MAX_EVERY_SECONDS).contains(seconds)) {
-            let words = format!("invalid interval `{name}` of {seconds} s: expected 1 to {MAX_EVERY_SECONDS}");
+        if let Some(seconds) = seconds.filter(|seconds| !(1..=MAX_EVERY_SECONDS).contains(seconds))
+        {
+            let words = format!(
+                "invalid interval `{name}` of {seconds} s: expected 1 to {MAX_EVERY_SECONDS}"
+            );
             return Err(bad_request(words));
         }
     }
     Ok(directory::BackupSchedule {
         to: location.to_string(),
         every_seconds: wanted.every_seconds,
-        keep: NonZeroU32::new(wanted.keep).ok_or_else(|| bad_request("invalid value for `keep`: expected 1 or more"))?,
+        keep: NonZeroU32::new(wanted.keep)
+            .ok_or_else(|| bad_request("invalid value for `keep`: expected 1 or more"))?,
         key_file,
     })
 }

@@ -16,24 +16,24 @@ use crate::backup::saved::SavedFsm;
 use crate::backup::verify::{Scratch, Verdict, Verifier};
 use crate::backup::whole::plain_bytes;
 use crate::metrics::Metrics;
-use crate::server::library::Library;
-use crate::server::library::machines::Sandboxes;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::machines::Sandboxes;
 
 /// An fsm is verified only if the free guest memory is this multiple of its size, so that commands are not starved.
 /// Verification needs the image and an instance, which counts twice.
 const HEADROOM: u64 = 4;
 
-struct OnNode {
-    library: Arc<Library>,
+struct NodeVerifier {
+    artifacts: Arc<ArtifactStore>,
     sandboxes: Arc<Sandboxes>,
     runtime: Handle,
     is_wanted: Arc<AtomicBool>,
 }
 
 /// Cancels the verification thread when dropped.
-struct Waiting(Arc<AtomicBool>);
+struct CancelOnDrop(Arc<AtomicBool>);
 
-impl Drop for Waiting {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Relaxed);
     }
@@ -41,7 +41,7 @@ impl Drop for Waiting {
 
 /// The reason that a trial restore produced no verdict.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NoVerdict {
+pub(super) enum VerifyTaskError {
     #[error("cannot start a thread: {0}")]
     Spawn(io::Error),
     #[error("its thread has ended")]
@@ -50,16 +50,16 @@ pub(super) enum NoVerdict {
 
 /// Runs a trial restore of a backup. A guest cannot be interrupted, so the thread holds the `turn` lock until it exits.
 pub(super) async fn verify(
-    library: &Arc<Library>,
+    artifacts: &Arc<ArtifactStore>,
     (contents, id): (Arc<Contents>, String),
     turn: OwnedMutexGuard<()>,
-) -> Result<Verdict, NoVerdict> {
-    let waiting = Waiting(Arc::new(AtomicBool::new(true)));
+) -> Result<Verdict, VerifyTaskError> {
+    let waiting = CancelOnDrop(Arc::new(AtomicBool::new(true)));
     // Use throwaway metrics, so that verification does not distort the latencies of guest calls.
     let unread = Arc::new(Metrics::new());
-    let mut scratch = OnNode {
-        library: Arc::clone(library),
-        sandboxes: Arc::new(Sandboxes::new(Arc::clone(&library.plugins), unread)),
+    let mut scratch = NodeVerifier {
+        artifacts: Arc::clone(artifacts),
+        sandboxes: Arc::new(Sandboxes::new(Arc::clone(&artifacts.plugins), unread)),
         runtime: Handle::current(),
         is_wanted: Arc::clone(&waiting.0),
     };
@@ -78,11 +78,11 @@ pub(super) async fn verify(
         };
         let _gone = answer.send(verifier.verify(&id, None));
     });
-    spawned.map_err(NoVerdict::Spawn)?;
-    answered.await.map_err(|_| NoVerdict::Ended)
+    spawned.map_err(VerifyTaskError::Spawn)?;
+    answered.await.map_err(|_| VerifyTaskError::Ended)
 }
 
-impl Scratch for OnNode {
+impl Scratch for NodeVerifier {
     fn machines(
         &mut self,
         (_, fsm): (&str, &SavedFsm),
@@ -91,11 +91,11 @@ impl Scratch for OnNode {
         if !self.is_wanted.load(Ordering::Relaxed) {
             return Err("nobody waits any more".into());
         }
-        let (plugins, digest) = (&self.library.plugins, fsm.header.spec.plugin);
+        let (plugins, digest) = (&self.artifacts.plugins, fsm.header.spec.plugin);
         let pages = fsm.header.image.as_ref().map_or(0, |image| image.pages);
         // Rows need disk space instead of memory.
         let rows = fsm.header.rows.as_ref().map_or(0, plain_bytes);
-        if rows > 0 && self.library.room.check(rows, 0).is_err() {
+        if rows > 0 && self.artifacts.room.check(rows, 0).is_err() {
             return Ok(None);
         }
         let bytes = fsm
@@ -109,8 +109,10 @@ impl Scratch for OnNode {
         }
         // The fsm may have been upgraded or removed since.
         if !plugins.is_stored(&digest) {
-            let added = self.library.add_plugin(digest, file.clone(), None);
-            self.runtime.block_on(added).map_err(|error| error.to_string())?;
+            let added = self.artifacts.add_plugin(digest, file.clone(), None);
+            self.runtime
+                .block_on(added)
+                .map_err(|error| error.to_string())?;
         }
         Ok(Some(Arc::clone(&self.sandboxes) as _))
     }

@@ -15,21 +15,21 @@ use tracing::{info, warn};
 
 use crate::api::ApiError;
 use crate::backup::take::Source;
-use crate::server::backups::inventory::Inventories;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::backups::inventory::InventoryBuilder;
 use crate::server::backups::states::States;
-use crate::server::library::Library;
 
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
-pub(super) struct Local {
-    pub(super) library: Arc<Library>,
-    pub(super) inventories: Arc<Inventories>,
+pub(super) struct NodeSource {
+    pub(super) artifacts: Arc<ArtifactStore>,
+    pub(super) inventories: Arc<InventoryBuilder>,
     pub(super) states: Arc<States>,
 }
 
-impl Source for Local {
+impl Source for NodeSource {
     type Error = ApiError;
 
     async fn inventory(&self) -> Result<Inventory, ApiError> {
@@ -41,11 +41,11 @@ impl Source for Local {
 
     async fn plugin(&self, digest: Hash) -> Result<Bytes, ApiError> {
         let _held = self
-            .library
+            .artifacts
             .uses
             .hold(Attachment::Plugin(Digest(digest.0)))
             .await;
-        Ok(self.library.plugin_file(Digest(digest.0)).await?)
+        Ok(self.artifacts.plugin_file(Digest(digest.0)).await?)
     }
 
     async fn state(&self, fsm: &str) -> Result<BoxStream<'static, Bytes>, ApiError> {
@@ -70,7 +70,11 @@ impl Source for Local {
     }
 
     async fn found_plugin(&self, digest: Hash, file: Bytes) {
-        match self.library.add_plugin(Digest(digest.0), file, None).await {
+        match self
+            .artifacts
+            .add_plugin(Digest(digest.0), file, None)
+            .await
+        {
             Ok(_) => info!(%digest, "recovered a missing plugin from an earlier backup"),
             Err(error) => {
                 warn!(%digest, %error, "cannot store a plugin from an earlier backup on this node")

@@ -28,16 +28,16 @@ use crate::api::ApiError;
 use crate::backup::pieces::{self, Kind};
 use crate::backup::whole::{Layers, Whole};
 use crate::metrics::Metrics;
-use crate::server::couriers::Couriers;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::disk_space::NoSpace;
+use crate::server::artifacts::transfers::{TransferError, Transfers, on_disk};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::fsms::pace::Pace;
 use crate::server::health::Monitor;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::room::NoRoom;
-use crate::server::library::transfers::{TransferError, Transfers, on_disk};
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::relays::RelayManager;
 use crate::server::repair::divergence::Divergence;
 use crate::server::router::Router;
 use crate::server::rpc::bulk::Bulk;
@@ -46,34 +46,34 @@ use crate::server::rpc::bulk::Bulk;
 const MAX_WAITING_PIECES: usize = 2;
 
 /// The interval between checks for a file that all replicas have lost.
-const STANDSTILL_INTERVAL: Duration = Duration::from_secs(3);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long the other replicas may take to reach a small snapshot's state.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A snapshot file on this node.
-type Own = (LogId, Digest);
+type LocalSnapshot = (LogId, Digest);
 
 /// An open snapshot, either local or copied from another node.
 struct Opened {
     layers: Layers,
     /// A second reader, used to inspect the snapshot's links.
     file: Box<dyn SnapshotReader>,
-    own: Option<Own>,
+    own: Option<LocalSnapshot>,
     /// The temporary directory that holds a copy from another node.
     scratch: Option<TempDir>,
 }
 
 /// A snapshot that is available on this node or another.
-enum Taken {
+enum SnapshotLocation {
     Opened(Opened),
     /// Another node has a snapshot at this index or later. The error explains why this node does not.
-    Elsewhere(Index, NotOpened),
+    Elsewhere(Index, OpenSnapshotError),
 }
 
 /// The reason that a node could not provide a snapshot.
 #[derive(Debug, thiserror::Error)]
-enum NotOpened {
+enum OpenSnapshotError {
     #[error("the fsm does not run here")]
     NotHosted,
     #[error("its snapshot here is older")]
@@ -85,9 +85,9 @@ enum NotOpened {
     #[error("it does not answer")]
     Unreachable,
     #[error(transparent)]
-    NoRoom(NoRoom),
+    NoSpace(NoSpace),
     #[error("for the copies of all linked fsms, {0}")]
-    NoRoomForCut(NoRoom),
+    NoRoomForCut(NoSpace),
     #[error("{0:#}")]
     Scratch(anyhow::Error),
     #[error(transparent)]
@@ -101,15 +101,15 @@ enum NotOpened {
 /// Opens snapshots for backups, taking new ones when necessary.
 #[derive(Debug)]
 pub(crate) struct States {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     metrics: Arc<Metrics>,
     checkpoints: Arc<Checkpoints>,
     monitor: Arc<Monitor>,
     transfers: Arc<Transfers>,
-    couriers: Arc<Couriers>,
+    relays: Arc<RelayManager>,
     divergence: Arc<Divergence>,
     /// The groups whose newest local snapshot is corrupt. The next backup attempt clears the entry.
     damaged: Mutex<BTreeSet<GroupId>>,
@@ -117,22 +117,22 @@ pub(crate) struct States {
 
 impl States {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         checkpoints: &Arc<Checkpoints>,
         monitor: &Arc<Monitor>,
-        couriers: &Arc<Couriers>,
+        relays: &Arc<RelayManager>,
         divergence: &Arc<Divergence>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             metrics: Arc::clone(&parts.metrics),
             checkpoints: Arc::clone(checkpoints),
             monitor: Arc::clone(monitor),
             transfers: Arc::clone(&parts.transfers),
-            couriers: Arc::clone(couriers),
+            relays: Arc::clone(relays),
             divergence: Arc::clone(divergence),
             damaged: Mutex::default(),
         })
@@ -152,7 +152,10 @@ impl States {
             let group = this.router.group_of(&fsm, deadline).await?;
             this.wait_for_restores(&[group], deadline).await?;
             let taken = this.current((&fsm, group), true, &budget).await?;
-            this.stream(group, this.bring((&fsm, group), taken, &budget).await?)
+            this.stream(
+                group,
+                this.open_or_fetch((&fsm, group), taken, &budget).await?,
+            )
         })
         .await
     }
@@ -165,8 +168,9 @@ impl States {
         (fsm, group): (&str, GroupId),
         may_fetch: bool,
         budget: &Budget,
-    ) -> Result<Taken, ApiError> {
-        // The error makes the backup incomplete, so that it does not push out the one from which the fsm is being restored.
+    ) -> Result<SnapshotLocation, ApiError> {
+        // The error makes the backup incomplete, so that it does not push out the one from which the fsm is being
+        // restored.
         if self.router.awaits_restore(group, budget.deadline()).await {
             let words = format!(
                 "{fsm} waits for a restore to give it its state: repeat that, or remove the fsm"
@@ -186,18 +190,20 @@ impl States {
     /// minutes.
     async fn lost_everywhere(&self, group: GroupId) -> &'static str {
         loop {
-            sleep(STANDSTILL_INTERVAL).await;
+            sleep(STALL_CHECK_INTERVAL).await;
             let survey = self
                 .monitor
-                .survey(Instant::now() + STANDSTILL_INTERVAL)
+                .survey(Instant::now() + STALL_CHECK_INTERVAL)
                 .await;
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             let Some((_, fsm)) = directory.fsm_of(group) else {
                 continue;
             };
             let wanted = directory.wanted(fsm);
             let nodes = wanted.voters.iter().chain(&wanted.learners);
-            let lost: Option<Vec<_>> = nodes.map(|node| survey.get(node)?.lost_file(group)).collect();
+            let lost: Option<Vec<_>> = nodes
+                .map(|node| survey.get(node)?.lost_file(group))
+                .collect();
             if let Some(file) = lost.and_then(|mut all| all.pop()) {
                 return file;
             }
@@ -209,17 +215,17 @@ impl States {
         (fsm, group): (&str, GroupId),
         may_fetch: bool,
         budget: &Budget,
-    ) -> Result<Taken, ApiError> {
+    ) -> Result<SnapshotLocation, ApiError> {
         let deadline = budget.deadline();
         let confirmed = self.router.confirm(group, false, deadline).await;
-        let acknowledged = confirmed.map_err(|failure| failure.of(fsm, &self.known.hints))?;
+        let acknowledged = confirmed.map_err(|failure| failure.of(fsm, &self.cluster.hints))?;
         // Try an existing snapshot first, to avoid waking a sleeping fsm that has not changed.
         if !self.damaged().contains(&group)
             && let Ok(opened) = self.open(group, acknowledged, may_fetch, budget).await
             && !self.lacks_image(group, &opened.layers)
             && !self.damaged().contains(&group)
         {
-            return Ok(Taken::Opened(opened));
+            return Ok(SnapshotLocation::Opened(opened));
         }
         let is_damaged = self.damaged().remove(&group);
         let taken = self.checkpoints.take(
@@ -229,49 +235,55 @@ impl States {
             budget.deadline(),
         );
         match taken.await.map(|checkpoint| checkpoint.done.index) {
-            Ok(index) => Ok(match self.open_own(group, index).await {
-                Ok(opened) => Taken::Opened(opened),
-                Err(why) => Taken::Elsewhere(index, why),
+            Ok(index) => Ok(match self.open_local(group, index).await {
+                Ok(opened) => SnapshotLocation::Opened(opened),
+                Err(why) => SnapshotLocation::Elsewhere(index, why),
             }),
-            Err(_) if is_damaged => Ok(Taken::Elsewhere(acknowledged, NotOpened::Damaged)),
+            Err(_) if is_damaged => Ok(SnapshotLocation::Elsewhere(
+                acknowledged,
+                OpenSnapshotError::Damaged,
+            )),
             Err(error) => Err(error),
         }
     }
 
     /// Opens the snapshot `taken`, copying it to this node if necessary.
-    async fn bring(
+    async fn open_or_fetch(
         &self,
         (fsm, group): (&str, GroupId),
-        taken: Taken,
+        taken: SnapshotLocation,
         budget: &Budget,
     ) -> Result<Opened, ApiError> {
         let (at_least, here) = match taken {
             // A copy from another node was compared when it arrived.
-            Taken::Opened(opened) => match opened.own {
+            SnapshotLocation::Opened(opened) => match opened.own {
                 None => return Ok(opened),
-                Some((last, _)) => match self.compared(self.known.node, opened, budget).await {
+                Some((last, _)) => match self
+                    .reject_if_diverged(self.cluster.node, opened, budget)
+                    .await
+                {
                     Ok(opened) => return Ok(opened),
                     Err(why) => (last.index, why),
                 },
             },
-            Taken::Elsewhere(at_least, here) => (at_least, here),
+            SnapshotLocation::Elsewhere(at_least, here) => (at_least, here),
         };
         self.fetch_any(group, at_least, budget)
             .await
             .map_err(|there| {
-                let node = self.known.node;
+                let node = self.cluster.node;
                 let words = format!("no node gives the snapshot of {fsm}: {node}: {here}; {there}");
                 ApiError::new(Code::Unavailable, words)
             })
     }
 
     /// Returns a snapshot from `source`, unless that replica has diverged.
-    async fn compared(
+    async fn reject_if_diverged(
         &self,
         source: NodeId,
         opened: Opened,
         budget: &Budget,
-    ) -> Result<Opened, NotOpened> {
+    ) -> Result<Opened, OpenSnapshotError> {
         let header = SnapshotHeader::decode(opened.file.header()).map_err(TransferError::from)?;
         let (now, timeout) = (
             Instant::now(),
@@ -281,7 +293,7 @@ impl States {
         let deadline = now + timeout.min(budget.deadline().saturating_duration_since(now) / 2);
         match self.divergence.approves(source, &header, deadline).await {
             true => Ok(opened),
-            false => Err(NotOpened::Diverged),
+            false => Err(OpenSnapshotError::Diverged),
         }
     }
 
@@ -289,8 +301,8 @@ impl States {
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn suspect(&self, group: GroupId, file: Own) {
-        if self.transfers.finds_damage(group, file).await {
+    async fn report_damage(&self, group: GroupId, file: LocalSnapshot) {
+        if self.transfers.detect_damage(group, file).await {
             self.damaged().insert(group);
         }
     }
@@ -301,8 +313,9 @@ impl States {
             .last()
             .and_then(|layer| SnapshotHeader::decode(layer.header()).ok());
         let is_logical = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .is_some_and(|status| status.mode == Mode::Logical);
         !is_logical && header.is_none_or(|header| header.image.is_none())
     }
@@ -314,20 +327,31 @@ impl States {
         at_least: Index,
         may_fetch: bool,
         budget: &Budget,
-    ) -> Result<Opened, NotOpened> {
-        match self.open_own(group, at_least).await {
+    ) -> Result<Opened, OpenSnapshotError> {
+        match self.open_local(group, at_least).await {
             Err(_) if may_fetch => self.fetch_any(group, at_least, budget).await,
             own => own,
         }
     }
 
-    async fn open_own(&self, group: GroupId, at_least: Index) -> Result<Opened, NotOpened> {
-        let worker = self.known.workers.get(group).ok_or(NotOpened::NotHosted)?;
-        let (through, files) = (worker.gives_snapshots_through(), self.library.files.clone());
+    async fn open_local(
+        &self,
+        group: GroupId,
+        at_least: Index,
+    ) -> Result<Opened, OpenSnapshotError> {
+        let worker = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(OpenSnapshotError::NotHosted)?;
+        let (through, files) = (
+            worker.gives_snapshots_through(),
+            self.artifacts.files.clone(),
+        );
         let newest = on_disk(move || files.newest(group, through)).await?;
         let newest = newest.filter(|snapshot| snapshot.0.index >= at_least);
-        let (last, digest) = newest.ok_or(NotOpened::TooOld)?;
-        let (files, own) = (self.library.files.clone(), Some((last, digest)));
+        let (last, digest) = newest.ok_or(OpenSnapshotError::TooOld)?;
+        let (files, own) = (self.artifacts.files.clone(), Some((last, digest)));
         let layers = on_disk(move || {
             Ok::<_, TransferError>((
                 files.layers(group, last, &digest)?,
@@ -336,7 +360,7 @@ impl States {
         })
         .await;
         if layers.is_err() {
-            self.suspect(group, (last, digest)).await;
+            self.report_damage(group, (last, digest)).await;
         }
         let (layers, file) = layers?;
         Ok(Opened {
@@ -352,25 +376,28 @@ impl States {
         group: GroupId,
         at_least: Index,
         budget: &Budget,
-    ) -> Result<Opened, NotOpened> {
+    ) -> Result<Opened, OpenSnapshotError> {
         let mut reasons = Vec::new();
-        let (members, mut nodes) = (self.router.members_of(group), self.known.nodes.fsm_hosts());
+        let (members, mut nodes) = (
+            self.router.members_of(group),
+            self.cluster.nodes.fsm_hosts(),
+        );
         // A node that is leaving may still have the only replica.
         nodes.extend(&members);
         nodes.sort_by_key(|node| (!members.contains(node), *node));
         nodes.dedup();
-        nodes.retain(|node| *node != self.known.node);
+        nodes.retain(|node| *node != self.cluster.node);
         for node in nodes {
             let fetched = match self.peers.reaches(node) {
                 true => self.fetch(node, group, at_least, budget).await,
-                false => Err(NotOpened::Unreachable),
+                false => Err(OpenSnapshotError::Unreachable),
             };
             match fetched {
                 Ok(opened) => return Ok(opened),
                 Err(reason) => reasons.push(format!("{node}: {reason}")),
             }
         }
-        Err(NotOpened::Nowhere(reasons))
+        Err(OpenSnapshotError::Nowhere(reasons))
     }
 
     /// Copies a snapshot from `node` into a temporary directory, which is deleted with the reader or at the next start.
@@ -380,23 +407,26 @@ impl States {
         group: GroupId,
         at_least: Index,
         budget: &Budget,
-    ) -> Result<Opened, NotOpened> {
+    ) -> Result<Opened, OpenSnapshotError> {
         let wanted = Bulk::Newest {
             group: group.0,
             at_least,
         };
         let mut coming = self.peers.fetch(node, &wanted).await?;
-        let room = &self.library.room;
-        room.check(coming.length(), 0).map_err(NotOpened::NoRoom)?;
+        let room = &self.artifacts.room;
+        room.check(coming.length(), 0)
+            .map_err(OpenSnapshotError::NoSpace)?;
         // All copies of a cut are stored at the same time, and the free disk space does not yet reflect those in
         // flight.
         let all = budget.count_copy(group, coming.length());
-        room.check_copy(all, 0).map_err(NotOpened::NoRoomForCut)?;
+        room.check_copy(all, 0)
+            .map_err(OpenSnapshotError::NoRoomForCut)?;
         budget.add(coming.length());
-        let kept = Arc::clone(&self.library.kept);
+        let kept = Arc::clone(&self.artifacts.kept);
         let scratch = on_disk(move || Ok::<_, TransferError>(kept.scratch())).await?;
-        let (files, folder) = scratch.map_err(NotOpened::Scratch)?;
-        let (mut file, files) = on_disk(move || files.receive(group).map(|writer| (writer, files))).await?;
+        let (files, folder) = scratch.map_err(OpenSnapshotError::Scratch)?;
+        let (mut file, files) =
+            on_disk(move || files.receive(group).map(|writer| (writer, files))).await?;
         while let Some(bytes) = coming.read().await? {
             file = on_disk(move || file.write(&bytes).map(|()| file)).await?;
         }
@@ -412,7 +442,7 @@ impl States {
             })
         };
         let opened = on_disk(checked).await?;
-        self.compared(node, opened, budget).await
+        self.reject_if_diverged(node, opened, budget).await
     }
 
     /// Splits a snapshot into pieces on a background thread that yields to commands, like a saver. This also throttles
@@ -441,23 +471,25 @@ impl States {
                     warn!(%error, "cannot change the thread priority");
                 }
                 let mut pace = Pace::begin(commits.get());
-                let whole = Whole::of(layers, states.library.plugins.engine.store());
+                let whole = Whole::of(layers, states.artifacts.plugins.engine.store());
                 let cut = whole.and_then(|whole| {
                     pieces::cut(whole, &mut |piece| {
-                        pace.keep(|| commits.get());
-                        Ok(pace.aside(|| sender.blocking_send(piece))?)
+                        pace.throttle(|| commits.get());
+                        Ok(pace.exclude_wait(|| sender.blocking_send(piece))?)
                     })
                 });
                 drop(scratch);
                 if let Err(error) = cut {
                     if let Some(file) = own.filter(|_| !sender.is_closed()) {
-                        runtime.block_on(states.suspect(group, file));
+                        runtime.block_on(states.report_damage(group, file));
                     }
                     let _gone =
                         sender.blocking_send(Kind::Failed.encode(error.to_string().as_bytes()));
                 }
             });
-        spawned.map_err(|error| ApiError::new(Code::Busy, format!("cannot start a thread: {error}")))?;
+        spawned.map_err(|error| {
+            ApiError::new(Code::Busy, format!("cannot start a thread: {error}"))
+        })?;
         Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
 }

@@ -13,18 +13,18 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::server::clocks::{ANSWER_TIMEOUT, Clocks};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::reply::{TimeIfAhead, WasHeld};
-use crate::server::rpc::{Done, Failure, Why, request};
+use crate::server::rpc::reply::{HadClockJump, TimeIfAhead};
+use crate::server::rpc::{Done, Failure, FailureKind, request};
 
 /// The maximum number of concurrent requests to leaders.
-const MAX_ASKED: usize = 32;
+const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 /// The maximum number of groups named in an error.
 const MAX_NAMED: usize = 5;
@@ -39,9 +39,9 @@ struct Round {
 
 /// Corrects the time of nodes and logs at an operator's request.
 #[derive(Debug)]
-pub(crate) struct Rewinds {
+pub(crate) struct TimeCorrector {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     fsms: Arc<Fsms>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
@@ -50,11 +50,15 @@ pub(crate) struct Rewinds {
     clocks: Arc<Clocks>,
 }
 
-impl Rewinds {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, clocks: &Arc<Clocks>) -> Arc<Self> {
+impl TimeCorrector {
+    pub(crate) fn new(
+        parts: &Components,
+        features: &Arc<Features>,
+        clocks: &Arc<Clocks>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             fsms: Arc::clone(&parts.fsms),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
@@ -72,7 +76,7 @@ impl Rewinds {
         let mut done = ClocksAccepted::default();
         let mut answers = JoinSet::new();
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
-        for node in self.known.nodes.serving() {
+        for node in self.cluster.nodes.serving() {
             let peers = Arc::clone(&self.peers);
             let own = (node == self.node).then(|| self.accept_here(back_only));
             // Older releases never hold their time back, so they have nothing to accept.
@@ -81,7 +85,7 @@ impl Rewinds {
                     let accept = request::AcceptClock { back_only };
                     match own {
                         Some(reply) => (node, Ok(reply)),
-                        None => (node, peers.ask(node, accept, deadline).await),
+                        None => (node, peers.request(node, accept, deadline).await),
                     }
                 });
             }
@@ -90,7 +94,7 @@ impl Rewinds {
         answers.sort_by_key(|(node, _)| *node);
         for (node, answer) in answers {
             match answer {
-                Ok(WasHeld(was_held)) => {
+                Ok(HadClockJump(was_held)) => {
                     done.accepted.extend(was_held.then_some(node.0));
                 }
                 _ => done.silent.push(node.0),
@@ -99,15 +103,15 @@ impl Rewinds {
         done
     }
 
-    pub(crate) fn accept_here(&self, back_only: bool) -> WasHeld {
+    pub(crate) fn accept_here(&self, back_only: bool) -> HadClockJump {
         let was_held = self
-            .known
+            .cluster
             .time
             .with(|keeper, now| (!back_only || now.wall < keeper.time(now)) && keeper.accept(now));
         if was_held {
             warn!("an operator accepted this node's clock jump");
         }
-        WasHeld(was_held)
+        HadClockJump(was_held)
     }
 
     pub(crate) async fn rewind_all(
@@ -117,21 +121,21 @@ impl Rewinds {
         self.features.use_feature(Feature::Clocks, deadline).await?;
         self.router.catch_up(deadline).await?;
         let mut done = Rewound::default();
-        let before = self.known.time.now();
+        let before = self.cluster.time.now();
         // A clock that was corrected while its node was running has jumped backwards.
         done.accepted = self.accept_everywhere(true, deadline).await.accepted;
 
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let fsms = directory.fsms.values().filter(|fsm| !fsm.retiring);
         let groups = fsms.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         // A group that has no leader must leave time for the others.
         let half = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let found = self.ask_leaders(groups, false, half).await;
+        let found = self.request_from_leaders(groups, false, half).await;
 
         let (groups, times): (Vec<_>, Vec<_>) = found.ahead.into_iter().unzip();
         let (from, to) = (
             times.into_iter().fold(before, u64::max),
-            self.known.time.now(),
+            self.cluster.time.now(),
         );
         // Rewind the tokens first, or an expired ticket would briefly become valid again.
         if from > self.clocks.far_ahead_of(to) {
@@ -146,20 +150,20 @@ impl Rewinds {
             let command = DirectoryCommand::RewindTokens { from, to };
             self.router.record(command, deadline).await?;
         }
-        let rewound = self.ask_leaders(groups, true, deadline).await;
+        let rewound = self.request_from_leaders(groups, true, deadline).await;
         let failed: Vec<_> = found.failed.into_iter().chain(rewound.failed).collect();
         if !failed.is_empty() {
-            return Err(self.unfinished(&failed));
+            return Err(self.incomplete_error(&failed));
         }
         let groups = rewound.ahead.into_iter();
-        let groups =
-            groups.filter_map(|(group, time)| self.clocks.time_ahead(group, time.saturating_sub(to)));
+        let groups = groups
+            .filter_map(|(group, time)| self.clocks.time_ahead(group, time.saturating_sub(to)));
         done.groups = groups.collect();
         done.groups.sort_by(|a, b| a.fsm.cmp(&b.fsm));
         Ok(done)
     }
 
-    async fn ask_leaders(
+    async fn request_from_leaders(
         self: &Arc<Self>,
         groups: Vec<GroupId>,
         write: bool,
@@ -168,7 +172,7 @@ impl Rewinds {
         let (mut round, mut asked) = (Round::default(), JoinSet::new());
         let mut groups = groups.into_iter();
         loop {
-            for group in groups.by_ref().take(MAX_ASKED - asked.len()) {
+            for group in groups.by_ref().take(MAX_CONCURRENT_REQUESTS - asked.len()) {
                 let this = Arc::clone(self);
                 asked.spawn(async move {
                     let here = |request| this.rewind_here(request, deadline);
@@ -188,7 +192,9 @@ impl Rewinds {
                 }
                 Some(Ok((group, Err(failure)))) => round.failed.push((group, failure)),
                 // The node is stopping.
-                Some(Err(_)) => round.failed.push((GroupId::SYSTEM, Why::Stopped.into())),
+                Some(Err(_)) => round
+                    .failed
+                    .push((GroupId::SYSTEM, FailureKind::Stopped.into())),
             }
         }
     }
@@ -201,14 +207,24 @@ impl Rewinds {
         deadline: Instant,
     ) -> Result<TimeIfAhead, Failure> {
         self.replicas.check_leads(group)?;
-        let term = self.known.leaders.term(group).ok_or(Why::NotLeader)?;
+        let term = self
+            .cluster
+            .leaders
+            .term(group)
+            .ok_or(FailureKind::NotLeader)?;
         let point = self
             .replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
         self.replicas.wait_applied(group, point, deadline).await?;
-        let logged = self.known.workers.get(group).ok_or(Why::NotHosted)?.totals.time;
-        let time = (logged > self.clocks.far_ahead_of(self.known.time.now())).then_some(logged);
+        let logged = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?
+            .totals
+            .time;
+        let time = (logged > self.clocks.far_ahead_of(self.cluster.time.now())).then_some(logged);
         if time.is_some() && write {
             self.rewind(group, LogId { term, index: point }, deadline)
                 .await?;
@@ -216,7 +232,8 @@ impl Rewinds {
         Ok(TimeIfAhead(time))
     }
 
-    /// Makes the next rewind keep the timers that wait for queue space. Returns false if that is needless or impossible.
+    /// Makes the next rewind keep the timers that wait for queue space. Returns false if that is needless or
+    /// impossible.
     async fn prepare(&self, group: GroupId, deadline: Instant) -> Result<bool, Failure> {
         let view = self.fsms.links(group);
         let has_queues = view.is_some_and(|view| view.links.all_outgoing().next().is_some());
@@ -257,10 +274,12 @@ impl Rewinds {
         Ok(())
     }
 
-    fn unfinished(&self, failed: &[(GroupId, Failure)]) -> Failure {
-        let directory = self.known.directory();
+    fn incomplete_error(&self, failed: &[(GroupId, Failure)]) -> Failure {
+        let directory = self.cluster.directory();
         let named = failed.iter().take(MAX_NAMED).map(|(group, failure)| {
-            let name = directory.fsm_of(*group).map_or("the cluster directory", |entry| entry.0);
+            let name = directory
+                .fsm_of(*group)
+                .map_or("the cluster directory", |entry| entry.0);
             format!("{name}: {failure}")
         });
         let words = format!(

@@ -45,13 +45,13 @@ impl EventTrace {
     }
 
     /// Records the events that the node is about to process.
-    pub(crate) fn takes(&mut self, events: &[Event]) {
+    pub(crate) fn record_input(&mut self, events: &[Event]) {
         let (tracer, lines) = (&mut self.tracer, &mut self.lines);
         events.iter().for_each(|event| tracer.takes(event, lines));
     }
 
     /// Records a turn's output. Must be called before that output is dispatched.
-    pub(crate) fn turned(&mut self, outbox: &Outbox) {
+    pub(crate) fn record_output(&mut self, outbox: &Outbox) {
         self.tracer.turned(outbox, &mut self.lines);
         self.flush();
     }

@@ -95,11 +95,11 @@ mod tests {
     }
 
     /// Adds writes, and returns the next transaction. Each write is given as its group and its size.
-    fn next(batches: &mut Batches, arrivals: &[(u64, usize)]) -> Vec<(u64, usize)> {
+    fn next(batches: &mut Batches, inbound: &[(u64, usize)]) -> Vec<(u64, usize)> {
         let mut batch = Vec::new();
         batches
             .pending
-            .extend(arrivals.iter().map(|&(group, bytes)| append(group, bytes)));
+            .extend(inbound.iter().map(|&(group, bytes)| append(group, bytes)));
         batches.take(&mut batch);
         batch
             .iter()

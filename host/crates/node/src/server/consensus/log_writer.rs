@@ -12,7 +12,7 @@ use tracing::error;
 use crate::metrics::Metrics;
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
-use crate::server::consensus::fitness::Fitness;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::consensus::log_batches::Batches;
 use crate::server::queue::Queue;
 
@@ -20,7 +20,7 @@ use crate::server::queue::Queue;
 const MAX_BATCH: usize = 4096;
 
 /// The interval between checks of the free disk space while the log is idle.
-const SPACE_CHECK: Duration = Duration::from_secs(1);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A log that also manages its disk space.
 pub(crate) trait Store: Log {
@@ -66,7 +66,7 @@ impl Backlog {
         began.map(|start| start.elapsed()).unwrap_or_default()
     }
 
-    fn note_work(&self, began: Option<Instant>) {
+    fn set_write_start(&self, began: Option<Instant>) {
         *self.began.lock().unwrap_or_else(PoisonError::into_inner) = began;
     }
 }
@@ -84,17 +84,17 @@ impl LogWriter {
         store: S,
         backlog: Arc<Backlog>,
         inbox: Inbox,
-        fitness: Arc<Fitness>,
+        eligibility: Arc<LeaderEligibility>,
         metrics: Arc<Metrics>,
         alarm: Alarm,
     ) -> std::io::Result<Self> {
         let writes = Arc::clone(&backlog);
-        report_room(store.room(), &inbox, &fitness, &metrics);
+        report_disk_space(store.room(), &inbox, &eligibility, &metrics);
         let thread = std::thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || {
                 let _guard = alarm.guard();
-                run(store, &writes, &inbox, &fitness, &metrics, &alarm);
+                run(store, &writes, &inbox, &eligibility, &metrics, &alarm);
             })?;
         Ok(Self {
             backlog,
@@ -126,7 +126,7 @@ fn run<S: Store>(
     mut store: S,
     backlog: &Backlog,
     inbox: &Inbox,
-    fitness: &Fitness,
+    eligibility: &LeaderEligibility,
     metrics: &Metrics,
     alarm: &Alarm,
 ) {
@@ -140,7 +140,7 @@ fn run<S: Store>(
     let (mut room, mut tended) = (store.room(), Instant::now());
     loop {
         let (most, timeout) = match batches.pending.len() {
-            0 => (MAX_BATCH, SPACE_CHECK),
+            0 => (MAX_BATCH, SPACE_CHECK_INTERVAL),
             postponed => (MAX_BATCH - postponed, Duration::ZERO),
         };
         if !queue.take(&mut batches.pending, most, Some(timeout)) {
@@ -148,7 +148,7 @@ fn run<S: Store>(
         }
         batches.take(&mut batch);
         let began = Instant::now();
-        backlog.note_work(Some(began));
+        backlog.set_write_start(Some(began));
         if !batch.is_empty() {
             if let Err(error) = store.commit(&batch) {
                 return fail(error);
@@ -162,7 +162,7 @@ fn run<S: Store>(
             backlog.bytes.fetch_sub(bytes, Ordering::Relaxed);
             kept.waiting.dec_by(bytes as i64);
             metrics.raft.log_thread().since(began);
-            inbox.carry(batch.drain(..).filter_map(|write| {
+            inbox.push_and_run(batch.drain(..).filter_map(|write| {
                 write.id.map(|id| Event::Persisted {
                     group: write.group,
                     id,
@@ -171,28 +171,33 @@ fn run<S: Store>(
         }
         // Try to reclaim space from the log before reporting a shortage.
         let before = std::mem::replace(&mut room, store.room());
-        if room > before || tended.elapsed() >= SPACE_CHECK {
+        if room > before || tended.elapsed() >= SPACE_CHECK_INTERVAL {
             if let Err(error) = store.tend() {
                 return fail(error);
             }
             (room, tended) = (store.room(), Instant::now());
         }
-        report_room(room, inbox, fitness, metrics);
-        backlog.note_work(None);
+        report_disk_space(room, inbox, eligibility, metrics);
+        backlog.set_write_start(None);
     }
     if let Err(error) = store.close() {
         error!(%error, "the log did not close cleanly; it will be repaired at the next start");
     }
 }
 
-fn report_room(room: Level, inbox: &Inbox, fitness: &Fitness, metrics: &Metrics) {
+fn report_disk_space(
+    room: Level,
+    inbox: &Inbox,
+    eligibility: &LeaderEligibility,
+    metrics: &Metrics,
+) {
     let found = match room {
         Level::Ample | Level::Tight => None,
         Level::Low => Some("the free space on its disk is below storage.low_water_bytes"),
         Level::Exhausted => Some("its disk is full, so its replicas are falling behind"),
     };
     metrics.store.low.set(i64::from(found.is_some()));
-    inbox.take_commands(room < Level::Exhausted);
+    inbox.set_accepts_commands(room < Level::Exhausted);
     let remedy = |found| format!("{found}; free disk space, take a snapshot or remove an fsm");
-    fitness.set(Unfit::Disk, found.map(remedy));
+    eligibility.set(Unfit::Disk, found.map(remedy));
 }

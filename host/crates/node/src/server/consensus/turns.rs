@@ -18,7 +18,7 @@ use crate::server::clock::Clock;
 use crate::server::time::Time;
 
 /// The maximum number of events and messages in an inline turn. The calling thread has other work, such as peer I/O.
-pub(super) const MAX_CARRIED: usize = 8;
+pub(super) const MAX_INLINE_ITEMS: usize = 8;
 
 /// The shortest sleep of the consensus thread before a timer.
 const MIN_SLEEP: Duration = Duration::from_micros(100);
@@ -39,7 +39,7 @@ pub(in crate::server) struct Polled {
 
 /// The lock around the node. It holds `None` before startup and after shutdown. No turn runs once it is poisoned.
 #[derive(Default)]
-pub(super) struct Turns(Mutex<Option<Running>>);
+pub(super) struct TurnRunner(Mutex<Option<Running>>);
 
 struct Running {
     polled: Polled,
@@ -51,12 +51,12 @@ struct Running {
 }
 
 #[derive(Clone, Copy)]
-enum Taker {
+enum TurnThread {
     ConsensusThread,
-    Carrier,
+    Caller,
 }
 
-impl Turns {
+impl TurnRunner {
     /// Runs the main loop of the consensus thread.
     pub(super) fn run(&self, polled: Polled, inbox: &Inbox) {
         let _guard = polled.alarm.guard();
@@ -67,7 +67,10 @@ impl Turns {
             events: Vec::new(),
             out: Outbox::default(),
         }));
-        while self.take(inbox).is_some_and(|sleep| inbox.items.wait(sleep)) {}
+        while self
+            .run_turn(inbox)
+            .is_some_and(|sleep| inbox.items.wait(sleep))
+        {}
     }
 
     /// Drops the node, after waiting for any inline turn to finish.
@@ -80,13 +83,13 @@ impl Turns {
     }
 
     /// Runs a turn on the consensus thread, and returns how long the thread may sleep.
-    fn take(&self, inbox: &Inbox) -> Option<Duration> {
+    fn run_turn(&self, inbox: &Inbox) -> Option<Duration> {
         let mut running = self.0.lock().ok()?;
         let running = running.as_mut()?;
         inbox
             .items
             .take_now(&mut running.items, |_| Node::MAX_EVENTS);
-        running.turn(inbox, Taker::ConsensusThread);
+        running.turn(inbox, TurnThread::ConsensusThread);
         let now = running.polled.clock.now();
         let sleep = running
             .polled
@@ -100,23 +103,23 @@ impl Turns {
 
     /// Runs a turn on the calling thread if possible, or else wakes the consensus thread. Never waits for the node's
     /// lock.
-    pub(super) fn carry(&self, inbox: &Inbox) {
-        if self.try_carry(inbox).is_none() {
-            inbox.items.rouse();
+    pub(super) fn run_inline_or_wake(&self, inbox: &Inbox) {
+        if self.try_run_inline(inbox).is_none() {
+            inbox.items.interrupt();
         }
     }
 
     /// Takes a short turn if the node is free. Returns `None` if something is left for the consensus thread.
-    fn try_carry(&self, inbox: &Inbox) -> Option<()> {
+    fn try_run_inline(&self, inbox: &Inbox) -> Option<()> {
         let mut running = self.0.try_lock().ok()?;
         let running = running.as_mut()?;
         if running.is_due_before(running.polled.clock.now()) {
             return None;
         }
-        inbox.items.take_now(&mut running.items, carriable);
+        inbox.items.take_now(&mut running.items, inline_item_count);
         if !running.items.is_empty() {
             let _guard = running.polled.alarm.guard();
-            running.turn(inbox, Taker::Carrier);
+            running.turn(inbox, TurnThread::Caller);
         }
         (!running.is_due_before(running.wakes_at)).then_some(())
     }
@@ -124,10 +127,13 @@ impl Turns {
 
 impl Running {
     fn is_due_before(&self, time: coracle_proto::Instant) -> bool {
-        self.polled.node.deadline().is_some_and(|deadline| deadline < time)
+        self.polled
+            .node
+            .deadline()
+            .is_some_and(|deadline| deadline < time)
     }
 
-    fn turn(&mut self, inbox: &Inbox, taker: Taker) {
+    fn turn(&mut self, inbox: &Inbox, turn_thread: TurnThread) {
         let (began, polled) = (Instant::now(), &mut self.polled);
         let mut looks = Vec::new();
         for item in self.items.drain(..) {
@@ -137,19 +143,19 @@ impl Running {
                     inbox.received.remove(bytes);
                     self.events.push(Event::Received(envelopes));
                 }
-                Item::Look(look) => looks.push(look),
+                Item::Inspect(look) => looks.push(look),
             }
         }
         if let Some(trace) = &mut polled.trace {
-            trace.takes(&self.events);
+            trace.record_input(&self.events);
         }
         let (now, wall, events) = (polled.clock.now(), polled.time.now(), self.events.drain(..));
-        match taker {
-            Taker::ConsensusThread => polled.node.turn(now, wall, events, &mut self.out),
-            Taker::Carrier => polled.node.turn_in_memory(now, wall, events, &mut self.out),
+        match turn_thread {
+            TurnThread::ConsensusThread => polled.node.turn(now, wall, events, &mut self.out),
+            TurnThread::Caller => polled.node.turn_in_memory(now, wall, events, &mut self.out),
         }
         if let Some(trace) = &mut polled.trace {
-            trace.turned(&self.out);
+            trace.record_output(&self.out);
         }
         (polled.dispatch)(&mut self.out);
         // Inspect after the turn, so that the closures see the effect of events queued without a wakeup.
@@ -161,17 +167,19 @@ impl Running {
 }
 
 /// Returns the number of items to process inline: all if they make a short turn, otherwise none.
-fn carriable(items: &VecDeque<Item>) -> usize {
-    let left = items.iter().try_fold(MAX_CARRIED, |left, item| match item {
-        Item::Received(envelopes, _) => left.checked_sub(envelopes.len().max(1)),
-        Item::Event(
-            Event::Propose { .. }
-            | Event::Read { .. }
-            | Event::Persisted { .. }
-            | Event::Worker { .. },
-        ) => left.checked_sub(1),
-        Item::Event(_) | Item::Look(_) => None,
-    });
+fn inline_item_count(items: &VecDeque<Item>) -> usize {
+    let left = items
+        .iter()
+        .try_fold(MAX_INLINE_ITEMS, |left, item| match item {
+            Item::Received(envelopes, _) => left.checked_sub(envelopes.len().max(1)),
+            Item::Event(
+                Event::Propose { .. }
+                | Event::Read { .. }
+                | Event::Persisted { .. }
+                | Event::Worker { .. },
+            ) => left.checked_sub(1),
+            Item::Event(_) | Item::Inspect(_) => None,
+        });
     left.map_or(0, |_| items.len())
 }
 
@@ -192,15 +200,18 @@ mod tests {
 
     #[test]
     fn a_long_turn_is_left_to_the_consensus_thread_as_a_whole() {
-        assert_eq!(carriable(&applied(MAX_CARRIED)), MAX_CARRIED);
-        assert_eq!(carriable(&applied(MAX_CARRIED + 1)), 0);
+        assert_eq!(
+            inline_item_count(&applied(MAX_INLINE_ITEMS)),
+            MAX_INLINE_ITEMS
+        );
+        assert_eq!(inline_item_count(&applied(MAX_INLINE_ITEMS + 1)), 0);
         for long in [
-            Item::Look(Box::new(|_| {})),
+            Item::Inspect(Box::new(|_| {})),
             Item::Event(Event::PeerDown(NodeId(2))),
         ] {
             let mut items = applied(2);
             items.insert(1, long);
-            assert_eq!(carriable(&items), 0);
+            assert_eq!(inline_item_count(&items), 0);
         }
     }
 }

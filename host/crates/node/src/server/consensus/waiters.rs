@@ -24,12 +24,12 @@ pub(crate) struct Waiter {
     answer: oneshot::Receiver<Answer>,
     table: Arc<Waiters>,
     /// True if the wait has completed, which has already removed the entry.
-    has_left: bool,
+    is_removed: bool,
 }
 
 impl Waiters {
     /// Registers a waiter. Fails if the table is full.
-    pub(crate) fn enter(self: &Arc<Self>) -> Result<Waiter, NotApplied> {
+    pub(crate) fn register(self: &Arc<Self>) -> Result<Waiter, NotApplied> {
         let id = WaiterId(self.next.fetch_add(1, Ordering::Relaxed) + 1);
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -41,7 +41,7 @@ impl Waiters {
             id,
             answer,
             table: Arc::clone(self),
-            has_left: false,
+            is_removed: false,
         })
     }
 
@@ -79,14 +79,14 @@ impl Waiter {
     /// Waits for the answer. Returns `None` if the node has stopped.
     pub(crate) async fn wait(mut self) -> Option<Answer> {
         let answer = (&mut self.answer).await.ok();
-        self.has_left = true;
+        self.is_removed = true;
         answer
     }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        if self.has_left {
+        if self.is_removed {
             return;
         }
         self.table
@@ -104,8 +104,8 @@ mod tests {
     #[tokio::test]
     async fn an_answer_reaches_the_client_that_waits_for_it() {
         let waiters = Arc::new(Waiters::default());
-        let first = waiters.enter().unwrap();
-        let second = waiters.enter().unwrap();
+        let first = waiters.register().unwrap();
+        let second = waiters.register().unwrap();
 
         waiters.answer(second.id, Answer::ReadAt { index: 2 });
         waiters.answer(first.id, Answer::ReadAt { index: 1 });
@@ -119,7 +119,7 @@ mod tests {
     async fn a_client_that_leaves_frees_its_place() {
         let waiters = Arc::new(Waiters::default());
         let waiter = {
-            let waiter = waiters.enter().unwrap();
+            let waiter = waiters.register().unwrap();
             waiter.id
         };
 
@@ -131,7 +131,7 @@ mod tests {
     #[tokio::test]
     async fn a_stopping_node_ends_every_wait() {
         let waiters = Arc::new(Waiters::default());
-        let waiter = waiters.enter().unwrap();
+        let waiter = waiters.register().unwrap();
 
         waiters.abandon();
 

@@ -16,27 +16,27 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 
 use crate::api::{self, ApiError, Caller, Message};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::data::meter::{Ending, Meter, Sent};
+use crate::server::data::meter::{CallOutcome, Meter, RequestKind};
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::checks::Checks;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::reply::{Applied, Ran, RunReply};
-use crate::server::rpc::{Failure, Reply, Why, request};
+use crate::server::rpc::reply::{Applied, RunOutcomes, RunReply};
+use crate::server::rpc::{Failure, FailureKind, Reply, request};
 use crate::server::storage::fill_random;
 
 /// The interval between leadership checks while a waiting command is attempted.
-const LEADERSHIP_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const LEADERSHIP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies the commands of clients.
 #[derive(Debug)]
 pub(crate) struct Commands {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     fsms: Arc<Fsms>,
     checks: Arc<Checks>,
@@ -47,10 +47,14 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>, meter: &Arc<Meter>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        throttle: &Arc<Throttle>,
+        meter: &Arc<Meter>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             fsms: Arc::clone(&parts.fsms),
             checks: Arc::clone(&parts.checks),
@@ -75,7 +79,7 @@ impl Commands {
             caller: command.caller.clone(),
             body: command.body.clone(),
         };
-        let sent = Sent::CommandsBy(command.caller.as_deref().unwrap_or_default());
+        let sent = RequestKind::CommandsBy(command.caller.as_deref().unwrap_or_default());
         let mut metered = self
             .meter
             .begin(group, sent, std::slice::from_ref(&command.body));
@@ -104,7 +108,7 @@ impl Commands {
                 .await);
             }
         };
-        metered.end([Ending::ok(applied.index, applied.replayed)]);
+        metered.end([CallOutcome::ok(applied.index, applied.replayed)]);
         Ok(api::Applied {
             index: applied.index,
             term: applied.term,
@@ -132,7 +136,7 @@ impl Commands {
         let mut nonce = [0; 16];
         fill_random(&mut nonce)
             .map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
-        Ok(Some(sealed(
+        Ok(Some(with_checksum(
             caller,
             SessionId {
                 group: group.0,
@@ -153,7 +157,11 @@ impl Commands {
         self.replicas.check_serving(group)?;
         self.has_gate(group, Gate::Sessions, deadline).await?;
         let has_sessions = self.has_sessions(group);
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         Ok(has_sessions.then_some(status.applied))
     }
 
@@ -165,19 +173,19 @@ impl Commands {
         deadline: Instant,
     ) -> Result<Answers, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
-        if sealed(caller, run.session) != run.session {
+        if with_checksum(caller, run.session) != run.session {
             let words = "no such session exists for this caller: check the session id, and use the token that \
                  opened the session";
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
         if group.0 != run.session.group {
-            return Err(Why::SessionEnded.into());
+            return Err(FailureKind::SessionEnded.into());
         }
         let principal = caller.access.principal.as_str();
         let bodies = self.throttle.at_once(fsm, run.bodies)?;
         let mut metered = self
             .meter
-            .begin(group, Sent::CommandsBy(principal), &bodies);
+            .begin(group, RequestKind::CommandsBy(principal), &bodies);
         let run = request::Run {
             group,
             sequence: Sequence {
@@ -192,8 +200,8 @@ impl Commands {
         };
         let here = |request| self.run_here(request, deadline);
         let ran = self.router.propose(group, run, deadline, here).await;
-        let Ran { each, withheld } = ran.inspect_err(|failure| metered.fail(failure))?;
-        metered.end(each.iter().map(Ending::from));
+        let RunOutcomes { each, withheld } = ran.inspect_err(|failure| metered.fail(failure))?;
+        metered.end(each.iter().map(CallOutcome::from));
         // Measure memory only for the first failure, because a batch may have hundreds.
         let (mut answers, mut is_first) = (Vec::with_capacity(each.len()), true);
         for (at, reply) in each.into_iter().enumerate() {
@@ -212,13 +220,13 @@ impl Commands {
                     let command = caller.message(body.clone());
                     Box::pin(self.explain((fsm, group), failure, command, deadline)).await
                 }
-                None => failure.of(fsm, &self.known.hints),
+                None => failure.of(fsm, &self.cluster.hints),
             };
             answers.push(Answer::Failed(caller.may_see(fsm, error).into_problem()));
         }
         Ok(Answers {
             node: self.router.last_leader(group).map(|leader| leader.0),
-            term: self.known.leaders.term(group),
+            term: self.cluster.leaders.term(group),
             staleness: None,
             withheld,
             each: answers,
@@ -238,7 +246,7 @@ impl Commands {
             .limit()
             .filter(|limit| limit.name == "memory_bytes")
             .cloned();
-        let error = failure.of(fsm, &self.known.hints);
+        let error = failure.of(fsm, &self.cluster.hints);
         let Some(hit) = hit else {
             return error;
         };
@@ -249,7 +257,7 @@ impl Commands {
         {
             Some(needed) => {
                 let needs = [("memory_bytes", needed.max(hit.value), hit.value)];
-                error.with_hint(self.known.hints.for_needs(fsm, needs))
+                error.with_hint(self.cluster.hints.for_needs(fsm, needs))
             }
             None => error,
         }
@@ -272,9 +280,9 @@ impl Commands {
         // outcome by then. With a key, the next leader can report it.
         let (group, has_key) = (apply.group, apply.key.is_some());
         let deposed = async {
-            sleep(LEADERSHIP_LOOK_INTERVAL).await;
+            sleep(LEADERSHIP_POLL_INTERVAL).await;
             while self.replicas.check_leads(group).is_ok() {
-                sleep(LEADERSHIP_LOOK_INTERVAL).await;
+                sleep(LEADERSHIP_POLL_INTERVAL).await;
             }
             Failure::unknown(format!(
                 "{} lost leadership before the command's outcome was known",
@@ -309,12 +317,12 @@ impl Commands {
         &self,
         run: request::Run,
         deadline: Instant,
-    ) -> Result<Ran, Failure> {
+    ) -> Result<RunOutcomes, Failure> {
         let group = run.group;
         self.replicas.check_leads(group)?;
         let caller = self.if_readable(group, run.caller, deadline).await?;
         if !self.has_sessions(group) {
-            return Err(Why::NotHosted.into());
+            return Err(FailureKind::NotHosted.into());
         }
         let run = coracle_driver::Run {
             sequence: run.sequence,
@@ -326,7 +334,7 @@ impl Commands {
 
     /// Whether every replica of the group can read an entry with a run.
     fn has_sessions(&self, group: GroupId) -> bool {
-        self.known.workers.has_gate(group, Gate::Sessions) == Some(true)
+        self.cluster.workers.has_gate(group, Gate::Sessions) == Some(true)
     }
 
     /// Returns `caller`, unless some replica might be unable to decode it. Consensus omits the caller for plugins that
@@ -349,19 +357,23 @@ impl Commands {
         gate: Gate,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        if let Some(has) = self.known.workers.has_gate(group, gate) {
+        if let Some(has) = self.cluster.workers.has_gate(group, gate) {
             return Ok(has);
         }
         self.replicas.check_leads(group)?;
         self.replicas.check_serving(group)?;
         let has = || {
-            let has_failed = matches!(self.known.workers.get(group)?.state, WorkerState::Failed { .. });
-            self.known
-                .workers.has_gate(group, gate)
+            let has_failed = matches!(
+                self.cluster.workers.get(group)?.state,
+                WorkerState::Failed { .. }
+            );
+            self.cluster
+                .workers
+                .has_gate(group, gate)
                 .or(has_failed.then_some(false))
         };
-        let has = self.known.changes.wait_for(halfway(deadline), has).await;
-        Ok(has.ok_or(Why::NotHosted)?)
+        let has = self.cluster.changes.wait_for(halfway(deadline), has).await;
+        Ok(has.ok_or(FailureKind::NotHosted)?)
     }
 
     /// Whether the fsm remembers the outcome of a command with this key.
@@ -395,7 +407,7 @@ impl Commands {
             .await?;
         let tell = |waiter| {
             self.fsms
-                .tell(group, Task::Recall { waiter, key })
+                .send(group, Task::Recall { waiter, key })
                 .is_none()
         };
         let index: Index = self.inbox.wait_for(deadline, tell).await?;
@@ -410,7 +422,7 @@ impl Commands {
     ) -> Result<T, Failure> {
         self.replicas.check_serving(group)?;
         // Count commands only at the leader, so that forwarding does not count them twice.
-        let leads = self.known.leaders.get(group) == Some(self.node);
+        let leads = self.cluster.leaders.get(group) == Some(self.node);
         let work = Work {
             group,
             count: if leads { proposal.bodies().len() } else { 0 },
@@ -431,7 +443,7 @@ fn hash_key(key: &str) -> [u8; 16] {
 
 /// Embeds a checksum in the low bits of a session id. Otherwise a mistyped id, or another principal's, would start a
 /// new session and apply every command again. Forging the checksum affects only the forger.
-fn sealed(caller: &Caller, mut session: SessionId) -> SessionId {
+fn with_checksum(caller: &Caller, mut session: SessionId) -> SessionId {
     let last_bits = u128::from(u32::MAX);
     session.nonce &= !last_bits;
     session.nonce |=

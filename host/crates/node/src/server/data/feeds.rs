@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_driver::events::{Page, Start, FeedError};
+use coracle_driver::events::{FeedError, Page, Start};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::task::Task;
@@ -12,13 +12,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::Wanted;
-use crate::server::data::pulses::{LEADER_SILENCE_TIMEOUT, PULSE_INTERVAL, Pulses};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::data::liveness::{LEADER_SILENCE_TIMEOUT, LivenessProbes, PROBE_INTERVAL};
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The maximum number of event requests in flight to leaders. Further readers queue.
 const MAX_REMOTE: usize = 128;
@@ -29,11 +29,11 @@ const REMOTE_WAIT: Duration = Duration::from_millis(250);
 /// Serves the events of fsms.
 #[derive(Debug)]
 pub(crate) struct Feeds {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     fsms: Arc<Fsms>,
-    pulses: Arc<Pulses>,
+    liveness: Arc<LivenessProbes>,
     remote: Semaphore,
     /// True once the node is stopping and readers should switch to another node.
     closed: watch::Sender<bool>,
@@ -41,7 +41,7 @@ pub(crate) struct Feeds {
 
 /// The parameters of a long poll for a group's events.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reading<'a> {
+pub(crate) struct EventPoll<'a> {
     pub(crate) group: GroupId,
     pub(crate) start: Start,
     pub(crate) topics: &'a [String],
@@ -52,13 +52,13 @@ pub(crate) struct Reading<'a> {
 }
 
 impl Feeds {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             fsms: Arc::clone(&parts.fsms),
-            pulses: Pulses::new(parts),
+            liveness: LivenessProbes::new(parts),
             remote: Semaphore::new(MAX_REMOTE),
             closed: watch::Sender::new(false),
         })
@@ -86,7 +86,7 @@ impl Feeds {
             Start::Now => Start::Index(self.router.confirm(group, false, deadline).await?),
             start => start,
         };
-        let reading = Reading {
+        let reading = EventPoll {
             group,
             start,
             topics: &wanted.topics,
@@ -99,14 +99,14 @@ impl Feeds {
     /// Reads the next page. An empty page asserts that no events occurred, so it requires a known leader.
     pub(crate) async fn read(
         &self,
-        mut reading: Reading<'_>,
+        mut reading: EventPoll<'_>,
         deadline: Instant,
     ) -> Result<Page, Failure> {
         // An index below the base belongs to an earlier fsm of this name, or to the fsm that this one was restored
         // from.
-        let base = || self.known.directory().base_of(reading.group);
+        let base = || self.cluster.directory().base_of(reading.group);
         if matches!(reading.start, Start::Index(index) if index > 0 && index < base()) {
-            return Err(Why::Reset.into());
+            return Err(FailureKind::Reset.into());
         }
         let mut closed = self.closed.subscribe();
         let read = async {
@@ -116,7 +116,7 @@ impl Feeds {
                     Err(failure) if !self.replicas.is_due_to_move(reading.group, &failure) => {
                         return Err(failure);
                     }
-                    _ => Box::pin(self.ask_leader(reading, deadline)).await?,
+                    _ => Box::pin(self.forward_to_leader(reading, deadline)).await?,
                 };
                 if reading.is_served_by(&page) {
                     return Ok(page);
@@ -126,7 +126,7 @@ impl Feeds {
         };
         tokio::select! {
             biased;
-            _ = closed.wait_for(|is_closed| *is_closed) => Err(Why::Stopping.into()),
+            _ = closed.wait_for(|is_closed| *is_closed) => Err(FailureKind::Stopping.into()),
             page = read => page,
         }
     }
@@ -140,7 +140,7 @@ impl Feeds {
         self.replicas.check_leads(request.group)?;
         self.replicas.check_filled(request.group)?;
         let wait = Duration::from_millis(request.wait_ms.into()).min(REMOTE_WAIT);
-        let reading = Reading {
+        let reading = EventPoll {
             group: request.group,
             start: request.start,
             topics: &request.topics,
@@ -148,15 +148,19 @@ impl Feeds {
             until: Instant::now() + wait,
         };
         let page = self.read_here(reading, deadline).await?;
-        page.ok_or(Why::NotHosted.into())
+        page.ok_or(FailureKind::NotHosted.into())
     }
 
-    async fn ask_leader(&self, reading: Reading<'_>, deadline: Instant) -> Result<Page, Failure> {
+    async fn forward_to_leader(
+        &self,
+        reading: EventPoll<'_>,
+        deadline: Instant,
+    ) -> Result<Page, Failure> {
         if !self.router.uses(Feature::Methods, deadline).await? {
-            return Err(Why::NoMethods.into());
+            return Err(FailureKind::NoMethods.into());
         }
         let turn = timeout_at(deadline, self.remote.acquire()).await;
-        let _turn = turn.map_err(|_| Why::Busy)?;
+        let _turn = turn.map_err(|_| FailureKind::Busy)?;
         let wait = reading.until.saturating_duration_since(Instant::now());
         let request = request::Events {
             group: reading.group,
@@ -172,11 +176,11 @@ impl Feeds {
     /// Reads the next page from the local replica. Returns `None` unless the replica is settled and running.
     async fn read_here(
         &self,
-        mut reading: Reading<'_>,
+        mut reading: EventPoll<'_>,
         deadline: Instant,
     ) -> Result<Option<Page>, Failure> {
         let group = reading.group;
-        let Some((mut status, feed)) = self.known.workers.watch(group).zip(self.fsms.feed(group))
+        let Some((mut status, feed)) = self.cluster.workers.watch(group).zip(self.fsms.feed(group))
         else {
             return Ok(None);
         };
@@ -186,10 +190,10 @@ impl Feeds {
             if seen.state != WorkerState::Running || !self.replicas.is_settled(group) {
                 return Ok(None);
             }
-            self.pulses.check(&seen)?;
+            self.liveness.check(&seen)?;
             let until = match feed.read(reading.start, reading.topics) {
                 Ok(page) if reading.is_served_by(&page) => {
-                    self.check_in_touch(group, &page, deadline).await?;
+                    self.check_quorum_contact(group, &page, deadline).await?;
                     return Ok(Some(page));
                 }
                 Ok(page) => {
@@ -201,7 +205,7 @@ impl Feeds {
                     reading.until
                 }
                 Err(FeedError::Asleep) if Instant::now() < deadline => {
-                    let _gone = self.fsms.tell(group, Task::Wake);
+                    let _gone = self.fsms.send(group, Task::Wake);
                     deadline
                 }
                 Err(FeedError::Behind(_) | FeedError::NoMethods) if !is_current => {
@@ -209,10 +213,10 @@ impl Feeds {
                     is_current = true;
                     continue;
                 }
-                Err(unread) => return Err(why(unread, &seen).into()),
+                Err(unread) => return Err(failure_kind(unread, &seen).into()),
             };
             if let Ok(Err(_)) =
-                timeout_at(until.min(Instant::now() + PULSE_INTERVAL), status.changed()).await
+                timeout_at(until.min(Instant::now() + PROBE_INTERVAL), status.changed()).await
             {
                 return Ok(None);
             }
@@ -225,7 +229,7 @@ impl Feeds {
         self.replicas.wait_applied(group, point, deadline).await
     }
 
-    async fn check_in_touch(
+    async fn check_quorum_contact(
         &self,
         group: GroupId,
         page: &Page,
@@ -235,30 +239,30 @@ impl Feeds {
             return Ok(());
         }
         let deadline = deadline.min(Instant::now() + LEADER_SILENCE_TIMEOUT);
-        let look = || match self.known.leaders.get(group) {
+        let look = || match self.cluster.leaders.get(group) {
             Some(_) => Some(true),
             None => self.replicas.is_elsewhere(group).then_some(false),
         };
-        match self.known.changes.wait_for(deadline, look).await {
+        match self.cluster.changes.wait_for(deadline, look).await {
             Some(true) => Ok(()),
-            _ => Err(Why::NoLeader.into()),
+            _ => Err(FailureKind::NoLeader.into()),
         }
     }
 }
 
-impl Reading<'_> {
+impl EventPoll<'_> {
     fn is_served_by(&self, page: &Page) -> bool {
         !page.events.is_empty() || page.stirred > self.stirred || Instant::now() >= self.until
     }
 }
 
-fn why(unread: FeedError, status: &WorkerStatus) -> Why {
+fn failure_kind(unread: FeedError, status: &WorkerStatus) -> FailureKind {
     match unread {
         // An entry that the leader does not have belongs to a different history.
-        FeedError::Reset | FeedError::Behind(_) => Why::Reset,
-        FeedError::Compacted => Why::Compacted,
-        FeedError::NoMethods => Why::NoMethods,
-        FeedError::Asleep => Why::Behind {
+        FeedError::Reset | FeedError::Behind(_) => FailureKind::Reset,
+        FeedError::Compacted => FailureKind::Compacted,
+        FeedError::NoMethods => FailureKind::NoMethods,
+        FeedError::Asleep => FailureKind::Behind {
             index: status.applied,
         },
     }

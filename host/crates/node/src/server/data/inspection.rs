@@ -21,20 +21,20 @@ use tokio::time::Instant;
 use self::error::InspectionError;
 use self::views::{View, Views};
 use crate::api::inspection::{Inspection, Scan, Source, cursor};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::pool::processor_time;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Observed;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::JsonReply;
+use crate::server::rpc::{Failure, FailureKind, request};
 
 #[derive(Debug)]
 pub(crate) struct Inspector {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
@@ -44,9 +44,9 @@ pub(crate) struct Inspector {
 }
 
 impl Inspector {
-    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, throttle: &Arc<Throttle>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
@@ -70,10 +70,10 @@ impl Inspector {
         };
         let request = request::Inspect { group, inspection };
         let here = |request| self.inspect_here(request, deadline);
-        let Observed(json) = match source {
-            Source::View { node, .. } if node == self.known.node => here(request).await?,
+        let JsonReply(json) = match source {
+            Source::View { node, .. } if node == self.cluster.node => here(request).await?,
             Source::View { node, .. } if self.peers.reaches(node) => {
-                self.peers.ask(node, request, deadline).await?
+                self.peers.request(node, request, deadline).await?
             }
             Source::View { node, .. } => return Err(InspectionError::ViewUnreachable(node).into()),
             Source::Latest | Source::NewView => {
@@ -103,7 +103,7 @@ impl Inspector {
         &self,
         request::Inspect { group, inspection }: request::Inspect,
         deadline: Instant,
-    ) -> Result<Observed, Failure> {
+    ) -> Result<JsonReply, Failure> {
         match inspection {
             Inspection::Tables => {
                 let mut view = self.latest(group, deadline).await?;
@@ -118,10 +118,10 @@ impl Inspector {
             Inspection::Rows(scan) => self.scan(group, scan, deadline).await,
             Inspection::Timers { after, limit } => {
                 self.admit_at_leader(group, deadline).await?;
-                let (known, limit) = (Arc::clone(&self.known), usize::from(limit));
+                let (cluster, limit) = (Arc::clone(&self.cluster), usize::from(limit));
                 // The additional timer shows whether another page follows.
                 let list = move |worker: &Worker| {
-                    charged(&known, group, || worker.timers(after, limit + 1))
+                    charged(&cluster, group, || worker.timers(after, limit + 1))
                 };
                 let timers = self.fsms.visit(group, false, list, deadline).await?;
                 let timers = timers.ok_or(InspectionError::NotRunning)?;
@@ -136,7 +136,7 @@ impl Inspector {
         group: GroupId,
         scan: Scan,
         deadline: Instant,
-    ) -> Result<Observed, Failure> {
+    ) -> Result<JsonReply, Failure> {
         let mut view = match scan.source {
             Source::Latest | Source::NewView => self.latest(group, deadline).await?,
             Source::View { id, .. } => {
@@ -146,12 +146,12 @@ impl Inspector {
                 view
             }
         };
-        let (known, views) = (Arc::clone(&self.known), Arc::clone(&self.views));
+        let (cluster, views) = (Arc::clone(&self.cluster), Arc::clone(&self.views));
         let read = move || -> Result<RowPage, InspectionError> {
             let mut page = pages::rows(&mut view.rows, &scan)?;
             page.index = view.index;
             let id = match (scan.source, page.next.is_some()) {
-                (Source::NewView, true) => Some(views.open(&known, view)?),
+                (Source::NewView, true) => Some(views.open(&cluster, view)?),
                 (Source::View { id, .. }, true) => Some(id),
                 (Source::View { id, .. }, false) => {
                     views.finish(id);
@@ -159,7 +159,7 @@ impl Inspector {
                 }
                 (Source::NewView, false) | (Source::Latest, _) => None,
             };
-            page.view = id.map(|id| cursor([known.node.0, id]));
+            page.view = id.map(|id| cursor([cluster.node.0, id]));
             Ok(page)
         };
         self.reply(group, read).await
@@ -187,7 +187,7 @@ impl Inspector {
             log_bytes: None,
         };
         self.throttle.wait(work, deadline).await?;
-        self.known.usage.charge(group, (1, 0));
+        self.cluster.usage.charge(group, (1, 0));
         Ok(())
     }
 
@@ -196,20 +196,20 @@ impl Inspector {
         &self,
         group: GroupId,
         read: impl FnOnce() -> Result<T, InspectionError> + Send + 'static,
-    ) -> Result<Observed, Failure> {
-        let known = Arc::clone(&self.known);
+    ) -> Result<JsonReply, Failure> {
+        let cluster = Arc::clone(&self.cluster);
         let encode = |reply: T| serde_json::to_string(&reply).expect("invariant: a reply encodes");
-        let json = spawn_blocking(move || charged(&known, group, || read().map(encode)));
-        Ok(Observed(json.await.map_err(|_| Why::Stopping)??))
+        let json = spawn_blocking(move || charged(&cluster, group, || read().map(encode)));
+        Ok(JsonReply(json.await.map_err(|_| FailureKind::Stopping)??))
     }
 }
 
 /// Charges the fsm's tenant one unit of fuel for each nanosecond of processor time, as for other work of the host.
-fn charged<T>(known: &Known, group: GroupId, work: impl FnOnce() -> T) -> T {
+fn charged<T>(cluster: &ClusterView, group: GroupId, work: impl FnOnce() -> T) -> T {
     let before = processor_time();
     let result = work();
     let nanos = processor_time().saturating_sub(before).as_nanos();
-    known
+    cluster
         .usage
         .charge(group, (0, u64::try_from(nanos).unwrap_or(u64::MAX)));
     result

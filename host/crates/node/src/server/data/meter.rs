@@ -12,9 +12,9 @@ use coracle_proto::{GroupId, Index};
 use tokio::sync::mpsc;
 
 use crate::metrics::{CallKind, Metrics};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::data::methods::Methods;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::rpc::Failure;
 use crate::server::rpc::reply::RunReply;
 use crate::server::settings::Settings;
@@ -24,16 +24,16 @@ pub(crate) const MAX_UNRECORDED: usize = 4096;
 
 #[derive(Debug)]
 pub(crate) struct Meter {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     methods: Arc<Methods>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
-    slow: mpsc::Sender<Slow>,
+    slow: mpsc::Sender<SlowRequest>,
 }
 
 /// The outcome of a call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct CallOutcome {
     pub(crate) problem: Option<Code>,
     pub(crate) index: Option<Index>,
     pub(crate) replayed: bool,
@@ -41,12 +41,12 @@ pub(crate) struct Ending {
 
 /// The slow commands of one request.
 #[derive(Debug)]
-pub(crate) struct Slow {
+pub(crate) struct SlowRequest {
     pub(crate) group: GroupId,
     pub(crate) method: Option<String>,
     pub(crate) principal: String,
     pub(crate) count: u64,
-    pub(crate) ending: Ending,
+    pub(crate) ending: CallOutcome,
     pub(crate) took: Duration,
     /// Nanoseconds since the Unix epoch.
     pub(crate) time: u64,
@@ -54,26 +54,29 @@ pub(crate) struct Slow {
 
 /// The kind of a request. Only commands carry a principal, because slow queries are not recorded.
 #[derive(Clone, Copy)]
-pub(super) enum Sent<'a> {
+pub(super) enum RequestKind<'a> {
     CommandsBy(&'a str),
     Queries,
 }
 
 /// A request in progress. It is counted even if the client cancels it.
-pub(super) struct Metered<'a> {
+pub(super) struct RequestTimer<'a> {
     meter: &'a Meter,
     group: GroupId,
-    sent: Sent<'a>,
+    sent: RequestKind<'a>,
     /// The calls of the request. Empty once they have been counted.
     bodies: &'a [Bytes],
     began: Instant,
 }
 
 impl Meter {
-    pub(crate) fn new(parts: &Parts, methods: &Arc<Methods>) -> (Arc<Self>, mpsc::Receiver<Slow>) {
+    pub(crate) fn new(
+        parts: &Components,
+        methods: &Arc<Methods>,
+    ) -> (Arc<Self>, mpsc::Receiver<SlowRequest>) {
         let (slow, noticed) = mpsc::channel(MAX_UNRECORDED);
         let meter = Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             methods: Arc::clone(methods),
             settings: Arc::clone(&parts.settings),
             metrics: Arc::clone(&parts.metrics),
@@ -85,10 +88,10 @@ impl Meter {
     pub(super) fn begin<'a>(
         &'a self,
         group: GroupId,
-        sent: Sent<'a>,
+        sent: RequestKind<'a>,
         bodies: &'a [Bytes],
-    ) -> Metered<'a> {
-        Metered {
+    ) -> RequestTimer<'a> {
+        RequestTimer {
             meter: self,
             group,
             sent,
@@ -98,7 +101,7 @@ impl Meter {
     }
 }
 
-impl Metered<'_> {
+impl RequestTimer<'_> {
     /// Records the same failure for all calls.
     pub(super) fn fail(&mut self, failure: &Failure) {
         self.end(repeat(failure.into()));
@@ -106,14 +109,14 @@ impl Metered<'_> {
 
     /// Records the outcomes of the leading calls; the client resends the rest. Adjacent calls with the same method and
     /// outcome are counted together.
-    pub(super) fn end(&mut self, endings: impl IntoIterator<Item = Ending>) {
+    pub(super) fn end(&mut self, endings: impl IntoIterator<Item = CallOutcome>) {
         let (meter, group, took) = (self.meter, self.group, self.began.elapsed());
         let (kind, slow_for) = match self.sent {
-            Sent::CommandsBy(principal) => (
+            RequestKind::CommandsBy(principal) => (
                 CallKind::Command,
                 meter.settings.is_slow(took).then_some(principal),
             ),
-            Sent::Queries => (CallKind::Query, None),
+            RequestKind::Queries => (CallKind::Query, None),
         };
         let schema = meter.methods.last_schema(group);
         let words = std::mem::take(&mut self.bodies)
@@ -138,9 +141,9 @@ impl Metered<'_> {
                 let (method, principal, time) = (
                     method.cloned(),
                     principal.to_owned(),
-                    meter.known.time.now(),
+                    meter.cluster.time.now(),
                 );
-                place.send(Slow {
+                place.send(SlowRequest {
                     group,
                     method,
                     principal,
@@ -154,18 +157,18 @@ impl Metered<'_> {
     }
 }
 
-impl Drop for Metered<'_> {
+impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
         if !self.bodies.is_empty() {
-            self.end(repeat(Ending {
+            self.end(repeat(CallOutcome {
                 problem: Some(Code::OutcomeUnknown),
-                ..Ending::default()
+                ..CallOutcome::default()
             }));
         }
     }
 }
 
-impl Ending {
+impl CallOutcome {
     pub(super) fn ok(index: Index, replayed: bool) -> Self {
         Self {
             problem: None,
@@ -175,7 +178,7 @@ impl Ending {
     }
 }
 
-impl From<&Failure> for Ending {
+impl From<&Failure> for CallOutcome {
     fn from(failure: &Failure) -> Self {
         Self {
             problem: Some(failure.code()),
@@ -185,7 +188,7 @@ impl From<&Failure> for Ending {
     }
 }
 
-impl From<&RunReply> for Ending {
+impl From<&RunReply> for CallOutcome {
     fn from(reply: &RunReply) -> Self {
         match reply {
             RunReply::Ok {

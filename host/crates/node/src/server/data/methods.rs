@@ -12,24 +12,24 @@ use coracle_driver::task::Outcome;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
 use crate::server::rpc::reply::Described;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::time::NANOS_PER_MILLI;
 
 /// The maximum number of cached schemas of remote fsms. A full cache is cleared.
-const MAX_FETCHED: usize = 512;
+const MAX_CACHED_SCHEMAS: usize = 512;
 
 /// How long a fetched schema is used. The directory does not show an upgrade that was undone meanwhile.
-const FETCHED_LIFETIME: Duration = Duration::from_secs(60);
+const SCHEMA_CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// A cached schema, fetched from a leader.
 #[derive(Debug)]
-struct Fetched {
+struct CachedSchema {
     schema: Arc<Schema>,
     /// The value of [`Methods::listed_plugin`] before the fetch.
     plugin: Option<Digest>,
@@ -39,17 +39,17 @@ struct Fetched {
 /// Describes fsms with methods.
 #[derive(Debug)]
 pub(crate) struct Methods {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     fsms: Arc<Fsms>,
-    fetched: Mutex<BTreeMap<GroupId, Fetched>>,
+    fetched: Mutex<BTreeMap<GroupId, CachedSchema>>,
 }
 
 impl Methods {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             fsms: Arc::clone(&parts.fsms),
@@ -65,55 +65,59 @@ impl Methods {
         deadline: Instant,
     ) -> Result<Arc<Schema>, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
-        let status = self.known.workers.get(group);
+        let status = self.cluster.workers.get(group);
         let status = status.filter(|status| !current && status.state == WorkerState::Running);
         let status = status.filter(|_| self.replicas.serves_reads(group));
         if let Some(schema) = status.and_then(|status| status.schema.clone()) {
             return Ok(schema);
         }
         let (plugin, at) = (self.listed_plugin(group), Instant::now());
-        if !current && let Some(schema) = plugin.and_then(|plugin| self.fetched_for(group, plugin)) {
+        if !current
+            && let Some(schema) = plugin.and_then(|plugin| self.cached_schema(group, plugin))
+        {
             return Ok(schema);
         }
         // Boxing keeps this rare path out of the future that every call allocates and copies.
         let described = Box::pin(self.describe(group, deadline)).await?;
-        let schema = serde_json::from_str(&described.schema).map_err(|_| Why::Nonsense)?;
+        let schema = serde_json::from_str(&described.schema).map_err(|_| FailureKind::Nonsense)?;
         let schema = Arc::new(schema);
         if !self.replicas.is_settled(group) {
             let (mut fetched, schema) = (self.fetched(), Arc::clone(&schema));
-            if fetched.len() >= MAX_FETCHED {
+            if fetched.len() >= MAX_CACHED_SCHEMAS {
                 fetched.clear();
             }
-            fetched.insert(group, Fetched { schema, plugin, at });
+            fetched.insert(group, CachedSchema { schema, plugin, at });
         }
         Ok(schema)
     }
 
     /// Returns the fsm's plugin according to the directory, or `None` if the directory lags or an upgrade is planned.
     fn listed_plugin(&self, group: GroupId) -> Option<Digest> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let (_, fsm) = directory.fsm_of(group)?;
         let stays = fsm.planned.is_none_or(|planned| planned == fsm.plugin);
         (stays && self.replicas.keeps_up(GroupId::SYSTEM)).then_some(fsm.plugin)
     }
 
-    fn fetched_for(&self, group: GroupId, plugin: Digest) -> Option<Arc<Schema>> {
+    fn cached_schema(&self, group: GroupId, plugin: Digest) -> Option<Arc<Schema>> {
         let all = self.fetched();
         let fetched = all.get(&group)?;
-        let holds = fetched.plugin == Some(plugin) && fetched.at.elapsed() < FETCHED_LIFETIME;
+        let holds = fetched.plugin == Some(plugin) && fetched.at.elapsed() < SCHEMA_CACHE_TTL;
         holds.then(|| Arc::clone(&fetched.schema))
     }
 
-    fn fetched(&self) -> MutexGuard<'_, BTreeMap<GroupId, Fetched>> {
+    fn fetched(&self) -> MutexGuard<'_, BTreeMap<GroupId, CachedSchema>> {
         self.fetched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the last locally known schema of a group, without contacting a peer.
     pub(crate) fn last_schema(&self, group: GroupId) -> Option<Arc<Schema>> {
-        if let Some(status) = self.known.workers.get(group) {
+        if let Some(status) = self.cluster.workers.get(group) {
             return status.schema.clone();
         }
-        self.fetched().get(&group).map(|cached| Arc::clone(&cached.schema))
+        self.fetched()
+            .get(&group)
+            .map(|cached| Arc::clone(&cached.schema))
     }
 
     pub(crate) async fn timers(&self, fsm: &str, deadline: Instant) -> Result<FsmTimers, Failure> {
@@ -154,7 +158,7 @@ impl Methods {
 
     async fn describe(&self, group: GroupId, deadline: Instant) -> Result<Described, Failure> {
         if !self.router.uses(Feature::Methods, deadline).await? {
-            return Err(Why::NoMethods.into());
+            return Err(FailureKind::NoMethods.into());
         }
         let here = |request| self.describe_here(request, deadline);
         self.router
@@ -170,11 +174,16 @@ impl Methods {
     ) -> Result<Described, Failure> {
         self.replicas.confirm_lead(group, deadline).await?;
         self.replicas.check_filled(group)?;
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
-        let tables = status.tables.clone().ok_or(Why::NoMethods)?;
-        let schema = status.schema.as_deref().ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
+        let tables = status.tables.clone().ok_or(FailureKind::NoMethods)?;
+        let schema = status.schema.as_deref().ok_or(FailureKind::NotHosted)?;
         let schema = serde_json::to_string(schema);
-        let schema = schema.map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
+        let schema =
+            schema.map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
         Ok(Described { schema, tables })
     }
 }

@@ -15,21 +15,21 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::{ApiError, Caller, Message, Queried};
-use crate::server::data::meter::{Ending, Meter, Sent};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::data::meter::{CallOutcome, Meter, RequestKind};
 use crate::server::data::read_rounds::ReadRounds;
 use crate::server::data::throttle::Throttle;
-use crate::server::fsms::{Batch, Found, Fsms};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::fsms::{Batch, Fsms, QueryResult};
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Hints, Why, reply, request};
+use crate::server::rpc::{Failure, FailureKind, Hints, reply, request};
 
 /// The maximum number of queries of a batch forwarded to the leader at once. Each is a separate request, because
 /// replies may be large.
 ///
 /// `minBatchAnswers` in the Go client must be greater, or its queries would queue up behind such batches.
-const FORWARDED_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_FORWARDS: usize = 4;
 
 /// The timeout for a follower to obtain a read index. After it, the query is forwarded to the leader.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,8 +40,8 @@ const STAND_IN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The results of the leading queries of a batch.
 #[derive(Debug)]
-struct Answered {
-    each: Vec<Found>,
+struct BatchResults {
+    each: Vec<QueryResult>,
     consistency: Consistency,
     term: Option<u64>,
     /// The node whose state has answered.
@@ -54,7 +54,7 @@ struct Answered {
 #[derive(Debug)]
 pub(crate) struct Queries {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     fsms: Arc<Fsms>,
@@ -63,15 +63,19 @@ pub(crate) struct Queries {
     rounds: ReadRounds,
 }
 
-fn is_frozen(found: &Found) -> bool {
-    matches!(found, Err(Failure { why: Why::Other { words, .. }, .. }) if words == FROZEN)
+fn is_frozen(found: &QueryResult) -> bool {
+    matches!(found, Err(Failure { why: FailureKind::Other { words, .. }, .. }) if words == FROZEN)
 }
 
 impl Queries {
-    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>, meter: &Arc<Meter>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        throttle: &Arc<Throttle>,
+        meter: &Arc<Meter>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             fsms: Arc::clone(&parts.fsms),
@@ -94,8 +98,8 @@ impl Queries {
         let found = answered
             .each
             .pop()
-            .unwrap_or_else(|| Err(Why::Nonsense.into()));
-        let (index, reply) = found.map_err(|failure| failure.of(fsm, &self.known.hints))?;
+            .unwrap_or_else(|| Err(FailureKind::Nonsense.into()));
+        let (index, reply) = found.map_err(|failure| failure.of(fsm, &self.cluster.hints))?;
         Ok(Queried {
             index,
             reply: reply.into(),
@@ -121,7 +125,7 @@ impl Queries {
             term: answered.term,
             staleness: answered.staleness,
             withheld: false,
-            each: answers(caller, (fsm, &self.known.hints), answered.each)?,
+            each: answers(caller, (fsm, &self.cluster.hints), answered.each)?,
         })
     }
 
@@ -144,17 +148,20 @@ impl Queries {
         (queries, caller): Batch,
         options: QueryOptions,
         deadline: Instant,
-    ) -> Result<Answered, Failure> {
+    ) -> Result<BatchResults, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         let queries = self.throttle.at_once(fsm, queries)?;
-        let mut metered = self.meter.begin(group, Sent::Queries, &queries);
+        let mut metered = self.meter.begin(group, RequestKind::Queries, &queries);
         let batch = (Arc::clone(&queries), caller);
         let answered = self.answer_in(group, batch, options, deadline).await;
         let mut answered = answered.inspect_err(|failure| metered.fail(failure))?;
-        let failures = answered.each.iter_mut().filter_map(|result| result.as_mut().err());
-        failures.for_each(tell_apart);
+        let failures = answered
+            .each
+            .iter_mut()
+            .filter_map(|result| result.as_mut().err());
+        failures.for_each(classify_refusal);
         let failures = answered.each.iter().map(|result| result.as_ref().err());
-        metered.end(failures.map(|failure| failure.map(Ending::from).unwrap_or_default()));
+        metered.end(failures.map(|failure| failure.map(CallOutcome::from).unwrap_or_default()));
         Ok(answered)
     }
 
@@ -164,7 +171,7 @@ impl Queries {
         batch: Batch,
         options: QueryOptions,
         deadline: Instant,
-    ) -> Result<Answered, Failure> {
+    ) -> Result<BatchResults, Failure> {
         match self.answer_here(group, &batch, options, deadline).await {
             // The router retries until a restore has ended, as it does for commands.
             Ok(Some(answered)) if answered.each.iter().any(is_frozen) => {}
@@ -178,7 +185,7 @@ impl Queries {
             }
             _ => deadline,
         };
-        Ok(Box::pin(self.ask_leader(group, batch, options, deadline)).await)
+        Ok(Box::pin(self.forward_to_leader(group, batch, options, deadline)).await)
     }
 
     /// Answers from this node's state. Returns none if the leader has to answer.
@@ -188,32 +195,32 @@ impl Queries {
         batch: &Batch,
         options: QueryOptions,
         deadline: Instant,
-    ) -> Result<Option<Answered>, Failure> {
+    ) -> Result<Option<BatchResults>, Failure> {
         let Some(point) = self.point_here(group, options, deadline).await? else {
             return Ok(None);
         };
         let each = self.run(group, batch.clone(), point, deadline).await?;
         let oldest = each.iter().flatten().map(|(index, _)| *index).min();
         let staleness = match options.consistency {
-            Consistency::Stale => self.known.freshness.age(group, oldest.unwrap_or(0)),
+            Consistency::Stale => self.cluster.freshness.age(group, oldest.unwrap_or(0)),
             _ => Some(Duration::ZERO),
         };
-        Ok(Some(Answered {
+        Ok(Some(BatchResults {
             each,
             consistency: options.consistency,
-            term: self.known.leaders.term(group),
+            term: self.cluster.leaders.term(group),
             node: self.node,
             staleness,
         }))
     }
 
-    async fn ask_leader(
+    async fn forward_to_leader(
         &self,
         group: GroupId,
         (queries, caller): Batch,
         options: QueryOptions,
         deadline: Instant,
-    ) -> Answered {
+    ) -> BatchResults {
         let ask = |at: usize| {
             let query = request::Query {
                 group,
@@ -227,10 +234,10 @@ impl Queries {
                 Ok((queried.index, queried.reply.into()))
             }
         };
-        Answered {
-            each: join_all((0..queries.len().min(FORWARDED_AT_ONCE)).map(ask)).await,
+        BatchResults {
+            each: join_all((0..queries.len().min(MAX_CONCURRENT_FORWARDS)).map(ask)).await,
             consistency: Consistency::Leader,
-            term: self.known.leaders.term(group),
+            term: self.cluster.leaders.term(group),
             node: self.router.last_leader(group).unwrap_or(self.node),
             staleness: Some(Duration::ZERO),
         }
@@ -250,7 +257,7 @@ impl Queries {
             self.rounds.read_index((group, lease), deadline, request)
         };
         let point = match options.consistency {
-            _ if self.known.workers.quarantine(group).is_some() => return Ok(None),
+            _ if self.cluster.workers.quarantine(group).is_some() => return Ok(None),
             _ if !self.replicas.is_settled(group) => return Ok(None),
             Consistency::Stale => Box::pin(self.stale_point(group, options, deadline)).await?,
             _ if !is_follower => confirm(deadline).await?,
@@ -276,10 +283,15 @@ impl Queries {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         let mut min_index = 0;
-        let applied = || self.known.workers.get(group).map_or(0, |status| status.applied);
+        let applied = || {
+            self.cluster
+                .workers
+                .get(group)
+                .map_or(0, |status| status.applied)
+        };
         if let Some(most) = options.max_staleness {
             let fresh = |age: Option<Duration>| age.is_some_and(|age| age <= most);
-            if !fresh(self.known.freshness.age(group, applied())) {
+            if !fresh(self.cluster.freshness.age(group, applied())) {
                 match self.router.confirm(group, false, deadline).await {
                     Ok(point) => {
                         min_index = point;
@@ -288,7 +300,7 @@ impl Queries {
                     Err(failure) => return Err(self.too_stale(group, most, Some(failure))),
                 }
             }
-            if !fresh(self.known.freshness.age(group, applied())) {
+            if !fresh(self.cluster.freshness.age(group, applied())) {
                 return Err(self.too_stale(group, most, None));
             }
         }
@@ -296,10 +308,14 @@ impl Queries {
     }
 
     fn too_stale(&self, group: GroupId, most: Duration, why: Option<Failure>) -> Failure {
-        let applied = self.known.workers.get(group).map_or(0, |status| status.applied);
-        let age = self.known.freshness.age(group, applied);
+        let applied = self
+            .cluster
+            .workers
+            .get(group)
+            .map_or(0, |status| status.applied);
+        let age = self.cluster.freshness.age(group, applied);
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        Why::TooStale {
+        FailureKind::TooStale {
             age: age.map(millis),
             most: millis(most),
             why: why.map(|failure| Box::new(failure.why)),
@@ -321,7 +337,7 @@ impl Queries {
             .await?;
         let batch = ([query.body].into(), query.caller);
         let found = self.run(group, batch, point.max(query.min_index), deadline);
-        let (index, reply) = found.await?.pop().ok_or(Why::Nonsense)??;
+        let (index, reply) = found.await?.pop().ok_or(FailureKind::Nonsense)??;
         let reply = reply.into();
         Ok(reply::Queried { index, reply })
     }
@@ -333,7 +349,7 @@ impl Queries {
         batch: Batch,
         min_index: Index,
         deadline: Instant,
-    ) -> Result<Vec<Found>, Failure> {
+    ) -> Result<Vec<QueryResult>, Failure> {
         let work = Work {
             group,
             count: batch.0.len(),
@@ -347,7 +363,11 @@ impl Queries {
         self.wake(group, deadline).await;
         let mut each = self.fsms.query(group, batch, min_index, deadline).await?;
         // If the replica was removed meanwhile, "not yet" cannot be distinguished from a refusal.
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         if status.schema.is_none() {
             let failures = each.iter_mut().filter_map(|result| result.as_mut().err());
             failures.for_each(|failure| failure.index = None);
@@ -360,9 +380,9 @@ impl Queries {
         let sleeps = |status: &Arc<WorkerStatus>| {
             status.mode == Mode::Asleep && status.state == WorkerState::Running
         };
-        if self.known.workers.get(group).as_ref().is_some_and(sleeps)
-            && let Some(mut status) = self.known.workers.watch(group)
-            && self.fsms.tell(group, Task::Wake).is_none()
+        if self.cluster.workers.get(group).as_ref().is_some_and(sleeps)
+            && let Some(mut status) = self.cluster.workers.watch(group)
+            && self.fsms.send(group, Task::Wake).is_none()
         {
             // If the fsm does not wake, the query reports why.
             let _awake = timeout_at(deadline, status.wait_for(|status| !sleeps(status))).await;
@@ -374,8 +394,8 @@ impl Queries {
 ///
 /// The receiving node does this instead of the leader, because a node of an earlier release would fail the whole batch
 /// for either.
-fn tell_apart(failure: &mut Failure) {
-    let (Why::Refused { reply }, Some(seen)) = (&failure.why, failure.index) else {
+fn classify_refusal(failure: &mut Failure) {
+    let (FailureKind::Refused { reply }, Some(seen)) = (&failure.why, failure.index) else {
         return;
     };
     let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
@@ -383,9 +403,11 @@ fn tell_apart(failure: &mut Failure) {
         // Skip the entry that the query has already seen, or its events would wake the query repeatedly.
         coracle_contract::Ending::NotYet(topic) => Failure {
             index: Some(seen.saturating_add(1)),
-            ..Why::NotYet { topic: text(topic) }.into()
+            ..FailureKind::NotYet { topic: text(topic) }.into()
         },
-        coracle_contract::Ending::BadCall(words) => Why::BadCall { words: text(words) }.into(),
+        coracle_contract::Ending::BadCall(words) => {
+            FailureKind::BadCall { words: text(words) }.into()
+        }
         _ => Failure {
             index: None,
             ..failure.clone()
@@ -397,20 +419,22 @@ fn tell_apart(failure: &mut Failure) {
 fn answers(
     caller: &Caller,
     (fsm, hints): (&str, &Hints),
-    all: Vec<Found>,
+    all: Vec<QueryResult>,
 ) -> Result<Vec<Answer>, Failure> {
     let mut each = Vec::with_capacity(all.len());
     for found in all {
         each.push(match found {
             Ok((index, reply)) => Answer::Ok(index, reply),
             Err(Failure {
-                why: Why::Refused { reply },
+                why: FailureKind::Refused { reply },
                 ..
             }) => Answer::Refused(0, reply.into()),
             Err(failure)
                 if matches!(
                     failure.why,
-                    Why::Failed { .. } | Why::NotYet { .. } | Why::BadCall { .. }
+                    FailureKind::Failed { .. }
+                        | FailureKind::NotYet { .. }
+                        | FailureKind::BadCall { .. }
                 ) =>
             {
                 Answer::Failed(caller.may_see(fsm, failure.of(fsm, hints)).into_problem())

@@ -7,18 +7,18 @@ use coracle_driver::directory::tenant_of;
 use coracle_driver::shares::{Load, Shares, Verdict, Work, batch_limit};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::log_writer::Backlog;
 use crate::server::data::write_queue::{WritePermit, WriteQueue};
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
 /// Admission control for all commands and queries that run on this node.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     fsms: Arc<Fsms>,
     backlog: Arc<Backlog>,
     settings: Arc<Settings>,
@@ -26,13 +26,13 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             fsms: Arc::clone(&parts.fsms),
             backlog: Arc::clone(&parts.backlog),
             settings: Arc::clone(&parts.settings),
-            writes: WriteQueue::new(Arc::clone(&parts.known)),
+            writes: WriteQueue::new(Arc::clone(&parts.cluster)),
         })
     }
 
@@ -42,11 +42,11 @@ impl Throttle {
         work: Work,
         deadline: Instant,
     ) -> Result<Option<WritePermit<'_>>, Failure> {
-        if !Shares::apply_to(&self.known.directory(), work.group) {
+        if !Shares::apply_to(&self.cluster.directory(), work.group) {
             return Ok(None);
         }
         let (usage, patience) = (
-            &self.known.usage,
+            &self.cluster.usage,
             deadline.saturating_duration_since(Instant::now()),
         );
         let claim =
@@ -54,7 +54,7 @@ impl Throttle {
         let permit = match work.log_bytes {
             Some(bytes) => {
                 let admitted = Box::pin(timeout_at(deadline, self.writes.admit(work.group, bytes)));
-                admitted.await.map_err(|_| Why::Busy)?
+                admitted.await.map_err(|_| FailureKind::Busy)?
             }
             None => None,
         };
@@ -66,14 +66,14 @@ impl Throttle {
             match usage.with(|shares, now, directory| shares.poll(now, directory, &claim, load)) {
                 Verdict::Begin => return Ok(permit),
                 Verdict::Wait(pause) => sleep(pause).await,
-                Verdict::Busy => return Err(Why::Busy.into()),
+                Verdict::Busy => return Err(FailureKind::Busy.into()),
             }
         }
     }
 
     /// Returns the prefix of a batch that fits the tenant's batch limit and the command size limit.
     pub(crate) fn at_once(&self, fsm: &str, bodies: Arc<[Bytes]>) -> Result<Arc<[Bytes]>, Failure> {
-        let most = batch_limit(&self.known.directory(), tenant_of(fsm));
+        let most = batch_limit(&self.cluster.directory(), tenant_of(fsm));
         let limit = self.settings.get().limits.command_bytes;
         let sizes = || bodies.iter().map(|body| body.len() as u64);
         match sizes()
@@ -81,7 +81,7 @@ impl Throttle {
             .zip(0..most)
             .count()
         {
-            0 => Err(Why::TooLarge {
+            0 => Err(FailureKind::TooLarge {
                 bytes: sizes().next().unwrap_or(0),
                 limit,
             }

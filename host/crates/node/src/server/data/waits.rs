@@ -14,11 +14,11 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::server::clock::Clock;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::data::feeds::{Feeds, Reading};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 /// The interval at which an fsm's task checks that it still has waiters and a leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const LEADER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Wakes the commands that wait.
 #[derive(Debug)]
 pub(crate) struct Waits {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     feeds: Arc<Feeds>,
     clock: Clock,
@@ -64,9 +64,9 @@ impl Drop for WaiterGuard<'_> {
 }
 
 impl Waits {
-    pub(crate) fn new(parts: &Parts, feeds: &Arc<Feeds>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, feeds: &Arc<Feeds>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             feeds: Arc::clone(feeds),
             clock: Clock::start(),
@@ -93,17 +93,19 @@ impl Waits {
         };
         let woken = self.add(group, id, &topic, since);
         match timeout_at(until, woken).await {
-            Ok(Ok(Err(_))) if self.is_removed(fsm) => Err(Why::NoFsm {
+            Ok(Ok(Err(_))) if self.is_removed(fsm) => Err(FailureKind::NoFsm {
                 name: fsm.to_owned(),
             }
             .into()),
-            Ok(result) => result.unwrap_or(Err(Why::Stopping.into())).map(|()| true),
+            Ok(result) => result
+                .unwrap_or(Err(FailureKind::Stopping.into()))
+                .map(|()| true),
             Err(_) => Ok(false),
         }
     }
 
     fn is_removed(&self, name: &str) -> bool {
-        self.known
+        self.cluster
             .directory()
             .fsm(name)
             .is_none_or(|fsm| fsm.retiring)
@@ -161,7 +163,9 @@ impl Waits {
     /// `None`.
     fn next_read(&self, group: GroupId) -> Option<Option<Read>> {
         let mut by_group = self.by_group();
-        let waiters = by_group.get_mut(&group).filter(|waiters| !waiters.room.is_empty());
+        let waiters = by_group
+            .get_mut(&group)
+            .filter(|waiters| !waiters.room.is_empty());
         let read = waiters.map(|waiters| waiters.room.next_read());
         if read.is_none() {
             by_group.remove(&group);
@@ -187,10 +191,12 @@ impl Waits {
         };
         let deadline = reading.until + LEADER_LOOKUP_TIMEOUT;
         let page = self.feeds.read(reading, deadline).await;
-        if page
-            .as_ref()
-            .is_err_and(|failure| matches!(failure.why, Why::Ended { .. } | Why::NotHosted))
-        {
+        if page.as_ref().is_err_and(|failure| {
+            matches!(
+                failure.why,
+                FailureKind::Ended { .. } | FailureKind::NotHosted
+            )
+        }) {
             // The fsm may have been removed before this node has applied that decision.
             let _stale = self.router.catch_up(Instant::now() + CHECK_INTERVAL).await;
         }
@@ -226,5 +232,5 @@ impl Waiters {
 
 /// Returns true if the failure means that events were missed, possibly including an awaited one.
 fn is_gap(failure: &Failure) -> bool {
-    matches!(failure.why, Why::Reset | Why::Compacted)
+    matches!(failure.why, FailureKind::Reset | FailureKind::Compacted)
 }

@@ -12,11 +12,11 @@ use coracle_proto::GroupId;
 use tokio::sync::{Mutex as FairMutex, Notify, OwnedMutexGuard};
 use tokio::time::timeout;
 
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
 
 #[derive(Debug)]
 pub(super) struct WriteQueue {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     fsms: KeyedLocks<GroupId>,
     tenants: KeyedLocks<Option<String>>,
     finished: Notify,
@@ -30,9 +30,9 @@ pub(crate) struct WritePermit<'a> {
 }
 
 impl WriteQueue {
-    pub(super) fn new(known: Arc<Known>) -> Self {
+    pub(super) fn new(cluster: Arc<ClusterView>) -> Self {
         Self {
-            known,
+            cluster,
             fsms: KeyedLocks(Mutex::default()),
             tenants: KeyedLocks(Mutex::default()),
             finished: Notify::new(),
@@ -46,7 +46,7 @@ impl WriteQueue {
             return None;
         }
         let tenant = self
-            .known
+            .cluster
             .directory()
             .fsm_of(group)
             .map(|(name, _)| tenant_of(name).to_owned());
@@ -54,7 +54,7 @@ impl WriteQueue {
         loop {
             // Registering before the check catches a write that finishes in between.
             let finished = self.finished.notified();
-            let usage = &self.known.usage;
+            let usage = &self.cluster.usage;
             match usage
                 .with(|shares, now, directory| shares.begin_write(now, directory, group, bytes))
             {
@@ -72,7 +72,7 @@ impl WriteQueue {
 
 impl Drop for WritePermit<'_> {
     fn drop(&mut self) {
-        let usage = &self.queue.known.usage;
+        let usage = &self.queue.cluster.usage;
         usage.with(|shares, _, _| shares.finish_write(self.ticket));
         self.queue.finished.notify_waiters();
     }

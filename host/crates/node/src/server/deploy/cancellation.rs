@@ -14,16 +14,16 @@ use coracle_proto::GroupId;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 
 use crate::api::ApiError;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::deploy::group_locks::GroupLocks;
 use crate::server::deploy::lifecycle::Lifecycle;
-use crate::server::deploy::turns::Turns;
 use crate::server::features::Features;
-use crate::server::known::Known;
 use crate::server::operations::outcome::failure_of;
 use crate::server::operations::{Operations, Support};
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Done, Failure, Why, request};
+use crate::server::rpc::{Done, Failure, FailureKind, request};
 
 /// The timeout of a started cancellation, independent of the client's deadline.
 const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(600);
@@ -35,25 +35,25 @@ const HAS_STATE: &str = "it is not waiting for a restore";
 /// Cancels the restores for which new fsms wait.
 #[derive(Debug)]
 pub(crate) struct Cancellations {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     features: Arc<Features>,
-    turns: Arc<Turns>,
+    turns: Arc<GroupLocks>,
     lifecycle: Arc<Lifecycle>,
     operations: Arc<Operations>,
 }
 
 impl Cancellations {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
-        turns: &Arc<Turns>,
+        turns: &Arc<GroupLocks>,
         lifecycle: &Arc<Lifecycle>,
         operations: &Arc<Operations>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
@@ -70,7 +70,7 @@ impl Cancellations {
     ) -> Result<Removed, ApiError> {
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&fsm, deadline).await?;
-        self.check_may_go(group)?;
+        self.check_removable(group)?;
         if let Support::Enabled = self.operations.enable(deadline).await? {
             self.cancel_atomically(group, deadline).await?;
             return Ok(Removed { name: fsm });
@@ -85,7 +85,7 @@ impl Cancellations {
         // If another request has removed the group meanwhile, no leader will answer.
         tokio::select! {
             Ok(()) = self.lifecycle.wait_gone(group, deadline) => {}
-            cancelled = cancelled => cancelled.map_err(|failure| failure.of(&fsm, &self.known.hints))?,
+            cancelled = cancelled => cancelled.map_err(|failure| failure.of(&fsm, &self.cluster.hints))?,
         }
         Ok(Removed { name: fsm })
     }
@@ -106,8 +106,8 @@ impl Cancellations {
     }
 
     /// Checks the preconditions that do not require the fsm's leader.
-    fn check_may_go(&self, group: GroupId) -> Result<(), Failure> {
-        let directory = self.known.directory();
+    fn check_removable(&self, group: GroupId) -> Result<(), Failure> {
+        let directory = self.cluster.directory();
         if !directory.is_for_restore(group) {
             return Err(refusal(HAS_STATE));
         }
@@ -127,16 +127,20 @@ impl Cancellations {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let turn = self.turns.turn(group, deadline).await?;
-        let term = self.known.leaders.term(group);
+        let term = self.cluster.leaders.term(group);
         self.replicas.confirm_lead(group, deadline).await?;
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         let is_retired = status.state == WorkerState::Retired;
-        if !is_retired && !self.known.awaits_restore(&status) {
+        if !is_retired && !self.cluster.awaits_restore(&status) {
             return Err(refusal(HAS_STATE));
         }
         // The turn is a local lock, so it does not exclude a restore by an intervening leader.
-        if self.known.leaders.term(group) != term {
-            return Err(Why::NotLeader.into());
+        if self.cluster.leaders.term(group) != term {
+            return Err(FailureKind::NotLeader.into());
         }
         // Continue even if the client gives up, or the retired fsm would keep its name.
         let this = Arc::clone(self);
@@ -181,7 +185,7 @@ impl Cancellations {
         self.replicas
             .confirm_lead(GroupId::SYSTEM, deadline)
             .await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         // The entry identifies the fsm by name, and a retiring fsm's name may be reused before the entry is applied.
         let Some((name, _)) = directory.fsm_of(group).filter(|entry| !entry.1.retiring) else {
             return Ok(());

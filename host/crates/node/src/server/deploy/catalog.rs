@@ -15,15 +15,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
 use crate::api::{ApiError, Caller};
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::lag::Behind;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::known::lag::Behind;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Staged;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::security::tokenless::Tokenless;
 use crate::signature::{Signature, SignatureError};
 
@@ -31,32 +31,32 @@ use crate::signature::{Signature, SignatureError};
 const STAGING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between two checks for a stalled log while a plugin is staged.
-const STALL_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const STALL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves client requests for plugins.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     features: Arc<Features>,
     tokenless: Arc<Tokenless>,
 }
 
 impl Catalog {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         tokenless: &Arc<Tokenless>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             features: Arc::clone(features),
             tokenless: Arc::clone(tokenless),
         })
@@ -72,15 +72,15 @@ impl Catalog {
         let (size, id) = (bytes.len() as u64, Digest(digest.0));
         if let Some(tenant) = caller.access.scope.tenant() {
             // Check the quota before spending time on compilation.
-            let room = self.known.directory().room_for_plugin(tenant, &id);
-            room.map_err(|full| Failure::from(Why::Directory(full)))?;
+            let room = self.cluster.directory().room_for_plugin(tenant, &id);
+            room.map_err(|full| Failure::from(FailureKind::Directory(full)))?;
         }
-        self.library.check_room(&id, size)?;
-        let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
+        self.artifacts.check_capacity(&id, size)?;
+        let _held = self.artifacts.uses.hold(Attachment::Plugin(id)).await;
         let tenant = caller.access.scope.tenant();
         // Plugins uploaded with a cluster-wide token are available to all tenants.
         let owner = tenant.or(Some(""));
-        let added = self.library.add_plugin(id, bytes, owner).await?;
+        let added = self.artifacts.add_plugin(id, bytes, owner).await?;
         if added.imports_methods() {
             // Older nodes refuse to stage such a plugin, so no fsm can bypass this check.
             self.features
@@ -127,7 +127,7 @@ impl Catalog {
         self.router.record(command, deadline).await?;
         // Read this now, because other uploads may evict the plugin before all nodes have compiled it.
         let info = self.known_plugin(&caller, &id)?;
-        self.library
+        self.artifacts
             .stage_everywhere(id, Some(GroupId::SYSTEM), deadline)
             .await?;
         Ok(info)
@@ -144,12 +144,12 @@ impl Catalog {
         let bad = |e: SignatureError| ApiError::new(Code::BadRequest, e.to_string());
         let signature: Signature = signature.signature.parse().map_err(bad)?;
         signature.verify(&plugin).map_err(bad)?;
-        self.note_signer(caller, digest, signature.signer, deadline)
+        self.record_signer(caller, digest, signature.signer, deadline)
             .await
     }
 
     /// Records a signature that was verified, or that the cluster's admin vouches for.
-    pub(crate) async fn note_signer(
+    pub(crate) async fn record_signer(
         &self,
         caller: Caller,
         digest: DigestHex,
@@ -173,7 +173,7 @@ impl Catalog {
         deadline: Instant,
     ) -> Result<Vec<PluginInfo>, ApiError> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let plugins = directory.plugins.iter();
         let plugins = plugins.filter(|(id, _)| may_use(&caller, &directory, id));
         Ok(plugins
@@ -191,22 +191,22 @@ impl Catalog {
         self.router.catch_up(deadline).await?;
         self.known_plugin(&caller, &id)?;
         let tenant = caller.access.scope.tenant();
-        if tenant.is_some_and(|tenant| !self.known.directory().owns(tenant, &id)) {
+        if tenant.is_some_and(|tenant| !self.cluster.directory().owns(tenant, &id)) {
             let text =
                 format!("plugin {id} is shared by all tenants, who may run it but not download it");
             let hint = "use a token with the role `deploy` on the whole cluster";
             return Err(ApiError::new(Code::Forbidden, text).with_hint(hint));
         }
-        let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
-        Ok(self.library.plugin_file(id).await?)
+        let _held = self.artifacts.uses.hold(Attachment::Plugin(id)).await;
+        Ok(self.artifacts.plugin_file(id).await?)
     }
 
     fn known_plugin(&self, caller: &Caller, id: &Digest) -> Result<PluginInfo, ApiError> {
-        let directory = self.known.directory();
-        let known = directory.plugins.get(id);
-        let known = known.filter(|_| may_use(caller, &directory, id));
-        let known = known.map(|plugin| plugin_info(&directory, id, plugin));
-        known.ok_or_else(|| Failure::from(Why::NoPlugin { plugin: *id }).into())
+        let directory = self.cluster.directory();
+        let found = directory.plugins.get(id);
+        let found = found.filter(|_| may_use(caller, &directory, id));
+        let found = found.map(|plugin| plugin_info(&directory, id, plugin));
+        found.ok_or_else(|| Failure::from(FailureKind::NoPlugin { plugin: *id }).into())
     }
 
     pub(crate) async fn staging(
@@ -216,7 +216,7 @@ impl Catalog {
     ) -> Result<Staging, ApiError> {
         let plugin = Digest(digest.0);
         let mut staging = self.staging_everywhere(plugin).await;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         // Report another tenant's plugin as missing, to hide its existence.
         if directory.plugins.contains_key(&plugin) && !may_use(&caller, &directory, &plugin) {
             for node in staging
@@ -233,14 +233,14 @@ impl Catalog {
     async fn staging_everywhere(self: &Arc<Self>, plugin: Digest) -> Staging {
         let deadline = Instant::now() + STAGING_TIMEOUT;
         let mut asked = JoinSet::new();
-        for node in self.known.nodes.fsm_hosts() {
+        for node in self.cluster.nodes.fsm_hosts() {
             let this = Arc::clone(self);
             asked.spawn(async move {
                 let staged = match node == this.node {
                     true => Ok(this.staged_here(&plugin)),
                     false => {
                         this.peers
-                            .ask(node, request::Staging { plugin }, deadline)
+                            .request(node, request::Staging { plugin }, deadline)
                             .await
                     }
                 };
@@ -259,7 +259,7 @@ impl Catalog {
     }
 
     pub(crate) fn staged_here(&self, plugin: &Digest) -> Staged {
-        let (stage, seconds) = self.library.plugins.stage(plugin);
+        let (stage, seconds) = self.artifacts.plugins.stage(plugin);
         Staged { stage, seconds }
     }
 
@@ -271,19 +271,22 @@ impl Catalog {
     ) -> Result<(), Failure> {
         // Catch up first, or the plugin would be deleted as unknown to the local directory.
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
-        let bytes = directory.plugins.get(&plugin).map_or(0, |plugin| plugin.bytes);
-        self.library.check_room(&plugin, bytes)?;
+        let directory = self.cluster.directory();
+        let bytes = directory
+            .plugins
+            .get(&plugin)
+            .map_or(0, |plugin| plugin.bytes);
+        self.artifacts.check_capacity(&plugin, bytes)?;
         // The requester waits for all nodes, so fail if this node's disk stalls.
         let stalls = async {
-            while !self.known.lag.is_stalled() {
-                tokio::time::sleep(STALL_LOOK_INTERVAL).await;
+            while !self.cluster.lag.is_stalled() {
+                tokio::time::sleep(STALL_POLL_INTERVAL).await;
             }
             Failure::not_applied(Code::Unavailable, Behind::Stalled.to_string())
         };
         let sources = [from];
         tokio::select! {
-            staged = self.library.stage_here(plugin, &sources) => staged.map(drop),
+            staged = self.artifacts.stage_here(plugin, &sources) => staged.map(drop),
             failure = stalls => Err(failure),
         }
     }

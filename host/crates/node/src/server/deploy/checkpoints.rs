@@ -10,33 +10,33 @@ use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 
 use crate::api::ApiError;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::verifier::{Verifier, forced};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Entered;
+use crate::server::rpc::reply::AppliedEntry;
 use crate::server::rpc::{Failure, request};
 
 /// The time reserved before a request's deadline for sending the response.
-const LAST_MOMENT: Duration = Duration::from_millis(100);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
 
 /// How long a worker may wait for disk space for a snapshot. It retries once a second.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
+const DISK_SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Proposes checkpoints at an fsm's leader.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     verifier: Arc<Verifier>,
 }
 
 impl Checkpoints {
-    pub(crate) fn new(parts: &Parts, verifier: &Arc<Verifier>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, verifier: &Arc<Verifier>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             verifier: Arc::clone(verifier),
@@ -60,7 +60,7 @@ impl Checkpoints {
             false => None,
         };
         // The leader of an fsm without images may run an older release, whose checkpoints are all portable.
-        let is_logical = self.known.workers.has_gate(group, Gate::Images) == Some(false);
+        let is_logical = self.cluster.workers.has_gate(group, Gate::Images) == Some(false);
         let router = &self.router;
         let taken = if wanted.export && !is_logical {
             let here = |_| self.export_here(group, deadline);
@@ -74,7 +74,7 @@ impl Checkpoints {
                 .await
         };
         let index = taken
-            .map_err(|failure| failure.of(&name, &self.known.hints))?
+            .map_err(|failure| failure.of(&name, &self.cluster.hints))?
             .reply()
             .index;
         self.wait_saved(group, index, deadline).await;
@@ -93,7 +93,7 @@ impl Checkpoints {
         &self,
         group: GroupId,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.snapshot_here(group, Body::Checkpoint, deadline).await
     }
 
@@ -101,9 +101,9 @@ impl Checkpoints {
         &self,
         group: GroupId,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         // Only nodes that support images can decode an `Export` entry.
-        let entry = match self.known.workers.has_gate(group, Gate::Images) {
+        let entry = match self.cluster.workers.has_gate(group, Gate::Images) {
             Some(true) => Body::Export,
             _ => Body::Checkpoint,
         };
@@ -116,12 +116,13 @@ impl Checkpoints {
         group: GroupId,
         entry: Body,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
-        let waits = |status: Arc<WorkerStatus>| matches!(status.state, WorkerState::WaitingForRoom { .. });
+    ) -> Result<AppliedEntry, Failure> {
+        let waits =
+            |status: Arc<WorkerStatus>| matches!(status.state, WorkerState::WaitingForRoom { .. });
         let lacks_room = async {
-            sleep(ROOM_TIMEOUT).await;
-            while !self.known.workers.get(group).is_some_and(waits) {
-                sleep(ROOM_TIMEOUT).await;
+            sleep(DISK_SPACE_TIMEOUT).await;
+            while !self.cluster.workers.get(group).is_some_and(waits) {
+                sleep(DISK_SPACE_TIMEOUT).await;
             }
         };
         tokio::select! {
@@ -129,7 +130,7 @@ impl Checkpoints {
             () = lacks_room => {
                 let words = format!(
                     "the disk of {} has no room for the snapshot, which is taken once it has: free some space there, or remove an fsm",
-                    self.known.node
+                    self.cluster.node
                 );
                 Err(Failure::not_applied(Code::DiskFull, words).in_doubt())
             }
@@ -139,12 +140,13 @@ impl Checkpoints {
     /// Waits until this node has saved the snapshot too, so that the client can download it here. Returns early if the
     /// replica is lagging or not running.
     async fn wait_saved(&self, group: GroupId, index: Index, deadline: Instant) {
-        let status = self.known.workers.watch(group);
+        let status = self.cluster.workers.watch(group);
         if let Some(mut status) = status {
-            let saved = status
-                .wait_for(|status| status.snapshot_index >= index || status.state != WorkerState::Running);
+            let saved = status.wait_for(|status| {
+                status.snapshot_index >= index || status.state != WorkerState::Running
+            });
             tokio::select! {
-                _ = timeout_at(deadline - LAST_MOMENT, saved) => {}
+                _ = timeout_at(deadline - RESPONSE_MARGIN, saved) => {}
                 () = self.replicas.falls_behind(group) => {}
             }
         }

@@ -15,17 +15,17 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::starts::Starts;
+use super::starts::StartMonitor;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::mover::Mover;
 use crate::server::replicas::{Replicas, halfway};
-use crate::server::rpc::reply::{Created, Observed};
+use crate::server::rpc::reply::{Created, JsonReply};
 use crate::server::rpc::request::CreateFsms;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::settings::Settings;
 
 /// The timeout for asking peers for the last index used under a name.
@@ -41,24 +41,28 @@ pub(super) struct CreationPlan {
 
 #[derive(Debug)]
 pub(crate) struct Creator {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     settings: Arc<Settings>,
     mover: Arc<Mover>,
-    starts: Arc<Starts>,
+    starts: Arc<StartMonitor>,
 }
 
 impl Creator {
-    pub(crate) fn new(parts: &Parts, mover: &Arc<Mover>, starts: &Arc<Starts>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        mover: &Arc<Mover>,
+        starts: &Arc<StartMonitor>,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             settings: Arc::clone(&parts.settings),
             mover: Arc::clone(mover),
             starts: Arc::clone(starts),
@@ -92,12 +96,17 @@ impl Creator {
         let plugin = request.fsm.plugin;
         // Hold the file: other uploads may evict the plugin from the directory, and a delayed entry may then register
         // it again.
-        let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
-        self.library
+        let _held = self.artifacts.uses.hold(Attachment::Plugin(plugin)).await;
+        self.artifacts
             .stage_everywhere(plugin, None, deadline)
             .await?;
         let commands = self.commands(&request, deadline).await?;
-        let mut each = join_all(commands.iter().map(|command| self.propose(command, deadline))).await;
+        let mut each = join_all(
+            commands
+                .iter()
+                .map(|command| self.propose(command, deadline)),
+        )
+        .await;
         if !request.for_restore {
             self.starts.settle(&mut each, deadline).await;
         }
@@ -113,12 +122,12 @@ impl Creator {
         &self,
         request::PlanCreation(request): request::PlanCreation,
         deadline: Instant,
-    ) -> Result<Observed, Failure> {
+    ) -> Result<JsonReply, Failure> {
         self.check(&request, deadline).await?;
         let (name, plugin, directory) = (
             &request.fsm.name,
             request.fsm.plugin,
-            self.known.directory(),
+            self.cluster.directory(),
         );
         if directory.fsm(name).is_some() {
             let words = format!("fsm {name} exists already: see `coracle fsm show {name}`");
@@ -126,8 +135,8 @@ impl Creator {
         }
         directory
             .check_signed(name, plugin)
-            .map_err(Why::Directory)?;
-        self.library
+            .map_err(FailureKind::Directory)?;
+        self.artifacts
             .stage_everywhere(plugin, None, deadline)
             .await?;
         let (nodes, replicas, base) = match self.commands(&request, deadline).await?.pop() {
@@ -138,9 +147,9 @@ impl Creator {
                 ..
             }) => (fsm.nodes, Some(replicas), base),
             Some(DirectoryCommand::CreateFsmForRestore { fsm, base }) => (fsm.nodes, None, base),
-            _ => return Err(Why::Directory(Refusal::Malformed).into()),
+            _ => return Err(FailureKind::Directory(Refusal::Malformed).into()),
         };
-        Ok(Observed(
+        Ok(JsonReply(
             serde_json::json!(CreationPlan {
                 nodes,
                 replicas,
@@ -159,17 +168,17 @@ impl Creator {
         let Some(named) = &wanted.nodes else {
             return Some((Placement::All, voters));
         };
-        let (directory, mut nodes) = (self.known.directory(), self.known.nodes.fsm_hosts());
+        let (directory, mut nodes) = (self.cluster.directory(), self.cluster.nodes.fsm_hosts());
         nodes.retain(|node| {
             named.contains(&node.0) && directory.members.check_staying(*node).is_ok()
         });
         nodes.sort_unstable();
         voters.retain(|node| nodes.contains(node));
-        let is_up = |node: &NodeId| *node == self.known.node || self.peers.reaches(*node);
+        let is_up = |node: &NodeId| *node == self.cluster.node || self.peers.reaches(*node);
         if nodes.len() != named.len() || voters.is_empty() || !voters.iter().all(is_up) {
             return None;
         }
-        let zones = self.inbox.look(|node| node.zones().clone()).await?;
+        let zones = self.inbox.inspect(|node| node.zones().clone()).await?;
         let configuration = Configuration::initial(voters.iter().copied());
         (!zones.are_awaited() || zones.are_spanned(&configuration, |_| true))
             .then_some((Placement::Nodes(nodes), voters))
@@ -182,8 +191,10 @@ impl Creator {
         if request.more.len() >= MAX_CREATED_FSMS
             || request.names().any(|name| tenant_of(name) != tenant)
         {
-            let words = format!("a batch may contain at most {MAX_CREATED_FSMS} fsms, which must belong to the \
-                 same tenant");
+            let words = format!(
+                "a batch may contain at most {MAX_CREATED_FSMS} fsms, which must belong to the \
+                 same tenant"
+            );
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
         let allowed = self.settings.file.check_limits(&fsm.limits, None);
@@ -196,15 +207,15 @@ impl Creator {
             .await?;
         // A plugin that was uploaded a moment ago may not have arrived in this node's copy of the directory.
         self.replicas.wait_applied(system, point, deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         if !directory.may_use(tenant, &plugin) {
-            return Err(Why::NoPlugin { plugin }.into());
+            return Err(FailureKind::NoPlugin { plugin }.into());
         }
-        self.known.usage.check(tenant)?;
+        self.cluster.usage.check(tenant)?;
         if request.names().all(|name| directory.fsm(name).is_none()) {
             directory
-                .check_room(&new_fsm(fsm, &fsm.name, Vec::new()))
-                .map_err(Why::Directory)?;
+                .check_capacity(&new_fsm(fsm, &fsm.name, Vec::new()))
+                .map_err(FailureKind::Directory)?;
         }
         Ok(())
     }
@@ -216,7 +227,7 @@ impl Creator {
         request: &CreateFsms,
         deadline: Instant,
     ) -> Result<Vec<DirectoryCommand>, Failure> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let rule = directory.placement.of(tenant_of(&request.fsm.name));
         let asked = request.replicas.map(|count| match request.for_restore {
             true => count.max(*rule.bounds().start()).min(*rule.bounds().end()),
@@ -264,9 +275,9 @@ impl Creator {
         let chosen = self.mover.choose(names, count).await?;
         let zones = self
             .inbox
-            .look(|node| node.zones().clone())
+            .inspect(|node| node.zones().clone())
             .await
-            .ok_or(Why::Stopping)?;
+            .ok_or(FailureKind::Stopping)?;
         let spans = |nodes: &Vec<NodeId>| {
             zones.are_spanned(&Configuration::initial(nodes.iter().copied()), |_| true)
         };
@@ -309,8 +320,8 @@ impl Creator {
             return vec![0; names.len()];
         }
         let deadline = halfway(deadline).min(Instant::now() + LAST_INDEX_TIMEOUT);
-        let mut others = self.known.nodes.fsm_hosts();
-        others.retain(|node| *node != self.known.node && self.peers.reaches(*node));
+        let mut others = self.cluster.nodes.fsm_hosts();
+        others.retain(|node| *node != self.cluster.node && self.peers.reaches(*node));
         let asked = others
             .into_iter()
             .map(|node| self.last_indexes_at(node, names, deadline));
@@ -331,27 +342,29 @@ impl Creator {
     ) -> Option<Vec<Index>> {
         if let [name] = names {
             let request = request::LastIndex { name: name.clone() };
-            return Some(vec![self.peers.ask(node, request, deadline).await.ok()??]);
+            return Some(vec![
+                self.peers.request(node, request, deadline).await.ok()??,
+            ]);
         }
         let request = request::LastIndexes {
             names: names.to_vec(),
         };
-        let Observed(json) = self.peers.ask(node, request, deadline).await.ok()?;
+        let JsonReply(json) = self.peers.request(node, request, deadline).await.ok()?;
         serde_json::from_str(&json).ok()
     }
 
     pub(crate) fn last_indexes_here(&self, names: &[String]) -> Vec<Index> {
         names
             .iter()
-            .map(|name| self.library.removed_fsms.last_index(name))
+            .map(|name| self.artifacts.removed_fsms.last_index(name))
             .collect()
     }
 
     /// Returns the cluster's voters. Learners and witnesses are added once the group has a leader.
     fn first_voters(&self) -> Vec<NodeId> {
-        let voters = self.known.directory().members.with_role(NodeRole::Voter);
+        let voters = self.cluster.directory().members.with_role(NodeRole::Voter);
         if voters.is_empty() {
-            return self.known.nodes.founders().to_vec();
+            return self.cluster.nodes.founders().to_vec();
         }
         voters.into_iter().collect()
     }

@@ -56,7 +56,8 @@ fn changed(old: &Declarations, new: &Declarations) -> Vec<MethodChange> {
         let (before, after) = (old.get(name), new.get(name));
         let mut change = MethodChange::default();
         change.name.clone_from(name);
-        [change.before, change.after] = [before, after].map(|declaration| Some(declaration?.shown.clone()));
+        [change.before, change.after] =
+            [before, after].map(|declaration| Some(declaration?.shown.clone()));
         (before.map(|old| &old.compared) != after.map(|new| &new.compared)).then_some(change)
     };
     names.into_iter().filter_map(change).collect()
@@ -84,15 +85,20 @@ mod tests {
     #[test]
     fn a_changed_type_is_shown_by_its_field_and_by_what_uses_it() {
         let (old, new) = (schema("integer", "integer"), schema("string", "number"));
-        let line = |change: MethodChange| format!("{} => {}", change.before.unwrap(), change.after.unwrap());
-        let found =
-            changes(Some(&old), Some(&new)).map(|changes| Vec::from_iter(changes.into_iter().map(line)));
+        let line = |change: MethodChange| {
+            format!("{} => {}", change.before.unwrap(), change.after.unwrap())
+        };
+        let found = changes(Some(&old), Some(&new))
+            .map(|changes| Vec::from_iter(changes.into_iter().map(line)));
         let wanted = [
             ["query last() -> Order => query last() -> Order"],
             ["total: integer => total: number"],
             ["Order.id: integer => Order.id: string"],
         ];
         assert_eq!(found, wanted);
-        assert_eq!(changes(None, Some(&new)).map(|changes| changes.len()), [2, 1, 2]);
+        assert_eq!(
+            changes(None, Some(&new)).map(|changes| changes.len()),
+            [2, 1, 2]
+        );
     }
 }

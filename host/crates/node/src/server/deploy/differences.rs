@@ -2,7 +2,9 @@
 
 use coracle_client::{Differences, OtherAnswer, OtherValue, Replayed};
 use coracle_contract::{Message, printable};
-use coracle_driver::fsm::{Comparison, ValueDifference, Difference, FinalDifferences, DifferenceSummary, TimerState};
+use coracle_driver::fsm::{
+    Comparison, Difference, DifferenceSummary, FinalDifferences, TimerState, ValueDifference,
+};
 use coracle_driver::task::Outcome;
 use coracle_proto::Index;
 
@@ -22,41 +24,51 @@ pub(super) fn replayed(
     (shown.commands, shown.left_out) = (found.commands, found.left_out);
     shown.differences = found.differences;
     shown.examples = found.examples.iter().map(answer).collect();
-    shown.fired_timers = Some(listed(
+    shown.fired_timers = Some(list_differences(
         &found.timers,
-        |difference| (Some(difference.at.0), short(&difference.at.1)),
+        |difference| (Some(difference.at.0), preview(&difference.at.1)),
         |result| outcome(Some(result)),
     ));
-    shown.pending_timers = Some(listed(&ends.timers, |difference| (None, short(&difference.at)), timer));
-    shown.events = Some(listed(
+    shown.pending_timers = Some(list_differences(
+        &ends.timers,
+        |difference| (None, preview(&difference.at)),
+        timer,
+    ));
+    shown.events = Some(list_differences(
         &found.events,
         |difference| {
             let event = difference.was.as_ref().or(difference.would_be.as_ref());
             (
                 Some(difference.at),
-                event.map(|event| short(&event.0)).unwrap_or_default(),
+                event.map(|event| preview(&event.0)).unwrap_or_default(),
             )
         },
-        |(topic, data)| format!("{} {}", short(topic), short(data)),
+        |(topic, data)| format!("{} {}", preview(topic), preview(data)),
     ));
     let link = |difference: &ValueDifference<Index, Message>| {
         let sent = difference.was.as_ref().or(difference.would_be.as_ref());
         (
             Some(difference.at),
-            sent.map(|message| short(&message.link)).unwrap_or_default(),
+            sent.map(|message| preview(&message.link))
+                .unwrap_or_default(),
         )
     };
-    shown.sends = Some(listed(&found.sends, link, message)).filter(|sends| sends.count > 0);
+    shown.sends =
+        Some(list_differences(&found.sends, link, message)).filter(|sends| sends.count > 0);
     shown.deliveries = Some(found.deliveries).filter(|count| *count > 0);
     match ends.state {
         Ok(state) => shown.state = Some(values(&state)),
-        Err(why) => shown.no_state = Some(short(why)),
+        Err(why) => shown.no_state = Some(preview(why)),
     }
     shown
 }
 
 pub(super) fn values(found: &DifferenceSummary<String, String>) -> Differences {
-    listed(found, |difference| (None, difference.at.clone()), String::clone)
+    list_differences(
+        found,
+        |difference| (None, difference.at.clone()),
+        String::clone,
+    )
 }
 
 /// Describes each kind of difference that a rollback by replay would cause, other than changed answers.
@@ -91,8 +103,12 @@ pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
         .map(|count| format!("outcomes of messages received would differ: {count}"));
     let all = Vec::from_iter(sends.chain(deliveries)).join("; ");
     let hint = "`coracle fsm history` shows whether a rollback with `--code` is available";
-    (!all.is_empty()).then(|| format!("{all}; other fsms or webhooks may already have acted on the originals; \
-         {hint}"))
+    (!all.is_empty()).then(|| {
+        format!(
+            "{all}; other fsms or webhooks may already have acted on the originals; \
+         {hint}"
+        )
+    })
 }
 
 pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {
@@ -100,7 +116,7 @@ pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {
     Some(format!("{what} would differ: {count}, such as `{first}`"))
 }
 
-fn listed<Place, Value>(
+fn list_differences<Place, Value>(
     found: &DifferenceSummary<Place, Value>,
     place: impl Fn(&ValueDifference<Place, Value>) -> (Option<Index>, String),
     value: impl Fn(&Value) -> String,
@@ -120,13 +136,17 @@ fn listed<Place, Value>(
 
 fn message(message: &Message) -> String {
     let callback = message.callback.as_ref().map(|callback| {
-        let when = if callback.takes_success { "then" } else { "bounced" };
-        format!(" {when} {}", short(&callback.command))
+        let when = if callback.takes_success {
+            "then"
+        } else {
+            "bounced"
+        };
+        format!(" {when} {}", preview(&callback.command))
     });
     format!(
         "{} {}{}",
-        short(&message.link),
-        short(&message.command),
+        preview(&message.link),
+        preview(&message.command),
         callback.unwrap_or_default()
     )
 }
@@ -141,7 +161,7 @@ fn timer(state: &TimerState) -> String {
 
 fn answer(difference: &Difference) -> OtherAnswer {
     let mut shown = OtherAnswer::default();
-    (shown.index, shown.command) = (difference.index, short(&difference.command));
+    (shown.index, shown.command) = (difference.index, preview(&difference.command));
     shown.was = outcome(Some(&difference.was));
     shown.would_be = outcome(difference.would_be.as_ref());
     shown
@@ -149,17 +169,17 @@ fn answer(difference: &Difference) -> OtherAnswer {
 
 fn outcome(outcome: Option<&Outcome>) -> String {
     match outcome {
-        Some(Outcome::Ok(reply)) => format!("ok: {}", short(reply)),
-        Some(Outcome::Refused(reply)) => format!("refused: {}", short(reply)),
-        Some(Outcome::NotYet(topic)) => format!("not-yet: {}", short(topic)),
-        Some(Outcome::BadCall(words)) => format!("bad-call: {}", short(words)),
+        Some(Outcome::Ok(reply)) => format!("ok: {}", preview(reply)),
+        Some(Outcome::Refused(reply)) => format!("refused: {}", preview(reply)),
+        Some(Outcome::NotYet(topic)) => format!("not-yet: {}", preview(topic)),
+        Some(Outcome::BadCall(words)) => format!("bad-call: {}", preview(words)),
         Some(Outcome::Failed(class)) => class.to_string(),
         _ => "not applied".to_owned(),
     }
 }
 
 /// Truncates untrusted bytes and converts them to printable text.
-pub(super) fn short(bytes: impl AsRef<[u8]>) -> String {
+pub(super) fn preview(bytes: impl AsRef<[u8]>) -> String {
     let bytes = bytes.as_ref();
     let (first, rest) = bytes.split_at(bytes.len().min(MAX_TEXT_BYTES));
     let more = if rest.is_empty() { "" } else { "..." };

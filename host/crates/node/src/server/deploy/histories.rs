@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
 use crate::api::Caller;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
 use crate::server::replicas::halfway;
 use crate::server::router::Router;
@@ -26,7 +26,7 @@ use crate::server::settings::Settings;
 use crate::server::time::NANOS_PER_MILLI;
 
 /// The timeout for asking peers whether they retain a state. The history is shown even if they do not reply.
-const KEEPERS_TIMEOUT: Duration = Duration::from_secs(2);
+const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason shown for a rollback option that has not been tested.
 const UNTRIED: &str = "the dry run timed out or no node could run it; `coracle fsm rollback` performs its own dry \
@@ -41,19 +41,19 @@ impl From<RollbackUnavailable> for Failure {
 /// Reads the histories of fsms.
 #[derive(Debug)]
 pub(crate) struct Histories {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     settings: Arc<Settings>,
     peers: Arc<Peers>,
 }
 
 impl Histories {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             settings: Arc::clone(&parts.settings),
             peers: Arc::clone(&parts.peers),
         })
@@ -67,7 +67,7 @@ impl Histories {
         deadline: Instant,
     ) -> Result<FsmHistory, Failure> {
         let group = self.router.group_of(&fsm, deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let history = directory.histories.get(group).cloned().unwrap_or_default();
         let may_deploy = caller.access.allows(Role::Deploy, &Scope::Fsm(fsm.clone()));
         let mut shown = FsmHistory::default();
@@ -77,8 +77,8 @@ impl Histories {
             .iter()
             .map(|revision| change(&directory, revision, may_deploy))
             .collect();
-        let [code, mut replay] =
-            [Way::Code, Way::Replay].map(|way| undoable(&directory, group, way_of(way), None).err());
+        let [code, mut replay] = [Way::Code, Way::Replay]
+            .map(|way| undoable(&directory, group, way_of(way), None).err());
         if let Some((upgrade, kept)) = history.upgrade().zip(history.kept) {
             let (state, limits) = (
                 shown.kept.insert(KeptState::default()),
@@ -88,8 +88,11 @@ impl Histories {
             state.until_ms = (upgrade.time / NANOS_PER_MILLI).saturating_add(limits.rollback_ms);
             (state.bytes, state.max_bytes) = (kept.bytes, limits.rollback_bytes);
             if replay.is_none() {
-                state.nodes = self.keepers(group, upgrade.index, deadline).await;
-                replay = state.nodes.is_empty().then_some(RollbackUnavailable::Nowhere);
+                state.nodes = self.holders(group, upgrade.index, deadline).await;
+                replay = state
+                    .nodes
+                    .is_empty()
+                    .then_some(RollbackUnavailable::Nowhere);
             }
         }
         let ways = [(Way::Code, code), (Way::Replay, replay)];
@@ -103,33 +106,34 @@ impl Histories {
     }
 
     /// Returns the nodes that can replay from this upgrade, in ascending order.
-    pub(super) async fn keepers(
+    pub(super) async fn holders(
         &self,
         group: GroupId,
         upgrade: Index,
         deadline: Instant,
     ) -> Vec<u64> {
-        let (own, deadline, mut asked) = (self.known.node, soon(deadline), JoinSet::new());
-        for node in self.known.nodes.fsm_hosts() {
+        let (own, deadline, mut asked) =
+            (self.cluster.node, short_deadline(deadline), JoinSet::new());
+        for node in self.cluster.nodes.fsm_hosts() {
             if node != own && self.peers.reaches(node) {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {
                     let answer = peers
-                        .ask(node, request::Keeps { group, upgrade }, deadline)
+                        .request(node, request::Keeps { group, upgrade }, deadline)
                         .await;
                     answer.ok().flatten().map(|_| node.0)
                 });
             }
         }
         let mut nodes: Vec<_> = asked.join_all().await.into_iter().flatten().collect();
-        nodes.extend(self.library.kept.get(group, upgrade).map(|_| own.0));
+        nodes.extend(self.artifacts.kept.get(group, upgrade).map(|_| own.0));
         nodes.sort_unstable();
         nodes
     }
 }
 
-fn soon(deadline: Instant) -> Instant {
-    halfway(deadline).min(Instant::now() + KEEPERS_TIMEOUT)
+fn short_deadline(deadline: Instant) -> Instant {
+    halfway(deadline).min(Instant::now() + HOLDERS_TIMEOUT)
 }
 
 /// Converts a rollback option to the driver's type.

@@ -23,18 +23,18 @@ use tokio::time::Instant;
 
 use crate::api::{ApiError, Caller};
 use crate::config::new_fsm_limits;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::creation::Creator;
 use crate::server::features::Features;
-use crate::server::known::Known;
 use crate::server::links::reader::{LinkReader, after_closing, check_removed};
 use crate::server::operations::{Operations, Support};
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::Placements;
 use crate::server::replicas::{Replicas, halfway, state_of};
 use crate::server::router::Router;
 use crate::server::rpc::reply::Created;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::settings::Settings;
 
 /// The timeout for confirming that the local replica is current. After it, the directory's information is used.
@@ -50,7 +50,7 @@ fn with_few_timers() -> Limits {
 
 /// Returns true if `given` looks like the limits of a snapshot or backup. Those omit `timer_bytes` if it equals that of
 /// [`Limits::default`].
-fn are_saved(given: &BTreeMap<String, u64>) -> bool {
+fn are_saved_limits(given: &BTreeMap<String, u64>) -> bool {
     let always_stored = Vec::<u64>::from(Limits::default()).len();
     let mut limits = Limits::default().by_name().take(always_stored);
     limits.all(|(name, _)| given.contains_key(name))
@@ -59,7 +59,7 @@ fn are_saved(given: &BTreeMap<String, u64>) -> bool {
 /// Manages fsms from creation to removal.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     placements: Arc<Placements>,
     replicas: Arc<Replicas>,
@@ -73,7 +73,7 @@ pub(crate) struct Lifecycle {
 
 impl Lifecycle {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         placements: &Arc<Placements>,
         creator: &Arc<Creator>,
@@ -81,7 +81,7 @@ impl Lifecycle {
         operations: &Arc<Operations>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             placements: Arc::clone(placements),
             replicas: Arc::clone(&parts.replicas),
@@ -119,10 +119,10 @@ impl Lifecycle {
         };
         let group = created
             .and_then(Created::only)
-            .map_err(|failure| failure.of(&name, &self.known.hints))?;
+            .map_err(|failure| failure.of(&name, &self.cluster.hints))?;
         // The creation has succeeded, even if this node has not caught up.
         self.wait_hosted(group, halfway(deadline)).await;
-        Ok(match self.known.directory().fsm_of(group) {
+        Ok(match self.cluster.directory().fsm_of(group) {
             Some((_, fsm)) => self.fsm_info(&name, fsm, true),
             None => FsmInfo {
                 name,
@@ -152,10 +152,13 @@ impl Lifecycle {
         };
         let mut all = FsmsCreated::default();
         for name in names {
-            match each.next().unwrap_or_else(|| Err(Why::Nonsense.into())) {
+            match each
+                .next()
+                .unwrap_or_else(|| Err(FailureKind::Nonsense.into()))
+            {
                 Ok(group) => all.created.extend([(name, group.0)]),
                 Err(failure) => {
-                    let error = failure.of(&name, &self.known.hints);
+                    let error = failure.of(&name, &self.cluster.hints);
                     all.failed.insert(name, error.problem().clone());
                 }
             }
@@ -179,7 +182,7 @@ impl Lifecycle {
             self.router.catch_up(deadline).await?;
             if names
                 .iter()
-                .any(|name| self.known.directory().fsm(name).is_none())
+                .any(|name| self.cluster.directory().fsm(name).is_none())
             {
                 self.placements.check_count(name, count)?;
             }
@@ -192,13 +195,15 @@ impl Lifecycle {
         ];
         let first = names
             .iter()
-            .find_map(|name| Some(self.known.directory().fsm(name)?.limits));
+            .find_map(|name| Some(self.cluster.directory().fsm(name)?.limits));
         Ok(request::CreateFsms {
             fsm: request::CreateFsm {
                 name: name.clone(),
                 plugin: Digest(spec.plugin.0),
                 config: spec.config.clone(),
-                limits: first.filter(|limits| possible.contains(limits)).unwrap_or(usual),
+                limits: first
+                    .filter(|limits| possible.contains(limits))
+                    .unwrap_or(usual),
             },
             more: more.to_vec(),
             replicas: options.replicas,
@@ -224,13 +229,15 @@ impl Lifecycle {
         if tenant_of(name) != DEFAULT_TENANT {
             self.router.catch_up(deadline).await?;
         }
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let quotas = directory.tenants.get(tenant_of(name));
         let has_quota = quotas.is_some_and(|quotas| quotas.contains_key(&Quota::MemoryBytes));
-        Ok(match !has_timers || has_quota || are_saved(&spec.limits) {
-            true => with_few_timers(),
-            false => new_fsm_limits(),
-        })
+        Ok(
+            match !has_timers || has_quota || are_saved_limits(&spec.limits) {
+                true => with_few_timers(),
+                false => new_fsm_limits(),
+            },
+        )
     }
 
     /// Enables the features that a creation needs.
@@ -273,11 +280,15 @@ impl Lifecycle {
             (false, 0) => router.change(fsm, deadline, here).await,
             (false, _) => {
                 let request = request::CreateFsmAbove { fsm, base };
-                router.change(request, deadline, |request| here(request.fsm)).await
+                router
+                    .change(request, deadline, |request| here(request.fsm))
+                    .await
             }
             (true, _) => {
                 let request = request::CreateFsmForRestore { fsm, base };
-                router.change(request, deadline, |request| here(request.fsm)).await
+                router
+                    .change(request, deadline, |request| here(request.fsm))
+                    .await
             }
         };
         Ok(Created(vec![Ok(done?.reply())]))
@@ -286,19 +297,19 @@ impl Lifecycle {
     /// Waits until this node serves a group that was just created, unless it runs elsewhere.
     async fn wait_hosted(&self, group: GroupId, deadline: Instant) {
         let is_elsewhere = || {
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             let fsm = directory.fsm_of(group);
-            fsm.is_some_and(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
+            fsm.is_some_and(|(_, fsm)| self.cluster.is_elsewhere(&directory, fsm))
         };
-        let serves = || match self.known.workers.get(group) {
-            Some(_) if self.known.directory().is_for_restore(group) => {
-                self.known.leaders.get(group).map(drop)
+        let serves = || match self.cluster.workers.get(group) {
+            Some(_) if self.cluster.directory().is_for_restore(group) => {
+                self.cluster.leaders.get(group).map(drop)
             }
             Some(status) => (status.state != WorkerState::Starting).then_some(()),
             None => is_elsewhere().then_some(()),
         };
         if self.router.catch_up(deadline).await.is_ok() {
-            self.known.changes.wait_for(deadline, serves).await;
+            self.cluster.changes.wait_for(deadline, serves).await;
         }
     }
 
@@ -311,7 +322,7 @@ impl Lifecycle {
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
         let lost = self.lost_nodes().await;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let is_lost = directory
             .fsm_of(group)
             .is_some_and(|(_, fsm)| directory.has_lost_majority(fsm, |node| lost.contains(&node)));
@@ -341,7 +352,7 @@ impl Lifecycle {
 
     /// Whether the directory has decided the removal of a group.
     pub(super) fn is_removed(&self, group: GroupId) -> bool {
-        self.known
+        self.cluster
             .directory()
             .fsm_of(group)
             .is_none_or(|(_, fsm)| fsm.retiring)
@@ -355,7 +366,7 @@ impl Lifecycle {
         group: GroupId,
         deadline: Instant,
     ) -> Result<Removed, ApiError> {
-        if self.known.directory().uses(Feature::Operations) {
+        if self.cluster.directory().uses(Feature::Operations) {
             let retire = DirectoryCommand::Operation(OperationStep::Retire { group });
             self.router.record(retire, deadline).await?;
         } else {
@@ -385,7 +396,7 @@ impl Lifecycle {
     /// Whether a committed operation waits for an fsm that applies nothing. Such a lock never expires.
     async fn blocks_committed_operation(&self, group: GroupId, deadline: Instant) -> bool {
         let is_awaited = || {
-            self.known
+            self.cluster
                 .directory()
                 .lock_of(group)
                 .is_some_and(|operation| {
@@ -423,14 +434,14 @@ impl Lifecycle {
     /// Waits until the group's name is free and its local replica has stopped.
     pub(super) async fn wait_gone(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let is_gone = || {
-            let listed = self.known.directory().fsm_of(group).is_some();
-            (!listed && self.known.workers.get(group).is_none()).then_some(())
+            let listed = self.cluster.directory().fsm_of(group).is_some();
+            (!listed && self.cluster.workers.get(group).is_none()).then_some(())
         };
-        let gone = self.known.changes.wait_for(deadline, is_gone).await;
-        Ok(gone.ok_or(Why::Unfinished)?)
+        let gone = self.cluster.changes.wait_for(deadline, is_gone).await;
+        Ok(gone.ok_or(FailureKind::Unfinished)?)
     }
 
-    /// Retires an fsm in the directory; the stewards do the rest. This node must lead group 0.
+    /// Retires an fsm in the directory; the reconcilers do the rest. This node must lead group 0.
     pub(crate) async fn remove_here(
         &self,
         request::RemoveFsm { name }: request::RemoveFsm,
@@ -449,7 +460,7 @@ impl Lifecycle {
         deadline: Instant,
     ) -> Result<Vec<FsmInfo>, ApiError> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let may_read = |name: &str| {
             let place = Scope::Fsm(name.to_owned());
             caller.access.allows(Role::Read, &place)
@@ -457,7 +468,11 @@ impl Lifecycle {
         let fsms = directory.fsms.iter().filter(|(name, _)| may_read(name));
         let infos = fsms.map(|(name, fsm)| async {
             // Ask the leader only if the replica and the directory disagree.
-            let spec = self.known.workers.get(fsm.group).and_then(|status| status.spec.clone());
+            let spec = self
+                .cluster
+                .workers
+                .get(fsm.group)
+                .and_then(|status| status.spec.clone());
             let listed = (fsm.plugin, directory.limits_of(fsm));
             let agrees = spec.is_none_or(|spec| (spec.plugin, spec.limits) == listed);
             let may_be_current = agrees || self.may_be_current(fsm.group, deadline).await;
@@ -484,8 +499,9 @@ impl Lifecycle {
 
     /// Returns false if the local replica fails to reach the leader's read index within a short timeout.
     async fn may_be_current(&self, group: GroupId, deadline: Instant) -> bool {
-        let leader = self.known.leaders.get(group);
-        if leader.is_none_or(|leader| leader == self.known.node) || !self.replicas.keeps_up(group) {
+        let leader = self.cluster.leaders.get(group);
+        if leader.is_none_or(|leader| leader == self.cluster.node) || !self.replicas.keeps_up(group)
+        {
             return true;
         }
         let soon = || halfway(deadline).min(Instant::now() + REPLICA_TIMEOUT);
@@ -500,10 +516,12 @@ impl Lifecycle {
     }
 
     fn fsm_info(&self, name: &str, fsm: &Fsm, may_be_current: bool) -> FsmInfo {
-        let worker = self.known.workers.get(fsm.group);
+        let worker = self.cluster.workers.get(fsm.group);
         let state = match &worker {
-            Some(status) => state_of(&self.known, status),
-            None if self.known.is_elsewhere(&self.known.directory(), fsm) => FsmState::Elsewhere,
+            Some(status) => state_of(&self.cluster, status),
+            None if self.cluster.is_elsewhere(&self.cluster.directory(), fsm) => {
+                FsmState::Elsewhere
+            }
             None => FsmState::Starting,
         };
         // The directory learns of an upgrade just after a current replica, but long before a lagging one.
@@ -511,7 +529,7 @@ impl Lifecycle {
         let spec = current.and_then(|status| status.spec.clone());
         let limits = match &spec {
             Some(spec) => spec.limits,
-            None => self.known.directory().limits_of(fsm),
+            None => self.cluster.directory().limits_of(fsm),
         };
         FsmInfo {
             name: name.to_owned(),

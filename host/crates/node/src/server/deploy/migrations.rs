@@ -26,14 +26,14 @@ use tokio::time::{Duration, Instant};
 use tracing::info;
 
 use self::intent::Intent;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::revisions::Revisions;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
-use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::AppliedEntry;
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The stored reason that distinguishes a cancellation from a failure. The text must never change.
 const CANCELLED: &str = "cancelled by an operator";
@@ -41,7 +41,7 @@ const CANCELLED: &str = "cancelled by an operator";
 const SUPERSEDED: &str = "the previous upgrade is being rolled back";
 
 /// A replica that does not report its free space within this time does not hold up the operation.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
+const DISK_SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The assumed size of an index entry, and of the record that tracks a converted row.
 const ENTRY_BYTES: u64 = 64;
@@ -49,45 +49,46 @@ const ENTRY_BYTES: u64 = 64;
 /// Changes the plugins of the fsms that this node leads.
 #[derive(Debug)]
 pub(crate) struct Migrations {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     revisions: Arc<Revisions>,
     /// Wakes the backfill task.
     begun: Notify,
 }
 
 impl Migrations {
-    pub(crate) fn new(parts: &Parts, revisions: &Arc<Revisions>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, revisions: &Arc<Revisions>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             revisions: Arc::clone(revisions),
             begun: Notify::new(),
         })
     }
 
     /// Switches to the plugin at once if no table needs work. Otherwise begins an operation, or joins an equal one, and
-    /// returns [`Why::UpgradePending`]. Call this within [`Revisions::change`], which provides `runs` and `seen`.
+    /// returns [`FailureKind::UpgradePending`]. Call this within [`Revisions::change`], which provides `runs` and
+    /// `seen`.
     pub(super) async fn change_plugin(
         &self,
         group: GroupId,
         intent: Intent,
         (runs, mut seen): (MachineSpec, Index),
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.revisions.check_unlocked(group)?;
-        intent.check(&self.known.directory(), group)?;
+        intent.check(&self.cluster.directory(), group)?;
         self.check_compatible(group, &intent)?;
         if let Some(Operation {
             id, is_rollback, ..
-        }) = self.known.workers.pending_migration(group)
+        }) = self.cluster.workers.pending_migration(group)
         {
             if is_rollback == intent.is_rollback() {
-                return Err(Why::UpgradePending { id }.into());
+                return Err(FailureKind::UpgradePending { id }.into());
             }
             let reason = SUPERSEDED.to_owned();
             seen = self
@@ -98,7 +99,7 @@ impl Migrations {
         if runs.plugin == intent.plugin || !self.prepare(group, &intent, deadline).await? {
             return self
                 .switch(
-                    (group, self.known.leaders.term(group)),
+                    (group, self.cluster.leaders.term(group)),
                     intent,
                     (runs, seen),
                     deadline,
@@ -111,14 +112,14 @@ impl Migrations {
         let id = self.propose(group, intent.begin(), deadline).await?.index;
         info!(%group, id, plugin = %intent.plugin, "a table conversion has begun");
         self.begun.notify_one();
-        Err(Why::UpgradePending { id }.into())
+        Err(FailureKind::UpgradePending { id }.into())
     }
 
     /// Refuses an upgrade unless it can join the pending operation. A rollback takes precedence over an upgrade.
     pub(super) fn check_compatible(&self, group: GroupId, intent: &Intent) -> Result<(), Failure> {
-        match self.known.workers.pending_migration(group) {
+        match self.cluster.workers.pending_migration(group) {
             Some(pending) if !intent.is_rollback() && !intent.joins(&pending) => {
-                Err(in_progress(&self.known, group, &pending))
+                Err(in_progress(&self.cluster, group, &pending))
             }
             _ => Ok(()),
         }
@@ -131,7 +132,11 @@ impl Migrations {
         intent: &Intent,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         let Some(rows) = &status.rows else {
             return Ok(false);
         };
@@ -140,7 +145,7 @@ impl Migrations {
         };
         if schema.tables.is_none() {
             return Ok(
-                fills_own_indexes(&schema) && self.known.directory().uses(Feature::SchemaChanges)
+                fills_own_indexes(&schema) && self.cluster.directory().uses(Feature::SchemaChanges)
             );
         }
         // Retained tables are missing from the status, so only a step can tell what remains to be converted.
@@ -163,14 +168,14 @@ impl Migrations {
             .iter()
             .map(|job| shadow_bytes(job, rows))
             .fold(0, u64::saturating_add);
-        self.check_room(group, bytes, deadline).await?;
+        self.check_capacity(group, bytes, deadline).await?;
         Ok(true)
     }
 
     async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
-        let nodes = self.known.nodes.fsm_hosts();
+        let nodes = self.cluster.nodes.fsm_hosts();
         Ok(self
-            .library
+            .artifacts
             .stage_here(plugin, &nodes)
             .await?
             .schema()
@@ -178,28 +183,30 @@ impl Migrations {
     }
 
     /// Refuses if a reachable replica lacks disk space for this many more bytes.
-    async fn check_room(
+    async fn check_capacity(
         &self,
         group: GroupId,
         bytes: u64,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        self.library.room.check_copy(bytes, 0)?;
+        self.artifacts.room.check_copy(bytes, 0)?;
         let members = self
-            .known
-            .workers.get(group)
-            .ok_or(Why::NotHosted)?
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?
             .configuration
             .members();
-        let deadline = deadline.min(Instant::now() + ROOM_TIMEOUT);
+        let deadline = deadline.min(Instant::now() + DISK_SPACE_TIMEOUT);
         let mut nodes = Vec::from_iter(members.iter().map(|member| member.node));
-        let with_state = self.known.nodes.fsm_hosts();
+        let with_state = self.cluster.nodes.fsm_hosts();
         nodes.retain(|node| {
-            *node != self.known.node && with_state.contains(node) && self.peers.reaches(*node)
+            *node != self.cluster.node && with_state.contains(node) && self.peers.reaches(*node)
         });
-        let asked = nodes
-            .into_iter()
-            .map(|node| self.peers.ask(node, request::CheckRoom { bytes }, deadline));
+        let asked = nodes.into_iter().map(|node| {
+            self.peers
+                .request(node, request::CheckRoom { bytes }, deadline)
+        });
         let mut failures = join_all(asked).await.into_iter().filter_map(Result::err);
         failures
             .find(|failure| failure.code() == Code::DiskFull)
@@ -213,14 +220,14 @@ impl Migrations {
         intent: Intent,
         (runs, seen): (MachineSpec, Index),
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let is_rollback = intent.is_rollback();
-        let contract = self.known.directory().contract_or(&runs.contract);
+        let contract = self.cluster.directory().contract_or(&runs.contract);
         let spec = MachineSpec { contract, ..runs };
         let (revision, entry) = intent.into_switch(&self.revisions, spec, seen);
         let entered = self
             .revisions
-            .enter_in_term((group, term), revision, entry, deadline)
+            .propose_in_term((group, term), revision, entry, deadline)
             .await?;
         if is_rollback {
             info!(%group, index = entered.index, way = %"code", "an upgrade was rolled back");
@@ -248,7 +255,7 @@ impl Migrations {
     ) -> Result<(), Failure> {
         let this = Arc::clone(self);
         let abort = move |_, index, deadline| async move {
-            let status = this.known.workers.migration(group).unwrap_or_default();
+            let status = this.cluster.workers.migration(group).unwrap_or_default();
             if status
                 .pending
                 .as_ref()
@@ -263,7 +270,7 @@ impl Migrations {
                 .as_ref()
                 .is_some_and(|(aborted, _)| aborted.id == id)
             {
-                return Ok(Entered {
+                return Ok(AppliedEntry {
                     index,
                     unsaved: None,
                 });
@@ -273,7 +280,7 @@ impl Migrations {
                 "the upgrade or rollback has already ended: see `coracle fsm history`",
             ))
         };
-        let name = self.known.events.fsm_name(group).unwrap_or_default();
+        let name = self.cluster.events.fsm_name(group).unwrap_or_default();
         self.revisions
             .change(group, &name, deadline, abort)
             .await
@@ -286,7 +293,7 @@ impl Migrations {
         group: GroupId,
         entry: MigrationEntry,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let entered = self
             .replicas
             .host_entry(group, Body::Migration(entry), deadline)
@@ -300,9 +307,9 @@ impl Migrations {
 }
 
 /// Returns the error for a change that would discard the pending operation.
-pub(super) fn in_progress(known: &Known, group: GroupId, pending: &Operation) -> Failure {
+pub(super) fn in_progress(cluster: &ClusterView, group: GroupId, pending: &Operation) -> Failure {
     let (name, plugin) = (
-        known.events.fsm_name(group).unwrap_or_default(),
+        cluster.events.fsm_name(group).unwrap_or_default(),
         pending.plugin.to_string(),
     );
     let operation = if pending.is_rollback {

@@ -10,13 +10,17 @@ use coracle_contract::{Digest, MachineSpec, Schema, migration, takes_answers};
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{
-    StateChanges, RoundTripError, StateRelay, RoundTrip, Worker, stranded_answers, stranded_timers,
+    RoundTrip, RoundTripError, StateChanges, StateRelay, Worker, stranded_answers, stranded_timers,
 };
 use coracle_driver::task::Step;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
 use crate::api::ApiError;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::deploy::differences;
 use crate::server::deploy::replays::Replays;
@@ -25,13 +29,9 @@ use crate::server::deploy::verifier::Verifier;
 use crate::server::features::Features;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::checks::Checks;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
 /// The fuel with which a plan converts rows, which takes a second or two.
@@ -42,21 +42,21 @@ type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<Str
 
 /// The result of a dry run of an upgrade and its rollback.
 #[derive(Debug)]
-pub(super) struct ThereAndBack {
-    there: Option<StateChanges>,
+pub(super) struct DryRun {
+    state_changes: Option<StateChanges>,
     /// Why the new plugin cannot take over the rows.
     refusal: Option<String>,
     /// Why the old plugin would not get its state back.
-    pub(super) no_way_back: Option<String>,
+    pub(super) rollback_error: Option<String>,
 }
 
 /// Tries other plugins on the states of fsms.
 #[derive(Debug)]
 pub(crate) struct Plans {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     checks: Arc<Checks>,
     fsms: Arc<Fsms>,
     settings: Arc<Settings>,
@@ -69,7 +69,7 @@ pub(crate) struct Plans {
 
 impl Plans {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         verifier: &Arc<Verifier>,
         replays: &Arc<Replays>,
@@ -77,10 +77,10 @@ impl Plans {
         snapshots: &Arc<Snapshots>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             checks: Arc::clone(&parts.checks),
             fsms: Arc::clone(&parts.fsms),
             settings: Arc::clone(&parts.settings),
@@ -92,14 +92,14 @@ impl Plans {
         })
     }
 
-    pub(crate) async fn of_upgrade(
+    pub(crate) async fn plan_upgrade(
         &self,
         name: &str,
         plugin: Digest,
         deadline: Instant,
     ) -> Result<UpgradePlan, ApiError> {
         let (group, runs) = self.current(name, deadline).await?;
-        self.known
+        self.cluster
             .usage
             .check(tenant_of(name))
             .map_err(Failure::from)?;
@@ -145,7 +145,7 @@ impl Plans {
         {
             plan.refusal.get_or_insert(format!("the plugin {why}"));
         }
-        let contract = self.known.directory().contract_or(&runs.contract);
+        let contract = self.cluster.directory().contract_or(&runs.contract);
         let spec = MachineSpec {
             plugin,
             contract,
@@ -155,18 +155,21 @@ impl Plans {
             plan.refusal.get_or_insert(why);
         }
         let rows = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .and_then(|status| Some(status.rows.as_ref()?.bytes()));
         if let Some(rows) = rows.filter(|bytes| *bytes > runs.limits.store_bytes) {
             let most = runs.limits.store_bytes;
-            plan.refusal.get_or_insert(format!("the tables use {rows} bytes, but `store_bytes` is {most}: raise \
-                 the limit with `coracle fsm limits`"));
+            plan.refusal.get_or_insert(format!(
+                "the tables use {rows} bytes, but `store_bytes` is {most}: raise \
+                 the limit with `coracle fsm limits`"
+            ));
         }
-        let tried = self.there_and_back(name, plugin, deadline).await?;
+        let tried = self.dry_run(name, plugin, deadline).await?;
         plan.refusal = plan.refusal.or(tried.refusal);
-        if tried.no_way_back.is_some() {
-            plan.way_back = WayBack::new(Way::Code, tried.no_way_back);
+        if tried.rollback_error.is_some() {
+            plan.way_back = WayBack::new(Way::Code, tried.rollback_error);
         } else if plan.way_back.untried {
             (
                 plan.way_back.open,
@@ -175,28 +178,38 @@ impl Plans {
             ) = (true, false, None);
         }
         let is_converted = tried
-            .there
+            .state_changes
             .as_ref()
-            .map_or(plan.tables.is_empty(), |there| there.unconverted_rows == 0);
+            .map_or(plan.tables.is_empty(), |state_changes| {
+                state_changes.unconverted_rows == 0
+            });
         plan.sampled = tried
-            .there
+            .state_changes
             .as_ref()
             .map_or(!is_converted && plan.refusal.is_none(), is_sampled);
-        if let Some(there) = tried.there {
+        if let Some(state_changes) = tried.state_changes {
             plan.limits = vec![
-                limit_use("memory_bytes", runs.limits.memory_bytes, there.memory_bytes),
+                limit_use(
+                    "memory_bytes",
+                    runs.limits.memory_bytes,
+                    state_changes.memory_bytes,
+                ),
                 limit_use(
                     "snapshot_bytes",
                     runs.limits.snapshot_bytes,
-                    there.state_bytes,
+                    state_changes.state_bytes,
                 ),
             ];
-            if there.store_bytes != [0; 2] {
-                let used = limit_use("store_bytes", runs.limits.store_bytes, there.store_bytes);
+            if state_changes.store_bytes != [0; 2] {
+                let used = limit_use(
+                    "store_bytes",
+                    runs.limits.store_bytes,
+                    state_changes.store_bytes,
+                );
                 plan.limits.push(used);
             }
-            plan.changed_values = Some(differences::values(&there.changed));
-            (plan.added_fields, plan.removed_fields) = (there.added, there.removed);
+            plan.changed_values = Some(differences::values(&state_changes.changed));
+            (plan.added_fields, plan.removed_fields) = (state_changes.added, state_changes.removed);
         }
         if !is_converted {
             plan.no_replay =
@@ -224,79 +237,88 @@ impl Plans {
         let group = self.router.group_of(name, deadline).await?;
         let acknowledged = self.router.confirm(group, false, deadline).await?;
         self.replicas
-            .wait_at_work(group, acknowledged, deadline)
+            .wait_while_active(group, acknowledged, deadline)
             .await?;
-        let spec = self.known.workers.get(group).and_then(|status| status.spec.clone());
+        let spec = self
+            .cluster
+            .workers
+            .get(group)
+            .and_then(|status| status.spec.clone());
         Ok((
             group,
-            spec.ok_or_else(|| Why::Starting { fsm: name.into() })?,
+            spec.ok_or_else(|| FailureKind::Starting { fsm: name.into() })?,
         ))
     }
 
     /// Stages a plugin on this node, and returns its schema.
     pub(super) async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
         let staged = self
-            .library
-            .stage_here(plugin, &self.known.nodes.fsm_hosts())
+            .artifacts
+            .stage_here(plugin, &self.cluster.nodes.fsm_hosts())
             .await?;
         Ok(staged.schema().cloned())
     }
 
     /// Performs a dry run of an upgrade and its rollback.
-    pub(super) async fn there_and_back(
+    pub(super) async fn dry_run(
         &self,
         name: &str,
         new: Digest,
         deadline: Instant,
-    ) -> Result<ThereAndBack, Failure> {
+    ) -> Result<DryRun, Failure> {
         let (group, MachineSpec { plugin: old, .. }) = self.current(name, deadline).await?;
         let schema = self.schema(new).await?;
-        let both = self.relay(group, deadline, move |mut relay| {
+        let both = self.with_state_copy(group, deadline, move |mut relay| {
             let retained = relay.rows().cloned().filter(|rows| {
                 migration::plan(rows, new, schema.as_deref(), false)
                     .is_ok_and(|plan| !plan.jobs.is_empty())
             });
-            let there = relay.forward(new)?;
+            let state_changes = relay.forward(new)?;
             if retained.is_some() {
                 relay.set_rows(retained);
             }
-            Ok((there, relay.back(old)))
+            Ok((state_changes, relay.back(old)))
         });
-        let (there, back) = match both.await {
-            Ok((there, back)) => (Some(there), back),
+        let (state_changes, back) = match both.await {
+            Ok((state_changes, back)) => (Some(state_changes), back),
             Err(objection) => (None, Err(objection)),
         };
-        let refusal = match (&there, &back) {
+        let refusal = match (&state_changes, &back) {
             (None, Err(RoundTripError::Failed(call))) if call.step == Step::Restore => {
                 Some(call.to_string())
             }
             _ => None,
         };
-        let no_way_back = match (back, self.known.directory().check_upgrade(name, old)) {
+        let rollback_error = match (back, self.cluster.directory().check_upgrade(name, old)) {
             _ if old == new => Some("the fsm already runs this plugin".to_owned()),
             (_, Err(refusal)) => Some(refusal.to_string()),
             (Err(objection), _) => Some(objection.to_string()),
-            (Ok(back), _) => lost_for_good(&back.added),
+            (Ok(back), _) => unrecoverable_fields(&back.added),
         };
-        Ok(ThereAndBack {
-            there,
+        Ok(DryRun {
+            state_changes,
             refusal,
-            no_way_back,
+            rollback_error,
         })
     }
 
     /// Runs `work` on a copy of the fsm's current state.
-    pub(super) async fn relay<T: Send + 'static>(
+    pub(super) async fn with_state_copy<T: Send + 'static>(
         &self,
         group: GroupId,
         deadline: Instant,
         work: impl FnOnce(StateRelay<'_>) -> Result<T, RoundTripError> + Send + 'static,
     ) -> Result<T, RoundTripError> {
-        let now = self.known.time.now();
-        let done = self.checks.beside(group, deadline, move |check| {
+        let now = self.cluster.time.now();
+        let done = self.checks.run_on_copy(group, deadline, move |check| {
             let trip = RoundTrip::new(&*check.context.machines, None, check.allowance)
                 .with_conversion_fuel(PLAN_FUEL);
-            work(StateRelay::begin(trip, check.context, (group, check.published), now)?)
+            work(StateRelay::begin(
+                trip,
+                check.context,
+                (group, check.published),
+                now,
+            )?)
         });
         done.await?
     }
@@ -314,7 +336,7 @@ impl Plans {
     }
 
     fn timers(&self, group: GroupId) -> u64 {
-        let status = self.known.workers.get(group);
+        let status = self.cluster.workers.get(group);
         let tables = status.as_ref().and_then(|status| status.tables.as_ref());
         tables.map_or(0, |tables| tables.timers.pending + tables.timers.dormant)
     }
@@ -328,7 +350,7 @@ impl Plans {
     ) -> Result<BTreeMap<String, u64>, ApiError> {
         if self.timers(group) == 0 {
             // A replica that has moved away meanwhile shows none either.
-            return match self.known.workers.get(group) {
+            return match self.cluster.workers.get(group) {
                 Some(_) => Ok(BTreeMap::new()),
                 None => Err(self.replicas.not_hosted(group).into()),
             };
@@ -357,7 +379,7 @@ impl Plans {
             .await?;
         let each = counts
             .iter()
-            .map(|(method, count)| format!("`{}` ({count})", differences::short(method)));
+            .map(|(method, count)| format!("`{}` ({count})", differences::preview(method)));
         let all = Vec::from_iter(each).join(", ");
         Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are taken. If `coracle fsm links` shows dormant answers that hold them up, raise `--queue-bytes`")))
     }
@@ -372,7 +394,10 @@ impl Plans {
             return Ok(false);
         };
         let schema = self.schema(plugin).await?;
-        let queued = view.links.all_outgoing().flat_map(|link| link.1.messages(0));
+        let queued = view
+            .links
+            .all_outgoing()
+            .flat_map(|link| link.1.messages(0));
         let mut callbacks = queued.filter_map(|queued| queued.1.callback.as_ref());
         Ok(!view.answers.is_empty()
             || (schema.is_none() && !view.links.is_empty())
@@ -402,7 +427,7 @@ pub(super) fn is_sampled(handover: &StateChanges) -> bool {
 }
 
 /// Explains why an automatic rollback is refused if it would reset fields that the upgrade renamed or dropped.
-pub(super) fn lost_for_good(reset: &[String]) -> Option<String> {
+pub(super) fn unrecoverable_fields(reset: &[String]) -> Option<String> {
     (!reset.is_empty()).then(|| {
         format!(
             "a rollback would not recover these fields of the old plugin: {}",

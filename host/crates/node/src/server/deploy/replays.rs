@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use coracle_client::{Code, Replayed};
 use coracle_contract::Digest;
-use coracle_driver::fsm::{MemoryApproval, CandidatePlugin, Rerun, SnapshotHeader, SoloError};
+use coracle_driver::fsm::{CandidatePlugin, MemoryApproval, Rerun, SnapshotHeader, SoloError};
 use coracle_driver::payload::{self, Attachment, Body};
 use coracle_driver::{LogReader, SnapshotRef, SnapshotStore};
 use coracle_log::SnapshotFiles;
@@ -19,14 +19,14 @@ use tokio::time::{Duration, Instant};
 use tracing::warn;
 
 use crate::backup::whole::{Whole, unlinked_bytes};
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::deploy::differences;
 use crate::server::deploy::write_pauses::{WritePause, WritePauses};
 use crate::server::features::Features;
-use crate::server::fsms::checks::{Beside, Checks};
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
+use crate::server::fsms::checks::{CheckContext, Checks};
 use crate::server::replicas::halfway;
 use crate::server::rpc::Failure;
 
@@ -41,7 +41,7 @@ const MAX_ROUNDS: usize = 4;
 
 /// The parameters of a rollback's replay.
 #[derive(Debug)]
-pub(super) struct Backward {
+pub(super) struct RollbackParams {
     /// The snapshot retained at the upgrade.
     pub(super) snapshot: SnapshotRef,
     pub(super) old: Digest,
@@ -69,18 +69,18 @@ struct Run<'a> {
 /// Replays logs of this node.
 #[derive(Debug)]
 pub(crate) struct Replays {
-    known: Arc<Known>,
-    library: Arc<Library>,
+    cluster: Arc<ClusterView>,
+    artifacts: Arc<ArtifactStore>,
     checks: Arc<Checks>,
     inbox: Inbox,
     pauses: WritePauses,
 }
 
 impl Replays {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
-            library: Arc::clone(&parts.library),
+            cluster: Arc::clone(&parts.cluster),
+            artifacts: Arc::clone(&parts.artifacts),
             checks: Arc::clone(&parts.checks),
             inbox: parts.inbox.clone(),
             pauses: WritePauses::new(parts, features),
@@ -94,15 +94,15 @@ impl Replays {
         (runs, new): (Digest, Digest),
         deadline: Instant,
     ) -> Result<Replayed, Failure> {
-        self.apart(group, deadline, move |this, beside| {
+        self.run_in_background(group, deadline, move |this, beside| {
             let through = this.applied(group);
-            let from = this.beginning(group, runs, through)?;
+            let from = this.find_start(group, runs, through)?;
             let mut run = this.begin(group, from, CandidatePlugin::Successor(new), beside)?;
             run.advance(
                 through,
                 Some(halfway(deadline).min(Instant::now() + PLAN_TIME)),
             )?;
-            let mut shown = run.shown();
+            let mut shown = run.to_report();
             shown.log_end = (shown.through < through).then_some(through);
             Ok(shown)
         })
@@ -114,18 +114,19 @@ impl Replays {
     pub(super) async fn backward(
         self: &Arc<Self>,
         group: GroupId,
-        asked: Backward,
+        asked: RollbackParams,
         deadline: Instant,
     ) -> Result<(Replayed, Digest, Option<WritePause>), Failure> {
         let runtime = Handle::current();
-        self.apart(group, deadline, move |this, beside| {
-            let library = &this.library;
+        self.run_in_background(group, deadline, move |this, beside| {
+            let artifacts = &this.artifacts;
             let from = (
                 asked.snapshot.last.index,
                 Some(asked.snapshot),
-                &library.kept.files,
+                &artifacts.kept.files,
             );
-            let mut run = this.begin(group, from, CandidatePlugin::Predecessor(asked.old), beside)?;
+            let mut run =
+                this.begin(group, from, CandidatePlugin::Predecessor(asked.old), beside)?;
             for _ in 0..MAX_ROUNDS {
                 run.advance(
                     this.applied(group).min(asked.through.unwrap_or(Index::MAX)),
@@ -141,45 +142,46 @@ impl Replays {
                 }
                 run.advance(this.applied(group), None)?;
             }
-            let (shown, saved) = (run.shown(), run.rerun.save()?);
+            let (shown, saved) = (run.to_report(), run.rerun.save()?);
             if !asked.is_wanted {
                 return Ok((shown, saved.digest, pause));
             }
             let layers = run.scratch[1].0.layers(group, saved.last, &saved.digest)?;
-            let whole = Whole::of(layers, library.plugins.engine.store())?;
-            library.room.check(whole.bytes, 0)?;
-            let mut file = library
-                .files
-                .create_image(group, saved.last, &whole.header.encode())?;
+            let whole = Whole::of(layers, artifacts.plugins.engine.store())?;
+            artifacts.room.check(whole.bytes, 0)?;
+            let mut file =
+                artifacts
+                    .files
+                    .create_image(group, saved.last, &whole.header.encode())?;
             whole.sections(&mut |section, bytes| Ok(file.write(section, bytes)?))?;
             let image = file.finish()?;
-            library.uses.note(Attachment::Image(image));
+            artifacts.uses.record_use(Attachment::Image(image));
             Ok((shown, image, pause))
         })
         .await
     }
 
     /// Discards the group's retained states whose files are corrupt. Returns true if there were any.
-    pub(super) async fn finds_damage(self: &Arc<Self>, group: GroupId) -> bool {
+    pub(super) async fn detect_damage(self: &Arc<Self>, group: GroupId) -> bool {
         let this = Arc::clone(self);
-        let found = spawn_blocking(move || this.library.kept.remove_damaged(group, &this.inbox));
+        let found = spawn_blocking(move || this.artifacts.kept.remove_damaged(group, &this.inbox));
         found.await.unwrap_or(false)
     }
 
-    async fn apart<T: Send + 'static>(
+    async fn run_in_background<T: Send + 'static>(
         self: &Arc<Self>,
         group: GroupId,
         deadline: Instant,
-        work: impl FnOnce(&Self, Beside<'_>) -> anyhow::Result<T> + Send + 'static,
+        work: impl FnOnce(&Self, CheckContext<'_>) -> anyhow::Result<T> + Send + 'static,
     ) -> Result<T, Failure> {
         let this = Arc::clone(self);
         let done = self
             .checks
-            .beside(group, deadline, move |check| work(&this, check))
+            .run_on_copy(group, deadline, move |check| work(&this, check))
             .await;
         if matches!(done, Ok(Err(_))) {
             // Discard corrupt files, or every retry would start from the same one.
-            self.finds_damage(group).await;
+            self.detect_damage(group).await;
         }
         done.unwrap_or_else(|why| Err(why.into())).map_err(|error| {
             let code = match error.downcast_ref() {
@@ -189,21 +191,33 @@ impl Replays {
             };
             Failure::not_applied(
                 code,
-                format!("the replay on {} has failed: {error}", self.known.node),
+                format!("the replay on {} has failed: {error}", self.cluster.node),
             )
         })
     }
 
     fn applied(&self, group: GroupId) -> Index {
-        self.known.workers.get(group).map_or(0, |status| status.applied)
+        self.cluster
+            .workers
+            .get(group)
+            .map_or(0, |status| status.applied)
     }
 
     /// Finds the earliest start that no successful upgrade or restore follows: a snapshot, or the fsm's creation.
-    fn beginning(&self, group: GroupId, runs: Digest, through: Index) -> anyhow::Result<Start<'_>> {
-        let (files, kept) = (&self.library.files, &self.library.kept);
-        let floor = self.library.log.floor(group).context("the fsm was removed")?;
+    fn find_start(
+        &self,
+        group: GroupId,
+        runs: Digest,
+        through: Index,
+    ) -> anyhow::Result<Start<'_>> {
+        let (files, kept) = (&self.artifacts.files, &self.artifacts.kept);
+        let floor = self
+            .artifacts
+            .log
+            .floor(group)
+            .context("the fsm was removed")?;
         let (mut after, mut base) = (floor.last.index, floor.base());
-        read_log(&self.library.log, group, (after, through), |entry| {
+        read_log(&self.artifacts.log, group, (after, through), |entry| {
             match body(entry) {
                 Some(Body::Create(spec)) if spec.plugin != runs => base = None,
                 Some(body) if body.creates_from_upload() => base = None,
@@ -236,7 +250,10 @@ impl Replays {
             }
         }
         // A change that no snapshot follows must have failed, so the last start is still valid.
-        let place = places.iter().find(|start| start.0 >= after).or(places.last());
+        let place = places
+            .iter()
+            .find(|start| start.0 >= after)
+            .or(places.last());
         place
             .cloned()
             .context("the node has no snapshot of the running plugin")
@@ -247,14 +264,14 @@ impl Replays {
         group: GroupId,
         (after, snapshot, files): Start<'_>,
         other: CandidatePlugin,
-        beside: Beside<'b>,
+        beside: CheckContext<'b>,
     ) -> anyhow::Result<Run<'a>> {
-        let library = &self.library;
-        let scratch = [library.kept.scratch()?, library.kept.scratch()?];
+        let artifacts = &self.artifacts;
+        let scratch = [artifacts.kept.scratch()?, artifacts.kept.scratch()?];
         if let Some(SnapshotRef { last, digest, .. }) = &snapshot {
             let file = files.open(group, *last, digest)?;
             for (store, _) in &scratch {
-                library.room.check(unlinked_bytes(file.as_ref()), 0)?;
+                artifacts.room.check(unlinked_bytes(file.as_ref()), 0)?;
                 store.copy_from(files, group, *last, digest)?;
             }
         }
@@ -263,7 +280,7 @@ impl Replays {
             .map(|store| Arc::new(store.0.clone()) as Arc<dyn SnapshotStore>);
         Ok(Run {
             rerun: Rerun::begin(group, &beside.context.machines, stores, snapshot, other)?,
-            log: &*library.kept,
+            log: &*artifacts.kept,
             group,
             allowance: beside.allowance,
             range: (after, after),
@@ -288,7 +305,7 @@ impl Run<'_> {
         })
     }
 
-    fn shown(&mut self) -> Replayed {
+    fn to_report(&mut self) -> Replayed {
         let ends = self.rerun.ends(&mut *self.allowance);
         differences::replayed(self.range, self.rerun.comparison(), ends)
     }
@@ -303,7 +320,10 @@ pub(super) fn read_log(
 ) -> anyhow::Result<()> {
     while after < through {
         let entries = log.entries(group, after + 1, through, PIECE_BYTES)?;
-        after = entries.last().context("the log no longer contains the required entries")?.index;
+        after = entries
+            .last()
+            .context("the log no longer contains the required entries")?
+            .index;
         for entry in &entries {
             if !take(entry)? {
                 return Ok(());

@@ -8,10 +8,10 @@ use coracle_proto::GroupId;
 use tokio::time::{Duration, Instant, sleep};
 use tracing::debug;
 
-use crate::server::deploy::revisions::{NOTE_TIMEOUT, Revisions};
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::deploy::revisions::{HISTORY_TIMEOUT, Revisions};
 use crate::server::rpc::Failure;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -19,16 +19,16 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Compares the directory with the fsms that this node leads.
 #[derive(Debug)]
 pub(crate) struct Reservations {
-    known: Arc<Known>,
-    library: Arc<Library>,
+    cluster: Arc<ClusterView>,
+    artifacts: Arc<ArtifactStore>,
     revisions: Arc<Revisions>,
 }
 
 impl Reservations {
-    pub(crate) fn new(parts: &Parts, revisions: &Arc<Revisions>) -> Self {
+    pub(crate) fn new(parts: &Components, revisions: &Arc<Revisions>) -> Self {
         Self {
-            known: Arc::clone(&parts.known),
-            library: Arc::clone(&parts.library),
+            cluster: Arc::clone(&parts.cluster),
+            artifacts: Arc::clone(&parts.artifacts),
             revisions: Arc::clone(revisions),
         }
     }
@@ -38,7 +38,7 @@ impl Reservations {
         let (mut scanned, mut groups) = (Weak::new(), Vec::new());
         loop {
             sleep(INTERVAL).await;
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             if !scanned.ptr_eq(&Arc::downgrade(&directory)) {
                 let fsms = directory
                     .fsms
@@ -48,7 +48,7 @@ impl Reservations {
                 scanned = Arc::downgrade(&directory);
             }
             for &group in &groups {
-                if self.known.leaders.is_local(group)
+                if self.cluster.leaders.is_local(group)
                     && let Err(failure) = self.release(group).await
                 {
                     debug!(%group, %failure, "cannot release a reservation; will retry");
@@ -58,7 +58,7 @@ impl Reservations {
     }
 
     async fn release(&self, group: GroupId) -> Result<(), Failure> {
-        let (directory, deadline) = (self.known.directory(), Instant::now() + NOTE_TIMEOUT);
+        let (directory, deadline) = (self.cluster.directory(), Instant::now() + HISTORY_TIMEOUT);
         let Some(((name, fsm), runs)) = directory.fsm_of(group).zip(self.revisions.spec_of(group))
         else {
             return Ok(());
@@ -66,14 +66,18 @@ impl Reservations {
         self.revisions.check_unlocked(group)?;
         // A request that is still staging its plugin holds the file.
         if let Some(plugin) = fsm.planned.filter(|plugin| *plugin != runs.plugin)
-            && !self.library.uses.is_held(Attachment::Plugin(plugin))
+            && !self.artifacts.uses.is_held(Attachment::Plugin(plugin))
             && directory.check_upgrade(name, runs.plugin).is_ok()
         {
             self.revisions
                 .withdraw_plan(group, plugin, deadline)
                 .await?;
         }
-        let applied = self.known.workers.get(group).map_or(0, |status| status.applied);
+        let applied = self
+            .cluster
+            .workers
+            .get(group)
+            .map_or(0, |status| status.applied);
         if let Some((limits, seen)) = directory.limits.get(&group)
             && *limits != runs.limits
             && *seen <= applied

@@ -20,18 +20,18 @@ use tokio::time::{Duration, Instant};
 use crate::access;
 use crate::api::admission::Needs;
 use crate::api::{ApiError, Caller};
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::lifecycle::Lifecycle;
 use crate::server::deploy::restores::Restores;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::library::Library;
 use crate::server::operations::outcome::{describe, failure_of};
 use crate::server::operations::{Operations, Support, random_key, whole_seconds};
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::security::tenants::name_is_taken;
 
 /// How long a restore may go without progress, in addition to the time for the size of its uploads.
@@ -46,10 +46,10 @@ pub(crate) trait HaltedFsms: Debug + Send + Sync {
 /// Begins restores on whichever node a client has reached.
 #[derive(Debug)]
 pub(crate) struct RestoreRequests {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     features: Arc<Features>,
     operations: Arc<Operations>,
     lifecycle: Arc<Lifecycle>,
@@ -60,7 +60,7 @@ pub(crate) struct RestoreRequests {
 
 impl RestoreRequests {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         operations: &Arc<Operations>,
         lifecycle: &Arc<Lifecycle>,
@@ -69,10 +69,10 @@ impl RestoreRequests {
         health: Arc<dyn HaltedFsms>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             features: Arc::clone(features),
             operations: Arc::clone(operations),
             lifecycle: Arc::clone(lifecycle),
@@ -107,13 +107,13 @@ impl RestoreRequests {
             .await?;
         let operation = self.operations.wait(id, deadline).await?;
         if let Some(failure) = failure_of(&operation) {
-            return Err(failure.of(&fsm, &self.known.hints));
+            return Err(failure.of(&fsm, &self.cluster.hints));
         }
         let group = operation.members.first().and_then(|member| member.group);
         let index = describe(&operation).indexes.remove(&fsm);
         let (group, index) = group
             .zip(index)
-            .ok_or_else(|| Failure::from(Why::Nonsense))?;
+            .ok_or_else(|| Failure::from(FailureKind::Nonsense))?;
         self.replicas.follow(group, index, deadline).await;
         Ok(Restored { index })
     }
@@ -138,7 +138,7 @@ impl RestoreRequests {
         };
         // A repeated request would otherwise be refused because of the fsms that the first one has created.
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let earlier = directory
             .operations()
             .find(|operation| operation.key == key);
@@ -168,7 +168,7 @@ impl RestoreRequests {
         }
         let (tenant, upload) = (caller.access.scope.tenant(), Digest(target.upload.0));
         Ok(self
-            .library
+            .artifacts
             .check_upload_owner(tenant, upload, deadline)
             .await?)
     }
@@ -205,8 +205,8 @@ impl RestoreRequests {
             };
             let image = Digest(wanted.upload.0);
             let file = self
-                .library
-                .image_here(image, &self.known.nodes.serving())
+                .artifacts
+                .image_here(image, &self.cluster.nodes.serving())
                 .await?;
             bytes = bytes.saturating_add(file.bytes);
             let (ordered, unordered): (Vec<_>, Vec<_>) =
@@ -238,10 +238,10 @@ impl RestoreRequests {
                 .await?;
         }
         // The directory adds the restore to each fsm's history only if that feature is in use.
-        self.revisions.are_noted(true, deadline).await;
+        self.revisions.is_history_enabled(true, deadline).await;
         if let Some((tenant, id)) = tenant.zip(request.tenant_id)
             && self
-                .known
+                .cluster
                 .directory()
                 .tenant_id(&tenant)
                 .is_some_and(|present| present.0 != id.0)
@@ -275,7 +275,7 @@ impl RestoreRequests {
         }
         if let Some(committed) = halted.get(&group).filter(|_| !fresh) {
             // Indexes are fencing tokens. As for any fsm created from a backup, they jump to the clock's microseconds.
-            let base = (self.known.time.now() / 1000).max(*committed);
+            let base = (self.cluster.time.now() / 1000).max(*committed);
             return Ok(RestoreTarget::Halted { group, base });
         }
         // A member without a leader would keep the others frozen until the operation expires.

@@ -22,20 +22,20 @@ use tracing::{info, warn};
 
 use crate::api::{ApiError, Caller};
 use crate::backup::links::QUEUE_OVERSHOOT;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::converter::Conversion;
+use crate::server::artifacts::uses::ArtifactGuard;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::deploy::group_locks::GroupLocks;
 use crate::server::deploy::migrations::fills_own_indexes;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::storage_usage::reserve_queues;
-use crate::server::deploy::turns::Turns;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::converter::Conversion;
-use crate::server::library::uses::Held;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::AppliedEntry;
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The maximum size of a receiver's retained outcomes, excluding each link's last: its limit, one more delivery, and a
 /// margin.
@@ -49,33 +49,33 @@ struct DistributedUpload {
     /// The caller's deadline, extended for the size of the file.
     deadline: Instant,
     turn: OwnedMutexGuard<()>,
-    _held: Held,
+    _held: ArtifactGuard,
 }
 
 /// Restores fsms from uploads.
 #[derive(Debug)]
 pub(crate) struct Restores {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
-    turns: Arc<Turns>,
+    artifacts: Arc<ArtifactStore>,
+    turns: Arc<GroupLocks>,
     features: Arc<Features>,
     revisions: Arc<Revisions>,
 }
 
 impl Restores {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
-        turns: &Arc<Turns>,
+        turns: &Arc<GroupLocks>,
         revisions: &Arc<Revisions>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             turns: Arc::clone(turns),
             features: Arc::clone(features),
             revisions: Arc::clone(revisions),
@@ -91,7 +91,7 @@ impl Restores {
     ) -> Result<UploadReceived, ApiError> {
         let tenant = caller.access.scope.tenant();
         let image = Digest(image.0);
-        let added = self.library.add_to_image(tenant, image, offset, part);
+        let added = self.artifacts.add_to_image(tenant, image, offset, part);
         let received = added.await?;
         Ok(UploadReceived { received })
     }
@@ -102,7 +102,7 @@ impl Restores {
         image: DigestHex,
     ) -> Result<UploadReceived, ApiError> {
         let received = self
-            .library
+            .artifacts
             .finish_upload(caller.access.scope.tenant(), Digest(image.0))
             .await?
             .bytes;
@@ -122,7 +122,7 @@ impl Restores {
             image: Digest(restore.image.0),
             fresh: restore.fresh,
         };
-        let restored = if self.revisions.are_noted(true, deadline).await {
+        let restored = if self.revisions.is_history_enabled(true, deadline).await {
             let here = |request| self.restore_here_by(request, deadline);
             self.router
                 .change(request::RestoreBy(restore, by), deadline, here)
@@ -132,7 +132,7 @@ impl Restores {
             self.router.change(restore, deadline, here).await
         };
         let index = restored
-            .map_err(|failure| failure.of(&fsm, &self.known.hints))?
+            .map_err(|failure| failure.of(&fsm, &self.cluster.hints))?
             .reply()
             .index;
         self.replicas.follow(group, index, deadline).await;
@@ -144,7 +144,7 @@ impl Restores {
         &self,
         restore: request::Restore,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.restore_here_by(request::RestoreBy(restore, Author::Unknown), deadline)
             .await
     }
@@ -153,7 +153,7 @@ impl Restores {
         &self,
         request::RestoreBy(restore, by): request::RestoreBy,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let (group, brought, fresh) = (restore.group, restore.image, restore.fresh);
         self.replicas.check_leads(group)?;
         let point = self
@@ -178,9 +178,9 @@ impl Restores {
                     fills_indexes,
                 },
             };
-            revisions.enter(group, revision, entry, deadline).await
+            revisions.propose(group, revision, entry, deadline).await
         };
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let name = directory.fsm_of(group).map_or("the fsm", |entry| entry.0);
         let restored = self
             .revisions
@@ -202,7 +202,11 @@ impl Restores {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let point = self.replicas.confirm_lead(group, deadline).await?;
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         // An earlier leader may have proposed the entry.
         if status.operation.as_ref().is_some_and(|mark| mark.id >= id) {
             return Ok(());
@@ -214,13 +218,13 @@ impl Restores {
             .filter(|_| status.spec.is_none());
         if let Some(spec) = &spec {
             // A leader that waited for the plugin at the entry would hand its group over.
-            self.library
-                .stage_here(spec.plugin, &self.known.nodes.fsm_hosts())
+            self.artifacts
+                .stage_here(spec.plugin, &self.cluster.nodes.fsm_hosts())
                 .await?;
         }
         let unreserved_queues = match &upload.links {
             Some(view) => {
-                reserve_queues(&self.known, &self.router, group, view, upload.deadline).await?
+                reserve_queues(&self.cluster, &self.router, group, view, upload.deadline).await?
             }
             None => BTreeSet::new(),
         };
@@ -248,15 +252,15 @@ impl Restores {
         point: Index,
         deadline: Instant,
     ) -> Result<DistributedUpload, Failure> {
-        let library = &self.library;
-        let _brought = library.uses.hold(Attachment::Image(brought)).await;
+        let artifacts = &self.artifacts;
+        let _brought = artifacts.uses.hold(Attachment::Image(brought)).await;
         // A client uploads to whichever node it has reached, which may be a witness.
-        let sources = self.known.nodes.serving();
-        let file = library.image_here(brought, &sources).await?;
+        let sources = self.cluster.nodes.serving();
+        let file = artifacts.image_here(brought, &sources).await?;
         // A peer that has forwarded the request does not say how long its client waits.
         let deadline = deadline + time_for_bytes(file.bytes);
         // A replica of an earlier release would refuse the file, while the others take it.
-        if library.needs_store(brought).await? {
+        if artifacts.needs_store(brought).await? {
             self.features
                 .use_feature_soon(Feature::Store, deadline)
                 .await?;
@@ -264,17 +268,19 @@ impl Restores {
         let (image, turn) = match SnapshotHeader::decode(&file.header) {
             Ok(header) if !header.has_state() => {
                 self.replicas.wait_as_leader(group, point, deadline).await?;
-                let (image, turn) = self.fitting(group, brought, header, deadline).await?;
+                let (image, turn) = self
+                    .ensure_loadable(group, brought, header, deadline)
+                    .await?;
                 (image, Some(turn))
             }
             Ok(_) => (brought, None),
             // Convert a file from an earlier release. For any other bad header, the worker reports the error.
-            Err(_) => (library.present_image(brought).await?, None),
+            Err(_) => (artifacts.present_image(brought).await?, None),
         };
-        let held = library.uses.hold(Attachment::Image(image)).await;
-        let links = library.links_in(image).await;
+        let held = artifacts.uses.hold(Attachment::Image(image)).await;
+        let links = artifacts.links_in(image).await;
         if let Some(view) = &links {
-            check_links(&self.known.directory(), group, view)?;
+            check_links(&self.cluster.directory(), group, view)?;
             if view.links.needs_progress() {
                 self.features
                     .use_feature_soon(Feature::Progress, deadline)
@@ -284,7 +290,7 @@ impl Restores {
                 .use_feature_soon(Feature::Messages, deadline)
                 .await?;
         }
-        library.image_everywhere(group, image, deadline).await?;
+        artifacts.image_everywhere(group, image, deadline).await?;
         let turn = match turn {
             Some(turn) => turn,
             None => self.turns.turn(group, deadline).await?,
@@ -319,10 +325,14 @@ impl Restores {
     ///
     /// Restores must work while nodes are down or older, so a missing feature only causes a warning.
     async fn can_fill_indexes(&self, group: GroupId, deadline: Instant) -> Result<bool, Failure> {
-        let plugin = self.revisions.spec_of(group).ok_or(Why::NotHosted)?.plugin;
+        let plugin = self
+            .revisions
+            .spec_of(group)
+            .ok_or(FailureKind::NotHosted)?
+            .plugin;
         let staged = self
-            .library
-            .stage_here(plugin, &self.known.nodes.fsm_hosts())
+            .artifacts
+            .stage_here(plugin, &self.cluster.nodes.fsm_hosts())
             .await?;
         if !staged
             .schema()
@@ -341,7 +351,7 @@ impl Restores {
     }
 
     /// Returns `image` if the fsm can load it, or else a converted file. The returned guard excludes upgrades.
-    async fn fitting(
+    async fn ensure_loadable(
         &self,
         group: GroupId,
         image: Digest,
@@ -349,7 +359,11 @@ impl Restores {
         deadline: Instant,
     ) -> Result<(Digest, OwnedMutexGuard<()>), Failure> {
         let turn = self.turns.turn(group, deadline).await?;
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         let plugin = header.spec.plugin;
         let is_logical = status.spec.is_some() && status.mode == Mode::Logical;
         let is_foreign = |runs: &MachineSpec| runs.plugin != plugin || is_logical;
@@ -358,23 +372,25 @@ impl Restores {
         };
         // The file's plugin may have been uploaded a moment ago.
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
-        let (fsm, _) = directory.fsm_of(group).ok_or(Why::NotHosted)?;
+        let directory = self.cluster.directory();
+        let (fsm, _) = directory.fsm_of(group).ok_or(FailureKind::NotHosted)?;
         check_may_run(&directory, fsm, plugin)?;
-        let (library, tenant) = (&self.library, tenant_of(fsm).to_owned());
-        library.check_brought(&tenant)?;
-        let _plugin = library.uses.hold(Attachment::Plugin(plugin)).await;
-        library.stage_here(plugin, &self.known.nodes.fsm_hosts()).await?;
+        let (artifacts, tenant) = (&self.artifacts, tenant_of(fsm).to_owned());
+        artifacts.check_uploaded_bytes(&tenant)?;
+        let _plugin = artifacts.uses.hold(Attachment::Plugin(plugin)).await;
+        artifacts
+            .stage_here(plugin, &self.cluster.nodes.fsm_hosts())
+            .await?;
         // The header is untrusted, so override its limits and epoch.
         header.spec.limits = runs.limits;
-        header.spec.epoch = library.plugins.engine.newest();
+        header.spec.epoch = artifacts.plugins.engine.newest();
         let conversion = Conversion {
             image,
             header,
             group,
             tenant: directory.tenant_key(&tenant),
         };
-        let (converted, turn) = library
+        let (converted, turn) = artifacts
             .converter
             .convert(conversion, turn, deadline)
             .await?;
@@ -394,13 +410,15 @@ fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Resul
     }
     Ok(directory
         .check_signed(fsm, plugin)
-        .map_err(Why::Directory)?)
+        .map_err(FailureKind::Directory)?)
 }
 
 /// Refuses a file with more messages, answers or outcomes than any links that the tenant may give this fsm could hold.
 fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> Result<(), Failure> {
     let queued = view.links.all_outgoing().map(|link| link.1.bytes());
-    let bytes: u64 = queued.chain(view.answers.values().map(|answers| answers.bytes)).sum();
+    let bytes: u64 = queued
+        .chain(view.answers.values().map(|answers| answers.bytes))
+        .sum();
     let kept = view.links.all_incoming().map(|link| link.1.bytes());
     let kept: u64 = kept
         .map(|bytes| bytes.saturating_sub(MAX_ANSWER_BYTES as u64))
@@ -413,7 +431,7 @@ fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> R
         return Err(Failure::not_applied(Code::RestoreFailed, words));
     }
     let (tenant, quota) = (
-        tenant_of(directory.fsm_of(group).ok_or(Why::NotHosted)?.0),
+        tenant_of(directory.fsm_of(group).ok_or(FailureKind::NotHosted)?.0),
         Quota::MessageBytes,
     );
     let granted = directory
@@ -424,9 +442,13 @@ fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> R
         needed.saturating_sub(granted),
         directory.routed_queue_bytes(tenant),
     );
-    match directory.tenants.get(tenant).and_then(|quotas| quotas.get(&quota)) {
+    match directory
+        .tenants
+        .get(tenant)
+        .and_then(|quotas| quotas.get(&quota))
+    {
         Some(&most) if more > most.saturating_sub(used) => {
-            Err(Why::Directory(Refusal::OverQuota {
+            Err(FailureKind::Directory(Refusal::OverQuota {
                 tenant: tenant.to_owned(),
                 quota,
                 used,

@@ -7,19 +7,19 @@ use anyhow::Context as _;
 use coracle_client::Code;
 use coracle_driver::SnapshotStore as _;
 use coracle_driver::directory::HistoryStep;
-use coracle_driver::rollback::retention::{self, RetentionTask, LocalRevisions, RetainedRange};
+use coracle_driver::rollback::retention::{self, LocalRevisions, RetainedRange, RetentionTask};
 use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::backup::whole::unlinked_bytes;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::deploy::replays::read_log;
-use crate::server::deploy::revisions::{NOTE_TIMEOUT, Revisions};
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
+use crate::server::deploy::revisions::{HISTORY_TIMEOUT, Revisions};
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
 
@@ -31,9 +31,9 @@ const ENTRY_OVERHEAD: u64 = 128;
 /// Measures and expires the states that this node retains for rollbacks.
 #[derive(Debug)]
 pub(crate) struct Retention {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     revisions: Arc<Revisions>,
     inbox: Inbox,
     keeper: retention::Retention,
@@ -42,12 +42,12 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    pub(crate) fn new(parts: &Parts, revisions: &Arc<Revisions>) -> Self {
+    pub(crate) fn new(parts: &Components, revisions: &Arc<Revisions>) -> Self {
         let limits = &parts.settings.file.snapshot;
         Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             revisions: Arc::clone(revisions),
             inbox: parts.inbox.clone(),
             keeper: retention::Retention::new(limits.rollback_ms, limits.rollback_bytes),
@@ -59,24 +59,28 @@ impl Retention {
     pub(crate) async fn run(mut self) {
         // The last directory version with nothing retained or pending, including on this node. It need not be scanned
         // again.
-        let mut calm = None;
+        let mut idle_directory = None;
         loop {
             sleep(INTERVAL).await;
-            let (known, here) = (&self.known, self.library.kept.list());
-            let (time, directory) = (known.time.now(), known.directory());
-            if here.is_empty() && calm.as_ref().is_some_and(|previous| Arc::ptr_eq(previous, &directory)) {
+            let (cluster, here) = (&self.cluster, self.artifacts.kept.list());
+            let (time, directory) = (cluster.time.now(), cluster.directory());
+            if here.is_empty()
+                && idle_directory
+                    .as_ref()
+                    .is_some_and(|previous| Arc::ptr_eq(previous, &directory))
+            {
                 continue;
             }
-            let is_calm = here.is_empty() && {
+            let is_idle = here.is_empty() && {
                 let mut histories = directory.histories.iter();
                 histories.all(|(_, history)| history.pending.is_none() && history.kept.is_none())
             };
-            calm = is_calm.then(|| Arc::clone(&directory));
-            let chores = self
+            idle_directory = is_idle.then(|| Arc::clone(&directory));
+            let tasks = self
                 .keeper
-                .poll(time, &directory, |group| known.replica(group), &here);
-            for chore in chores {
-                if let Err(failure) = self.carry_out(chore).await {
+                .poll(time, &directory, |group| cluster.replica(group), &here);
+            for task in tasks {
+                if let Err(failure) = self.execute(task).await {
                     debug!(%failure, "cannot update the retained rollback data; will retry");
                 }
             }
@@ -89,8 +93,9 @@ impl Retention {
         self.compared.retain(|place, _| here.contains_key(place));
         for &(group, upgrade) in here.keys() {
             let newest = self
-                .known
-                .workers.get(group)
+                .cluster
+                .workers
+                .get(group)
                 .map_or(0, |status| status.snapshot_index);
             if newest
                 <= self
@@ -101,35 +106,40 @@ impl Retention {
             {
                 continue;
             }
-            let library = Arc::clone(&self.library);
-            match blocking(move || unshared_bytes(&library, group, upgrade)).await {
+            let artifacts = Arc::clone(&self.artifacts);
+            match blocking(move || unshared_bytes(&artifacts, group, upgrade)).await {
                 Ok(bytes) => {
                     self.compared.insert((group, upgrade), newest);
                     self.keeper.measured_tables(group, upgrade, bytes);
                 }
-                Err(reason) => debug!(%group, reason, "cannot measure the tables retained for a rollback"),
+                Err(reason) => {
+                    debug!(%group, reason, "cannot measure the tables retained for a rollback")
+                }
             }
         }
     }
 
-    async fn carry_out(&mut self, chore: RetentionTask) -> Result<(), Failure> {
-        match chore {
-            RetentionTask::Settle(group) => self.revisions.settle_left(group).await?,
+    async fn execute(&mut self, task: RetentionTask) -> Result<(), Failure> {
+        match task {
+            RetentionTask::Settle(group) => self.revisions.settle_pending(group).await?,
             // A rollback that began in time may finish.
-            RetentionTask::Note(group, HistoryStep::Expire(_)) if self.known.workers.is_rolling_back(group) => {}
-            RetentionTask::Note(group, step) => self.revisions.note(group, step).await?,
+            RetentionTask::Note(group, HistoryStep::Expire(_))
+                if self.cluster.workers.is_rolling_back(group) => {}
+            RetentionTask::Note(group, step) => self.revisions.record(group, step).await?,
             RetentionTask::Measure(stretch) => {
-                let library = Arc::clone(&self.library);
-                let bytes = blocking(move || measure(&library, stretch)).await;
+                let artifacts = Arc::clone(&self.artifacts);
+                let bytes = blocking(move || measure(&artifacts, stretch)).await;
                 let bytes = bytes.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
                 self.keeper.measured(stretch, bytes);
             }
             RetentionTask::CatchUp => {
-                self.router.catch_up(Instant::now() + NOTE_TIMEOUT).await?;
+                self.router
+                    .catch_up(Instant::now() + HISTORY_TIMEOUT)
+                    .await?;
                 self.keeper.caught_up();
             }
             RetentionTask::Remove(group, index) => {
-                let (kept, inbox) = (Arc::clone(&self.library.kept), self.inbox.clone());
+                let (kept, inbox) = (Arc::clone(&self.artifacts.kept), self.inbox.clone());
                 if let Err(reason) = blocking(move || kept.remove(group, index, &inbox)).await {
                     warn!(%group, reason, "cannot delete a snapshot retained for a rollback; will retry at the \
                          next start");
@@ -141,20 +151,24 @@ impl Retention {
 }
 
 /// The bytes of the table files that a kept state links and the fsm's newest snapshot does not.
-fn unshared_bytes(library: &Library, group: GroupId, upgrade: Index) -> anyhow::Result<u64> {
-    let Some(kept) = library.kept.get(group, upgrade) else {
+fn unshared_bytes(
+    artifacts: &ArtifactStore,
+    group: GroupId,
+    upgrade: Index,
+) -> anyhow::Result<u64> {
+    let Some(kept) = artifacts.kept.get(group, upgrade) else {
         return Ok(0);
     };
-    let old = library.kept.files.open(group, kept.last, &kept.digest)?;
+    let old = artifacts.kept.files.open(group, kept.last, &kept.digest)?;
     if old.files().is_empty() {
         return Ok(0);
     }
-    let newest = library
+    let newest = artifacts
         .files
         .list(group)?
         .pop()
         .context("the fsm has no snapshot")?;
-    let new = library.files.open(group, newest.last, &newest.digest)?;
+    let new = artifacts.files.open(group, newest.last, &newest.digest)?;
     let shared = BTreeSet::from_iter(new.files().iter().map(|file| file.checksum));
     let unshared = old
         .files()
@@ -164,12 +178,13 @@ fn unshared_bytes(library: &Library, group: GroupId, upgrade: Index) -> anyhow::
 }
 
 /// Returns the size of a stretch, excluding the table files that [`unshared_bytes`] measures.
-fn measure(library: &Library, stretch: RetainedRange) -> anyhow::Result<u64> {
-    let (kept, group) = (&library.kept, stretch.group);
+fn measure(artifacts: &ArtifactStore, stretch: RetainedRange) -> anyhow::Result<u64> {
+    let (kept, group) = (&artifacts.kept, stretch.group);
     let file = kept
         .get(group, stretch.upgrade)
         .filter(|_| stretch.after.is_none());
-    let file = file.and_then(|snapshot| kept.files.open(group, snapshot.last, &snapshot.digest).ok());
+    let file =
+        file.and_then(|snapshot| kept.files.open(group, snapshot.last, &snapshot.digest).ok());
     let mut bytes = file.map_or(0, |file| unlinked_bytes(file.as_ref()));
     let entries = (stretch.after.unwrap_or(stretch.upgrade), stretch.through);
     read_log(&**kept, group, entries, |entry| {

@@ -11,53 +11,57 @@ use coracle_driver::features::Feature;
 use coracle_driver::operations::OperationRefusal;
 use coracle_driver::payload::Body;
 use coracle_driver::rollback::Replica;
-use coracle_driver::rollback::revising::{ProposalOutcome, PendingRevision, settle};
+use coracle_driver::rollback::revising::{PendingRevision, ProposalOutcome, settle};
 use coracle_proto::{GroupId, Index, LogId};
 use coracle_runtime::CONTRACTS;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Duration, Instant, timeout_at};
 use tracing::warn;
 
-use crate::server::deploy::turns::Turns;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::deploy::group_locks::GroupLocks;
 use crate::server::epochs::epochs;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::reply::AppliedEntry;
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
 /// The timeout of a started change, independent of the client's deadline.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The timeout for recording a history step in the directory.
-pub(super) const NOTE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const HISTORY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Changes what groups run, and writes their histories.
 #[derive(Debug)]
 pub(crate) struct Revisions {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     settings: Arc<Settings>,
     features: Arc<Features>,
-    turns: Arc<Turns>,
+    turns: Arc<GroupLocks>,
 }
 
 impl Revisions {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, turns: &Arc<Turns>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        features: &Arc<Features>,
+        turns: &Arc<GroupLocks>,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
             turns: Arc::clone(turns),
@@ -65,7 +69,7 @@ impl Revisions {
     }
 
     /// Returns true if histories are recorded. If `worth` is set, first tries to enable the feature.
-    pub(super) async fn are_noted(&self, worth: bool, deadline: Instant) -> bool {
+    pub(super) async fn is_history_enabled(&self, worth: bool, deadline: Instant) -> bool {
         if worth
             && self.settings.file.snapshot.rollback_ms > 0
             && let Err(failure) = self.features.use_feature(Feature::History, deadline).await
@@ -73,7 +77,7 @@ impl Revisions {
             warn!(%failure, "cannot enable fsm histories, so this change will not be recorded and cannot be \
                  rolled back");
         }
-        self.known.directory().uses(Feature::History)
+        self.cluster.directory().uses(Feature::History)
     }
 
     /// Runs `change` under the group's lock, passing it the current spec, the commit index and its own deadline.
@@ -87,9 +91,9 @@ impl Revisions {
         name: &str,
         deadline: Instant,
         change: impl FnOnce(MachineSpec, Index, Instant) -> F,
-    ) -> Result<Entered, Failure>
+    ) -> Result<AppliedEntry, Failure>
     where
-        F: Future<Output = Result<Entered, Failure>> + Send + 'static,
+        F: Future<Output = Result<AppliedEntry, Failure>> + Send + 'static,
     {
         let turn = self.turns.turn(group, deadline).await?;
         self.change_in(turn, group, name, deadline, change).await
@@ -103,14 +107,14 @@ impl Revisions {
         name: &str,
         deadline: Instant,
         change: impl FnOnce(MachineSpec, Index, Instant) -> F,
-    ) -> Result<Entered, Failure>
+    ) -> Result<AppliedEntry, Failure>
     where
-        F: Future<Output = Result<Entered, Failure>> + Send + 'static,
+        F: Future<Output = Result<AppliedEntry, Failure>> + Send + 'static,
     {
         let seen = self.replicas.confirm_lead(group, deadline).await?;
         self.replicas.check_not_retired(group)?;
         let current = self.spec_of(group);
-        let current = current.ok_or_else(|| Why::Starting { fsm: name.into() })?;
+        let current = current.ok_or_else(|| FailureKind::Starting { fsm: name.into() })?;
         self.settle(group, deadline).await?;
         let change = change(current, seen, deadline.max(Instant::now() + CHANGE_TIMEOUT));
         let task = tokio::spawn(async move {
@@ -128,15 +132,15 @@ impl Revisions {
     /// Refuses with `busy` while a restore, an unlink or a removal has locked the fsm.
     pub(super) fn check_unlocked(&self, group: GroupId) -> Result<(), Failure> {
         let Some(id) = self
-            .known
+            .cluster
             .directory()
             .lock_of(group)
             .map(|operation| operation.id)
         else {
             return Ok(());
         };
-        let fsm = self.known.events.fsm_name(group).unwrap_or_default();
-        Err(Why::Directory(Refusal::Operation(OperationRefusal::Locked { fsm, id })).into())
+        let fsm = self.cluster.events.fsm_name(group).unwrap_or_default();
+        Err(FailureKind::Directory(Refusal::Operation(OperationRefusal::Locked { fsm, id })).into())
     }
 
     /// Has the nodes keep a plugin for a change that is about to begin.
@@ -152,13 +156,13 @@ impl Revisions {
         self.check_unlocked(group)?;
         let _turn = self.turns.turn(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
-        if self.known.workers.pending_migration(group).is_some() {
-            let name = self.known.events.fsm_name(group).unwrap_or_default();
+        if self.cluster.workers.pending_migration(group).is_some() {
+            let name = self.cluster.events.fsm_name(group).unwrap_or_default();
             return Ok(self
-                .known
+                .cluster
                 .directory()
                 .check_upgrade(&name, plugin)
-                .map_err(Why::Directory)?);
+                .map_err(FailureKind::Directory)?);
         }
         self.replace_plan(group, plugin, deadline).await
     }
@@ -171,7 +175,7 @@ impl Revisions {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let recorded = self
-            .known
+            .cluster
             .directory()
             .fsm_of(group)
             .map(|(_, fsm)| fsm.plugin);
@@ -195,7 +199,7 @@ impl Revisions {
     ) -> Result<(), Failure> {
         let _turn = self.turns.turn(group, Instant::now()).await?;
         let seen = self.replicas.confirm_lead(group, deadline).await?;
-        let limits = self.spec_of(group).ok_or(Why::NotHosted)?.limits;
+        let limits = self.spec_of(group).ok_or(FailureKind::NotHosted)?.limits;
         self.router
             .prepare(
                 DirectoryCommand::SetLimits {
@@ -213,12 +217,13 @@ impl Revisions {
     pub(super) async fn end_plan(
         &self,
         (group, plugin): (GroupId, Digest),
-        changed: Result<Entered, Failure>,
+        changed: Result<AppliedEntry, Failure>,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
-        let is_refused = matches!(&changed, Err(failure) if failure.outcome() == Outcome::NotApplied);
+    ) -> Result<AppliedEntry, Failure> {
+        let is_refused =
+            matches!(&changed, Err(failure) if failure.outcome() == Outcome::NotApplied);
         // Leave time for the refusal to reach the client.
-        let until = halfway(deadline).min(Instant::now() + NOTE_TIMEOUT);
+        let until = halfway(deadline).min(Instant::now() + HISTORY_TIMEOUT);
         if is_refused && let Err(failure) = self.withdraw_plan(group, plugin, until).await {
             warn!(%group, %plugin, %failure, "cannot release the plugin of a rejected change; will retry");
         }
@@ -235,8 +240,8 @@ impl Revisions {
     ) -> Result<(), Failure> {
         let _turn = self.turns.turn(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
-        let runs = self.spec_of(group).ok_or(Why::NotHosted)?.plugin;
-        let pending = self.known.workers.pending_migration(group);
+        let runs = self.spec_of(group).ok_or(FailureKind::NotHosted)?.plugin;
+        let pending = self.cluster.workers.pending_migration(group);
         let needed = pending.map_or(runs, |operation| operation.plugin);
         if needed == plugin || !self.is_planned(group, plugin) {
             return Ok(());
@@ -262,18 +267,18 @@ impl Revisions {
     }
 
     fn is_planned(&self, group: GroupId, plugin: Digest) -> bool {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let planned = directory.fsm_of(group).and_then(|entry| entry.1.planned);
         planned == Some(plugin)
     }
 
     /// Returns the local replica's spec, or its intended spec if it is waiting for a restore.
     pub(super) fn spec_of(&self, group: GroupId) -> Option<MachineSpec> {
-        let status = self.known.workers.get(group)?;
-        if !self.known.awaits_restore(&status) {
+        let status = self.cluster.workers.get(group)?;
+        if !self.cluster.awaits_restore(&status) {
             return status.spec.clone();
         }
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let (_, fsm) = directory.fsm_of(group)?;
         Some(MachineSpec {
             plugin: fsm.plugin,
@@ -289,10 +294,12 @@ impl Revisions {
     fn common_epoch(&self) -> Option<u32> {
         let own = || epochs().iter().map(|epoch| epoch.number);
         let assumed = own().find(|epoch| Gate::Images.is_open_in(*epoch));
-        let mut others = self.known.nodes.fsm_hosts();
-        others.retain(|node| *node != self.known.node);
+        let mut others = self.cluster.nodes.fsm_hosts();
+        others.retain(|node| *node != self.cluster.node);
         let said = Vec::from_iter(others.into_iter().map(|node| self.peers.epochs_of(node)));
-        own().rfind(|epoch| Some(*epoch) == assumed || said.iter().all(|epochs| epochs.contains(epoch)))
+        own().rfind(|epoch| {
+            Some(*epoch) == assumed || said.iter().all(|epochs| epochs.contains(epoch))
+        })
     }
 
     /// Creates a revision that will follow the entry `seen`.
@@ -305,7 +312,7 @@ impl Revisions {
     ) -> Revision {
         Revision {
             index: seen + 1,
-            time: self.known.time.now(),
+            time: self.cluster.time.now(),
             by,
             kind,
             from,
@@ -316,73 +323,78 @@ impl Revisions {
     }
 
     /// Proposes the entry of a revision, within a [`change`](Self::change).
-    pub(super) async fn enter(
+    pub(super) async fn propose(
         &self,
         group: GroupId,
         revision: Revision,
         entry: Body,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
-        self.enter_in_term((group, self.known.leaders.term(group)), revision, entry, deadline)
-            .await
+    ) -> Result<AppliedEntry, Failure> {
+        self.propose_in_term(
+            (group, self.cluster.leaders.term(group)),
+            revision,
+            entry,
+            deadline,
+        )
+        .await
     }
 
-    /// Like [`enter`](Self::enter), for an entry that rests on a check which the caller made in `term`.
-    pub(super) async fn enter_in_term(
+    /// Like [`propose`](Self::propose), for an entry that rests on a check which the caller made in `term`.
+    pub(super) async fn propose_in_term(
         &self,
         (group, term): (GroupId, Option<u64>),
         revision: Revision,
         entry: Body,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         // The plan was recorded before this change took the lock, so another change may have withdrawn it.
         if revision.from != revision.to {
             self.ensure_planned(group, revision.to, deadline).await?;
         }
-        if self.known.leaders.term(group) != term {
-            return Err(Why::NotLeader.into());
+        if self.cluster.leaders.term(group) != term {
+            return Err(FailureKind::NotLeader.into());
         }
         let seen = LogId {
-            term: term.ok_or(Why::NotLeader)?,
+            term: term.ok_or(FailureKind::NotLeader)?,
             index: revision.index - 1,
         };
         let propose = self.replicas.revision_entry(group, entry, seen, deadline);
         // Only a node that has seen the feature in use names an author.
-        if revision.by == Author::Unknown && !self.known.directory().uses(Feature::History) {
+        if revision.by == Author::Unknown && !self.cluster.directory().uses(Feature::History) {
             return propose.await;
         }
         let (revising, begin) = PendingRevision::begin(revision, term);
         // A deposed leader's record would overwrite its successor's.
         self.replicas.check_leads(group)?;
-        self.note(group, begin).await?;
-        let entered = match revising.may_propose(self.known.leaders.term(group)) {
+        self.record(group, begin).await?;
+        let entered = match revising.may_propose(self.cluster.leaders.term(group)) {
             true => propose.await,
-            false => Err(Why::NotLeader.into()),
+            false => Err(FailureKind::NotLeader.into()),
         };
         let fate = match &entered {
             Ok(entry) => ProposalOutcome::Succeeded(entry.index),
             Err(failure) if failure.outcome() == Outcome::NotApplied => ProposalOutcome::Refused,
             Err(_) => ProposalOutcome::Unknown,
         };
-        if let Some(step) = revising.end(fate, self.known.time.now())
-            && let Err(failure) = self.note(group, step).await
+        if let Some(step) = revising.end(fate, self.cluster.time.now())
+            && let Err(failure) = self.record(group, step).await
         {
             warn!(%group, %failure, "cannot update the fsm's history; will retry");
         }
         entered
     }
 
-    pub(super) async fn note(&self, group: GroupId, step: HistoryStep) -> Result<(), Failure> {
+    pub(super) async fn record(&self, group: GroupId, step: HistoryStep) -> Result<(), Failure> {
         let command = DirectoryCommand::Revise { group, step };
         self.router
-            .prepare(command, Instant::now() + NOTE_TIMEOUT)
+            .prepare(command, Instant::now() + HISTORY_TIMEOUT)
             .await
     }
 
     /// Settles a revision that an earlier leader has left pending, unless a change is under way.
-    pub(super) async fn settle_left(&self, group: GroupId) -> Result<(), Failure> {
+    pub(super) async fn settle_pending(&self, group: GroupId) -> Result<(), Failure> {
         let _turn = self.turns.turn(group, Instant::now()).await?;
-        self.settle(group, Instant::now() + NOTE_TIMEOUT).await
+        self.settle(group, Instant::now() + HISTORY_TIMEOUT).await
     }
 
     /// Waits until this node's history has every revision that the replica here has applied.
@@ -392,7 +404,7 @@ impl Revisions {
         deadline: Instant,
     ) -> Result<(), Failure> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         if directory
             .histories
             .get(group)
@@ -406,22 +418,22 @@ impl Revisions {
 
     /// Completes the history of a revision that was left pending. The caller must hold the group's lock.
     async fn settle(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
-        if !self.known.directory().uses(Feature::History) {
+        if !self.cluster.directory().uses(Feature::History) {
             return Ok(());
         }
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let history = directory.histories.get(group);
         let Some(history) = history.filter(|history| history.pending.is_some()) else {
             return Ok(());
         };
         // Without this check, the pending revision could belong to a newer leader that is still working on it.
         self.replicas.confirm_lead(group, deadline).await?;
-        let found = self.known.workers.get(group).zip(self.spec_of(group));
-        let (status, spec) = found.ok_or(Why::NotHosted)?;
+        let found = self.cluster.workers.get(group).zip(self.spec_of(group));
+        let (status, spec) = found.ok_or(FailureKind::NotHosted)?;
         let replica = Replica::of(&status, spec.plugin, true);
-        for step in settle(history, &replica, &self.library.kept.marks(group)) {
-            self.note(group, step).await?;
+        for step in settle(history, &replica, &self.artifacts.kept.marks(group)) {
+            self.record(group, step).await?;
         }
         Ok(())
     }

@@ -10,7 +10,9 @@ use coracle_contract::{Digest, MachineSpec, migration};
 use coracle_driver::directory::{Author, Dropped, Revision, RevisionKind, tenant_of};
 use coracle_driver::fsm::RoundTripError;
 use coracle_driver::payload::Body;
-use coracle_driver::rollback::{RollbackUnavailable, Field, Rollback, StateAfter, overtakes_replay, undoable};
+use coracle_driver::rollback::{
+    Field, Rollback, RollbackUnavailable, StateAfter, overtakes_replay, undoable,
+};
 use coracle_driver::task::Step;
 use coracle_proto::{GroupId, Index};
 use futures_util::future::join_all;
@@ -18,30 +20,30 @@ use tokio::time::{Duration, Instant, sleep};
 use tracing::info;
 
 use crate::api::ApiError;
-use crate::server::couriers::{Couriers, MAX_PAUSE, Pause};
-use crate::server::deploy::differences::{self, short};
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::deploy::analysis::{UpgradeAnalysis, declared_catalog, dropped_from_rows};
+use crate::server::deploy::differences::{self, preview};
 use crate::server::deploy::histories::{Histories, plugin_name, way_of};
 use crate::server::deploy::migrations::Migrations;
 use crate::server::deploy::migrations::intent::{Change, Intent};
 use crate::server::deploy::migrations::status::UpgradeTracker;
-use crate::server::deploy::outlook::{Outlook, declared_catalog, dropped_from_rows};
-use crate::server::deploy::plans::{Plans, is_sampled, lost_for_good};
-use crate::server::deploy::replays::{Backward, Replays, body, read_log};
+use crate::server::deploy::plans::{Plans, is_sampled, unrecoverable_fields};
+use crate::server::deploy::replays::{Replays, RollbackParams, body, read_log};
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::write_pauses::WritePause;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
+use crate::server::relays::{MAX_PAUSE, Pause, RelayManager};
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Done, Failure, Why, request};
+use crate::server::rpc::reply::AppliedEntry;
+use crate::server::rpc::{Done, Failure, FailureKind, request};
 
 /// The maximum number of dropped fields and timers that the history lists for one rollback.
 const MAX_DROPPED: usize = 16;
 
-/// The timeout for pausing couriers. A sender without a leader cannot be paused, but delivers nothing anyway.
+/// The timeout for pausing outbox relays. A sender without a leader cannot be paused, but delivers nothing anyway.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a probation waits for its rollback to convert the tables. Each timeout counts as one attempt.
@@ -60,39 +62,39 @@ pub(super) enum Purpose {
 /// Undoes upgrades.
 #[derive(Debug)]
 pub(crate) struct Rollbacks {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     revisions: Arc<Revisions>,
     histories: Arc<Histories>,
     plans: Arc<Plans>,
     replays: Arc<Replays>,
-    couriers: Arc<Couriers>,
+    relays: Arc<RelayManager>,
     migrations: Arc<Migrations>,
     tracker: Arc<UpgradeTracker>,
 }
 
 impl Rollbacks {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         revisions: &Arc<Revisions>,
         histories: &Arc<Histories>,
         plans: &Arc<Plans>,
         replays: &Arc<Replays>,
-        couriers: &Arc<Couriers>,
+        relays: &Arc<RelayManager>,
         (migrations, tracker): (&Arc<Migrations>, &Arc<UpgradeTracker>),
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             revisions: Arc::clone(revisions),
             histories: Arc::clone(histories),
             plans: Arc::clone(plans),
             replays: Arc::clone(replays),
-            couriers: Arc::clone(couriers),
+            relays: Arc::clone(relays),
             migrations: Arc::clone(migrations),
             tracker: Arc::clone(tracker),
         })
@@ -104,7 +106,7 @@ impl Rollbacks {
         way: Way,
         deadline: Instant,
     ) -> Result<RollbackPlan, ApiError> {
-        self.known
+        self.cluster
             .usage
             .check(tenant_of(name))
             .map_err(Failure::from)?;
@@ -121,22 +123,22 @@ impl Rollbacks {
         order: &Order,
         deadline: Instant,
     ) -> Result<RolledBack, ApiError> {
-        let mut done = pin!(self.prepare_and_enter(by, name, order, deadline));
+        let mut done = pin!(self.prepare_and_propose(by, name, order, deadline));
         if order.way != Way::Replay {
             return done.await;
         }
         // Only a replay is throttled, so a tenant whose bad upgrade has exhausted its fuel can still roll back the
         // code.
-        self.known
+        self.cluster
             .usage
             .check(tenant_of(name))
             .map_err(Failure::from)?;
         self.router.catch_up(deadline).await?;
-        let mut _paused = self.pause_couriers(name, deadline).await;
+        let mut _paused = self.pause_relays(name, deadline).await;
         loop {
             let renewed = async {
                 sleep(MAX_PAUSE / 2).await;
-                self.pause_couriers(name, deadline).await
+                self.pause_relays(name, deadline).await
             };
             tokio::select! {
                 done = &mut done => return done,
@@ -147,8 +149,8 @@ impl Rollbacks {
 
     /// Pauses deliveries and receipts to an fsm, which would invalidate every replay. Any that still arrive are
     /// detected.
-    async fn pause_couriers(&self, name: &str, deadline: Instant) -> Vec<Pause> {
-        let (directory, mut groups) = (self.known.directory(), BTreeSet::new());
+    async fn pause_relays(&self, name: &str, deadline: Instant) -> Vec<Pause> {
+        let (directory, mut groups) = (self.cluster.directory(), BTreeSet::new());
         // Pause nothing unless there is an upgrade to undo.
         if let Some(group) = directory.fsm(name).map(|fsm| fsm.group)
             && directory.is_linked(group)
@@ -159,11 +161,11 @@ impl Rollbacks {
         let by = deadline.min(Instant::now() + PAUSE_TIMEOUT);
         let pauses = groups
             .into_iter()
-            .map(|group| self.couriers.pause(group, MAX_PAUSE, by));
+            .map(|group| self.relays.pause(group, MAX_PAUSE, by));
         join_all(pauses).await.into_iter().flatten().collect()
     }
 
-    async fn prepare_and_enter(
+    async fn prepare_and_propose(
         self: &Arc<Self>,
         by: Author,
         name: &str,
@@ -182,11 +184,13 @@ impl Rollbacks {
                 .with_details(plan.losses)
                 .with_hint("accept the losses with `--yes`, or with `accept_losses` in the API"));
         }
-        if let Some(why) = lost_for_good(&plan.reset_fields).filter(|_| by == Author::Probation) {
+        if let Some(why) =
+            unrecoverable_fields(&plan.reset_fields).filter(|_| by == Author::Probation)
+        {
             return Err(ApiError::new(Code::Conflict, why));
         }
-        let fields = plan.dropped_fields.iter().map(short).map(Dropped::Field);
-        let timers = plan.dropped_timers.keys().map(short).map(Dropped::Timers);
+        let fields = plan.dropped_fields.iter().map(preview).map(Dropped::Field);
+        let timers = plan.dropped_timers.keys().map(preview).map(Dropped::Timers);
         let dropped = fields.chain(timers).take(MAX_DROPPED).collect();
         if order.way != Way::Replay {
             self.plans
@@ -206,17 +210,17 @@ impl Rollbacks {
             by,
             dropped,
         };
-        let entered = self
-            .router
-            .change(asked, deadline, |request| self.roll_back_here(request, deadline));
+        let entered = self.router.change(asked, deadline, |request| {
+            self.roll_back_here(request, deadline)
+        });
         let entered = entered.await.map(Done::reply);
         drop(pause);
         // If the upgrade can still be undone, the leader's only conflict is with entries that followed the replay.
         if let Err(failure) = &entered
             && (order.way, failure.code()) == (Way::Replay, Code::Conflict)
-            && self.known.workers.pending_migration(group).is_none()
+            && self.cluster.workers.pending_migration(group).is_none()
             && undoable(
-                &self.known.directory(),
+                &self.cluster.directory(),
                 group,
                 way_of(Way::Replay),
                 Some(plan.upgrade),
@@ -246,7 +250,7 @@ impl Rollbacks {
     ) -> Result<(GroupId, RollbackPlan, Rollback, Option<WritePause>), ApiError> {
         let (group, runs) = self.plans.current(name, deadline).await?;
         self.revisions.check_unlocked(group)?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let upgrade =
             undoable(&directory, group, way_of(order.way), order.upgrade).map_err(Failure::from)?;
         let (plugin, mut plan) = (upgrade.from, RollbackPlan::default());
@@ -259,7 +263,7 @@ impl Rollbacks {
             self.plans.schema(upgrade.from).await?,
             self.plans.schema(upgrade.to).await?,
         );
-        let outlook = Outlook {
+        let analysis = UpgradeAnalysis {
             old: old.as_deref(),
             new: new.as_deref(),
         };
@@ -267,10 +271,13 @@ impl Rollbacks {
             .await?;
         let mut pause = None;
         let state = if order.way == Way::Replay {
-            let Some(snapshot) = self.library.kept.get(group, upgrade.index) else {
-                return Err(self.not_kept(group, upgrade.index, deadline).await.into());
+            let Some(snapshot) = self.artifacts.kept.get(group, upgrade.index) else {
+                return Err(self
+                    .missing_state_error(group, upgrade.index, deadline)
+                    .await
+                    .into());
             };
-            let asked = Backward {
+            let asked = RollbackParams {
                 snapshot,
                 old: plugin,
                 through: order.through,
@@ -278,8 +285,11 @@ impl Rollbacks {
             };
             let (replayed, image, paused) =
                 match self.replays.backward(group, asked, deadline).await {
-                    Err(_) if self.library.kept.get(group, upgrade.index).is_none() => {
-                        return Err(self.not_kept(group, upgrade.index, deadline).await.into());
+                    Err(_) if self.artifacts.kept.get(group, upgrade.index).is_none() => {
+                        return Err(self
+                            .missing_state_error(group, upgrade.index, deadline)
+                            .await
+                            .into());
                     }
                     replayed => replayed?,
                 };
@@ -288,7 +298,7 @@ impl Rollbacks {
                 return Err(ApiError::new(Code::Conflict, why));
             }
             if runs.plugin != plugin {
-                plan.closes_when = outlook.replay(directory.is_linked(group)).closes_when;
+                plan.closes_when = analysis.replay(directory.is_linked(group)).closes_when;
             }
             StateAfter::Replayed {
                 image,
@@ -306,7 +316,7 @@ impl Rollbacks {
                 ));
             }
             let dropped = self
-                .try_code((group, plugin), outlook, &mut plan, deadline)
+                .try_code((group, plugin), analysis, &mut plan, deadline)
                 .await?;
             if purpose != Purpose::Trial {
                 plan.dropped_timers = self
@@ -328,11 +338,11 @@ impl Rollbacks {
     async fn try_code(
         &self,
         (group, plugin): (GroupId, Digest),
-        outlook: Outlook<'_>,
+        analysis: UpgradeAnalysis<'_>,
         plan: &mut RollbackPlan,
         deadline: Instant,
     ) -> Result<Vec<Field>, Failure> {
-        let schema = outlook.old.cloned();
+        let schema = analysis.old.cloned();
         let tried = self.plans.relay(group, deadline, move |relay| {
             // If no plan can be made, the handover fails for the same reason.
             let tables = relay
@@ -340,7 +350,7 @@ impl Rollbacks {
                 .and_then(|rows| migration::plan(rows, plugin, schema.as_ref(), true).ok());
             Ok((relay.back(plugin)?, tables.unwrap_or_default()))
         });
-        let (back, tables) = tried.await.map_err(no_handover)?;
+        let (back, tables) = tried.await.map_err(restore_failed_error)?;
         plan.sampled = is_sampled(&back);
         let fields = back
             .dropped
@@ -350,12 +360,13 @@ impl Rollbacks {
         plan.dropped_fields = fields.chain(dropped_from_rows(&tables)).collect();
         plan.reset_fields = back.added;
         plan.changed_values = Some(differences::values(&back.changed));
-        let old = declared_catalog(plugin, outlook.old).unwrap_or(back.catalog);
+        let old = declared_catalog(plugin, analysis.old).unwrap_or(back.catalog);
         let new = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .and_then(|status| status.catalog.clone());
-        plan.closes_when = outlook.code(&old, &new.unwrap_or_default()).closes_when;
+        plan.closes_when = analysis.code(&old, &new.unwrap_or_default()).closes_when;
         Ok(back.dropped)
     }
 
@@ -387,21 +398,26 @@ impl Rollbacks {
     }
 
     /// Discards the local starting state of a replay if it is corrupt, and returns true in that case.
-    pub(super) async fn finds_damage(&self, group: GroupId) -> bool {
-        self.replays.finds_damage(group).await
+    pub(super) async fn detect_damage(&self, group: GroupId) -> bool {
+        self.replays.detect_damage(group).await
     }
 
     /// Returns the error that sends the client to a node with the retained state. This node lacks it if its file was
     /// corrupt, or if it joined or installed a snapshot after the upgrade.
-    async fn not_kept(&self, group: GroupId, upgrade: Index, deadline: Instant) -> Failure {
-        let nodes = self.histories.keepers(group, upgrade, deadline).await;
+    async fn missing_state_error(
+        &self,
+        group: GroupId,
+        upgrade: Index,
+        deadline: Instant,
+    ) -> Failure {
+        let nodes = self.histories.holders(group, upgrade, deadline).await;
         let nodes: Vec<_> = nodes.iter().map(|node| format!("n{node}")).collect();
         if nodes.is_empty() {
             return RollbackUnavailable::Nowhere.into();
         }
         let words = format!(
             "{} lacks the state from before the upgrade: send the request to {}",
-            self.known.node,
+            self.cluster.node,
             nodes.join(" or ")
         );
         Failure::not_applied(Code::Unavailable, words)
@@ -411,47 +427,51 @@ impl Rollbacks {
         self: &Arc<Self>,
         asked: request::RollBack,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let (group, plugin) = (asked.group, asked.entry.plugin);
         self.replicas.check_leads(group)?;
         self.revisions.plan(group, plugin, deadline).await?;
-        let changed = self.stage_and_enter(asked, deadline).await;
+        let changed = self.stage_and_propose(asked, deadline).await;
         self.revisions
             .end_plan((group, plugin), changed, deadline)
             .await
     }
 
-    async fn stage_and_enter(
+    async fn stage_and_propose(
         self: &Arc<Self>,
         asked: request::RollBack,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let (group, plugin, name) = (asked.group, asked.entry.plugin, asked.name.clone());
-        self.library
+        self.artifacts
             .stage_everywhere(plugin, Some(group), deadline)
             .await?;
         if let StateAfter::Replayed { image, after } = asked.entry.state {
             // Check early, to avoid transferring a large file for nothing.
-            let applied = self.known.workers.get(group).map_or(0, |status| status.applied);
+            let applied = self
+                .cluster
+                .workers
+                .get(group)
+                .map_or(0, |status| status.applied);
             self.check_quiet(group, (after, applied)).await?;
-            self.library
+            self.artifacts
                 .image_everywhere(group, image, deadline)
                 .await?;
         }
         let this = Arc::clone(self);
         let enter = move |runs, seen, deadline| async move {
-            this.enter(asked, runs, seen, deadline).await
+            this.propose(asked, runs, seen, deadline).await
         };
         self.revisions.change(group, &name, deadline, enter).await
     }
 
-    async fn enter(
+    async fn propose(
         &self,
         asked: request::RollBack,
         runs: MachineSpec,
         seen: Index,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let request::RollBack {
             group,
             upgrade,
@@ -487,7 +507,7 @@ impl Rollbacks {
             }
         }
         let (way, kind) = (Way::Replay, RevisionKind::RollbackReplay);
-        undoable(&self.known.directory(), group, way_of(way), Some(upgrade))?;
+        undoable(&self.cluster.directory(), group, way_of(way), Some(upgrade))?;
         let revision = Revision {
             dropped,
             ..self
@@ -496,15 +516,15 @@ impl Rollbacks {
         };
         match self
             .revisions
-            .enter(group, revision, Body::Rollback(entry), deadline)
+            .propose(group, revision, Body::Rollback(entry), deadline)
             .await
         {
             Err(Failure {
-                why: Why::HostEntry {
+                why: FailureKind::HostEntry {
                     step: Step::Begin, ..
                 },
                 ..
-            }) => Err(overtaken(seen)),
+            }) => Err(replay_outdated_error(seen)),
             entered => entered.inspect(
                 |entry| info!(%group, upgrade, index = entry.index, %way, "an upgrade was rolled back"),
             ),
@@ -513,7 +533,7 @@ impl Rollbacks {
 
     /// Refuses a replay unless it was followed only by elections, membership changes and snapshots.
     async fn check_quiet(&self, group: GroupId, range: (Index, Index)) -> Result<(), Failure> {
-        let (log, mut is_quiet) = (self.library.log.clone(), true);
+        let (log, mut is_quiet) = (self.artifacts.log.clone(), true);
         let read = blocking(move || {
             read_log(&log, group, range, |entry| {
                 is_quiet = !overtakes_replay(body(entry).as_ref());
@@ -524,12 +544,12 @@ impl Rollbacks {
         match read.await {
             Ok(true) => Ok(()),
             // Compacted entries may have been commands.
-            _ => Err(overtaken(range.0)),
+            _ => Err(replay_outdated_error(range.0)),
         }
     }
 }
 
-fn overtaken(after: Index) -> Failure {
+fn replay_outdated_error(after: Index) -> Failure {
     let words = format!(
         "commands or timers came after index {after}, where the replay ends; everything is as before"
     );
@@ -546,7 +566,7 @@ fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
     })
 }
 
-fn no_handover(objection: RoundTripError) -> Failure {
+fn restore_failed_error(objection: RoundTripError) -> Failure {
     match objection.refuses() {
         true => Failure::not_applied(
             Code::Conflict,
@@ -570,7 +590,7 @@ fn losses(plan: &RollbackPlan) -> Vec<String> {
         .map(|field| format!("the field {field} is reset to its default"));
     let timers = plan.dropped_timers.iter();
     let timers = timers
-        .map(|(method, count)| format!("the timers of `{}` are dropped: {count}", short(method)));
+        .map(|(method, count)| format!("the timers of `{}` are dropped: {count}", preview(method)));
     let answers = plan.replay.iter().filter(|replay| replay.differences > 0);
     let answers = answers.map(|replay| {
         format!(

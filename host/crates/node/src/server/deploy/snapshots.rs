@@ -16,14 +16,14 @@ use tokio::time::Instant;
 
 use self::downloads::Downloads;
 use crate::api::{ApiError, OpenSnapshot};
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 /// The maximum size of a page of log entries. A single entry may exceed it.
 const PAGE_BYTES: usize = 1 << 20;
@@ -50,23 +50,23 @@ impl OpenSnapshot for Opened {
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     downloads: Arc<Downloads>,
 }
 
 impl Snapshots {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             downloads: Downloads::new(parts),
         })
     }
@@ -92,7 +92,7 @@ impl Snapshots {
     ) -> Result<Box<dyn OpenSnapshot>, ApiError> {
         let (info, reader) = match (self.opened(&fsm, index, deadline).await, index) {
             (Ok(opened), _) if opened.reader.files().is_empty() => (opened.info, opened.reader),
-            (Ok(opened), _) => self.downloads.of(opened.info).await?,
+            (Ok(opened), _) => self.downloads.open_or_create(opened.info).await?,
             (Err(gone), Some(index)) if gone.code() == Code::NotFound => {
                 let group = self.router.resolve(&fsm, deadline).await?.group;
                 self.downloads
@@ -109,17 +109,22 @@ impl Snapshots {
         let fsm = self.router.resolve(fsm, deadline).await?;
         let group = fsm.group;
         // An empty list would keep the client from asking a node that has some.
-        if self.known.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
+        if self.cluster.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
             return Err(self.replicas.not_hosted(group));
         }
         // Refuse only an outvoted replica. If a divergence is undecided, the operator may want a copy of each state.
-        if let Some(why) = self.known.workers.quarantine(group).filter(|quarantine| quarantine.is_outvoted()) {
-            return Err(Why::Ended {
+        if let Some(why) = self
+            .cluster
+            .workers
+            .quarantine(group)
+            .filter(|quarantine| quarantine.is_outvoted())
+        {
+            return Err(FailureKind::Ended {
                 cause: why.to_string(),
             }
             .into());
         }
-        let files = self.library.files.clone();
+        let files = self.artifacts.files.clone();
         let list = blocking(move || files.list(group)).await;
         let list = list.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
         // A replica that is moving here may not have received a snapshot yet.
@@ -141,9 +146,9 @@ impl Snapshots {
         }
         let info = list.pop().ok_or_else(|| {
             let fsm = fsm.to_owned();
-            Failure::from(Why::NoSnapshot { fsm, index })
+            Failure::from(FailureKind::NoSnapshot { fsm, index })
         })?;
-        let files = self.library.files.clone();
+        let files = self.artifacts.files.clone();
         let (group, digest) = (GroupId(info.group), Digest(info.digest.0));
         let last = LogId {
             term: info.term,
@@ -169,7 +174,7 @@ impl Snapshots {
             .ok_or_else(|| self.replicas.not_hosted(group))?
             .raft
             .commit;
-        let log = self.library.log.clone();
+        let log = self.artifacts.log.clone();
         let page = blocking(move || page(&log, group, from, commit)).await;
         let page = page.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
         page.map(|entries| recording::encode(&entries).into())

@@ -12,13 +12,13 @@ use coracle_proto::{GroupId, NodeId};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Created;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// How long one node waits for its replicas to start, before another is asked.
 const START_WAIT: Duration = Duration::from_secs(2);
@@ -29,17 +29,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 type Outcome = Result<GroupId, Failure>;
 
 #[derive(Debug)]
-pub(crate) struct Starts {
-    known: Arc<Known>,
+pub(crate) struct StartMonitor {
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
 }
 
-impl Starts {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+impl StartMonitor {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
@@ -57,8 +57,8 @@ impl Starts {
             *outcome = started
                 .get(&group)
                 .cloned()
-                .unwrap_or_else(|| Err(Why::Unfinished.into()));
-            if matches!(outcome, Err(failure) if matches!(failure.why, Why::NotStarted { .. }))
+                .unwrap_or_else(|| Err(FailureKind::Unfinished.into()));
+            if matches!(outcome, Err(failure) if matches!(failure.why, FailureKind::NotStarted { .. }))
                 && let Err(failure) = self.remove(group, deadline).await
             {
                 *outcome = Err(failure.in_doubt());
@@ -74,16 +74,16 @@ impl Starts {
             let mut by_node = BTreeMap::<NodeId, Vec<GroupId>>::new();
             for group in &open {
                 by_node
-                    .entry(self.informant(*group, round))
+                    .entry(self.node_to_query(*group, round))
                     .or_default()
                     .push(*group);
             }
             let asked = by_node
                 .into_iter()
-                .map(|(node, groups)| self.ask(node, groups, deadline));
+                .map(|(node, groups)| self.request_outcomes(node, groups, deadline));
             ended.extend(join_all(asked).await.into_iter().flatten());
             open.retain(|group| {
-                !ended.contains_key(group) && self.known.directory().fsm_of(*group).is_some()
+                !ended.contains_key(group) && self.cluster.directory().fsm_of(*group).is_some()
             });
             if open.is_empty() || Instant::now() + RETRY_PAUSE >= deadline {
                 break;
@@ -94,39 +94,42 @@ impl Starts {
     }
 
     /// Chooses the node to ask about a group: this node if it is a voter, or else the group's voters in rotation.
-    fn informant(&self, group: GroupId, round: usize) -> NodeId {
-        let (own, directory) = (self.known.node, self.known.directory());
+    fn node_to_query(&self, group: GroupId, round: usize) -> NodeId {
+        let (own, directory) = (self.cluster.node, self.cluster.directory());
         let voters = directory.fsm_of(group).map(|(_, fsm)| fsm.present().voters);
         let can_say = |node: &NodeId| {
             let introduction = self.peers.introduction(*node);
             introduction.is_some_and(|peer| peer.features.contains(Feature::Placement.name()))
         };
-        let others = voters.filter(|voters| !voters.contains(&own)).into_iter().flatten();
+        let others = voters
+            .filter(|voters| !voters.contains(&own))
+            .into_iter()
+            .flatten();
         let others = Vec::from_iter(others.filter(can_say));
         round.checked_rem(others.len()).map_or(own, |at| others[at])
     }
 
-    async fn ask(
+    async fn request_outcomes(
         &self,
         node: NodeId,
         groups: Vec<GroupId>,
         deadline: Instant,
     ) -> Vec<(GroupId, Outcome)> {
-        let answer = if node == self.known.node {
+        let answer = if node == self.cluster.node {
             Ok(self.started_here(&groups, deadline).await)
         } else {
             let request = request::Started {
                 groups: groups.clone(),
             };
             self.peers
-                .ask(node, request, deadline.min(Instant::now() + 2 * START_WAIT))
+                .request(node, request, deadline.min(Instant::now() + 2 * START_WAIT))
                 .await
         };
         let outcomes = groups
             .into_iter()
             .zip(answer.into_iter().flat_map(|created| created.0));
         outcomes
-            .filter(|(_, outcome)| !matches!(outcome, Err(outcome) if outcome.why == Why::Unfinished))
+            .filter(|(_, outcome)| !matches!(outcome, Err(outcome) if outcome.why == FailureKind::Unfinished))
             .collect()
     }
 
@@ -135,7 +138,7 @@ impl Starts {
         let (mut each, until) = (Vec::new(), deadline.min(Instant::now() + START_WAIT));
         for &group in groups {
             if self.router.awaits_restore(group, deadline).await {
-                let name = self.known.events.fsm_name(group).unwrap_or_default();
+                let name = self.cluster.events.fsm_name(group).unwrap_or_default();
                 let words = format!(
                     "there is an fsm {name} that is waiting for a restore: repeat the restore, or remove the fsm \
                      first"
@@ -143,16 +146,20 @@ impl Starts {
                 each.push(Err(Failure::not_applied(Code::Conflict, words)));
                 continue;
             }
-            let started = || match self.known.workers.get(group)?.state.clone() {
+            let started = || match self.cluster.workers.get(group)?.state.clone() {
                 WorkerState::Starting | WorkerState::WaitingForPlugin { .. } => None,
-                WorkerState::Failed { reason } => Some(Err(Why::NotStarted { cause: reason })),
-                WorkerState::Halted { reason } => Some(Err(Why::HaltedAtOnce { cause: reason })),
+                WorkerState::Failed { reason } => {
+                    Some(Err(FailureKind::NotStarted { cause: reason }))
+                }
+                WorkerState::Halted { reason } => {
+                    Some(Err(FailureKind::HaltedAtOnce { cause: reason }))
+                }
                 _ => Some(Ok(group)),
             };
-            let started = self.known.changes.wait_for(until, started).await;
+            let started = self.cluster.changes.wait_for(until, started).await;
             each.push(
                 started
-                    .unwrap_or(Err(Why::Unfinished))
+                    .unwrap_or(Err(FailureKind::Unfinished))
                     .map_err(Failure::from),
             );
         }
@@ -161,14 +168,15 @@ impl Starts {
 
     /// Removes an fsm that failed to start, freeing its name for a retry. The removal continues after the deadline.
     async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
-        let name = || Some(self.known.directory().fsm_of(group)?.0.to_owned());
+        let name = || Some(self.cluster.directory().fsm_of(group)?.0.to_owned());
         if let Some(name) = name() {
             self.replicas
                 .directory_here(&DirectoryCommand::RetireFsm { name }, deadline)
                 .await?;
         }
-        self.known
-            .changes.wait_for(deadline, || name().is_none().then_some(()))
+        self.cluster
+            .changes
+            .wait_for(deadline, || name().is_none().then_some(()))
             .await;
         Ok(())
     }

@@ -12,11 +12,11 @@ use coracle_proto::GroupId;
 use tokio::time::{Duration, Instant, sleep};
 use tracing::debug;
 
-use crate::server::deploy::revisions::NOTE_TIMEOUT;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::workers::Subscriber;
+use crate::server::components::Components;
+use crate::server::deploy::revisions::HISTORY_TIMEOUT;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::known::workers::Subscriber;
-use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
 
@@ -25,15 +25,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Measures the fsms that this node leads.
 #[derive(Debug)]
 pub(crate) struct StorageReporter {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     fsms: Arc<Fsms>,
     router: Arc<Router>,
 }
 
 impl StorageReporter {
-    pub(crate) fn new(parts: &Parts) -> Self {
+    pub(crate) fn new(parts: &Components) -> Self {
         Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             fsms: Arc::clone(&parts.fsms),
             router: Arc::clone(&parts.router),
         }
@@ -44,9 +44,9 @@ impl StorageReporter {
         let mut watched = BTreeSet::new();
         loop {
             sleep(INTERVAL).await;
-            watched.extend(self.known.workers.take_news(Subscriber::Storage));
+            watched.extend(self.cluster.workers.take_changed(Subscriber::Storage));
             watched.retain(|group| self.may_exceed_reservations(*group));
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             if !directory.uses(Feature::Operations) {
                 continue;
             }
@@ -66,7 +66,7 @@ impl StorageReporter {
                 .all_outgoing()
                 .any(|(_, queue)| queue.generation == 0)
         };
-        self.known.workers.migration(group).is_some()
+        self.cluster.workers.migration(group).is_some()
             || self
                 .fsms
                 .links(group)
@@ -75,8 +75,8 @@ impl StorageReporter {
 
     async fn report(&self, group: GroupId) -> Result<(), Failure> {
         // The directory is read before the replica, so the replica includes every restore that has ended by `seen`.
-        let (seen, directory) = self.known.latest_directory();
-        if !self.known.leaders.is_local(group) || directory.lock_of(group).is_some() {
+        let (seen, directory) = self.cluster.latest_directory();
+        if !self.cluster.leaders.is_local(group) || directory.lock_of(group).is_some() {
             return Ok(());
         }
         let measured = self.measure(&directory, group);
@@ -87,14 +87,14 @@ impl StorageReporter {
         };
         let command = DirectoryCommand::Ownership(OwnershipStep::Measure { group, usage, seen });
         self.router
-            .prepare(command, Instant::now() + NOTE_TIMEOUT)
+            .prepare(command, Instant::now() + HISTORY_TIMEOUT)
             .await
     }
 
     fn measure(&self, directory: &DirectoryState, group: GroupId) -> Option<StorageUsage> {
-        let (status, (_, fsm)) = (self.known.workers.get(group)?, directory.fsm_of(group)?);
+        let (status, (_, fsm)) = (self.cluster.workers.get(group)?, directory.fsm_of(group)?);
         // A replica that has not run since the node started does not know its state, so the record remains valid.
-        let is_known = status.asks_caller.is_some() || self.known.awaits_restore(&status);
+        let is_known = status.asks_caller.is_some() || self.cluster.awaits_restore(&status);
         let mut usage = if is_known {
             StorageUsage::default()
         } else {
@@ -116,7 +116,7 @@ impl StorageReporter {
 ///
 /// A restore must hold the lock on the group. The next measurement after the restore replaces the reservation.
 pub(crate) async fn reserve_queues(
-    known: &Known,
+    cluster: &ClusterView,
     router: &Router,
     group: GroupId,
     saved: &LinkView,
@@ -132,7 +132,7 @@ pub(crate) async fn reserve_queues(
             .prepare(DirectoryCommand::Ownership(step), deadline)
             .await?;
     }
-    let directory = known.directory();
+    let directory = cluster.directory();
     queues.retain(|link, queue| !directory.is_queue_reserved(group, link, queue.size));
     Ok(queues.into_keys().collect())
 }

@@ -11,56 +11,56 @@ use coracle_proto::NodeId;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::api::Caller;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::deploy::group_locks::GroupLocks;
 use crate::server::deploy::histories::{Histories, way_of};
 use crate::server::deploy::plans::Plans;
 use crate::server::deploy::rollbacks::{Purpose, Rollbacks};
-use crate::server::deploy::turns::Turns;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::halfway;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Observed;
+use crate::server::rpc::reply::JsonReply;
 use crate::server::rpc::{Failure, request};
 
 /// The timeout for testing one option. It also bounds how long a trial can delay a rollback of the same fsm.
 const TRIAL_TIME: Duration = Duration::from_secs(5);
 
 /// The text that replaces the guest's error message for callers with only read access.
-const FAILS: &str = "the dry run failed; viewing the reason requires the role `deploy`";
+const REDACTED_REASON: &str = "the dry run failed; viewing the reason requires the role `deploy`";
 
 const SAMPLED: &str = "a sample of the rows passed, but only the rollback itself checks all rows";
 
 #[derive(Debug)]
 pub(crate) struct Trials {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     peers: Arc<Peers>,
     histories: Arc<Histories>,
     plans: Arc<Plans>,
     rollbacks: Arc<Rollbacks>,
     /// Serializes the trials of a group, so that a concurrent request reuses the first result.
-    turns: Turns,
-    made: Mutex<trials::Trials>,
+    turns: GroupLocks,
+    cache: Mutex<trials::Trials>,
     started: Instant,
 }
 
 impl Trials {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         histories: &Arc<Histories>,
         plans: &Arc<Plans>,
         rollbacks: &Arc<Rollbacks>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             peers: Arc::clone(&parts.peers),
             histories: Arc::clone(histories),
             plans: Arc::clone(plans),
             rollbacks: Arc::clone(rollbacks),
-            turns: Turns::default(),
-            made: Mutex::default(),
+            turns: GroupLocks::default(),
+            cache: Mutex::default(),
             started: Instant::now(),
         })
     }
@@ -80,9 +80,9 @@ impl Trials {
             return Ok(history);
         };
         // A node without a replica does not know the leader.
-        let leader = self.known.leaders.get(group);
+        let leader = self.cluster.leaders.get(group);
         let keeper = kept.nodes.first().copied().map(NodeId);
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let wanted = directory
             .fsm_of(group)
             .map(|entry| directory.wanted(entry.1).voters);
@@ -102,7 +102,7 @@ impl Trials {
                 way: way_of(shown.way),
                 wait_ms: (until - Instant::now()).as_millis() as u32,
             };
-            *shown = match self.ask(node, asked, until).await {
+            *shown = match self.request_trial(node, asked, until).await {
                 None | Some(TrialResult::Untried) => continue,
                 Some(TrialResult::Open) => WayBack::new(shown.way, None),
                 Some(TrialResult::OpenUntil(events)) => {
@@ -112,21 +112,28 @@ impl Trials {
                 }
                 Some(TrialResult::Sampled) => WayBack::untried(shown.way, SAMPLED.to_owned()),
                 Some(TrialResult::Closed(why)) if may_deploy => WayBack::new(shown.way, Some(why)),
-                Some(TrialResult::Closed(_)) => WayBack::new(shown.way, Some(FAILS.to_owned())),
+                Some(TrialResult::Closed(_)) => {
+                    WayBack::new(shown.way, Some(REDACTED_REASON.to_owned()))
+                }
             };
         }
         Ok(history)
     }
 
-    async fn ask(&self, node: NodeId, asked: request::TryWay, deadline: Instant) -> Option<TrialResult> {
-        if node == self.known.node {
+    async fn request_trial(
+        &self,
+        node: NodeId,
+        asked: request::TryWay,
+        deadline: Instant,
+    ) -> Option<TrialResult> {
+        if node == self.cluster.node {
             return self.trial(asked).await;
         }
-        let Observed(json) = self.peers.ask(node, asked, deadline).await.ok()?;
+        let JsonReply(json) = self.peers.request(node, asked, deadline).await.ok()?;
         serde_json::from_str(&json).ok()?
     }
 
-    pub(crate) async fn try_here(&self, from: NodeId, asked: request::TryWay) -> Observed {
+    pub(crate) async fn try_here(&self, from: NodeId, asked: request::TryWay) -> JsonReply {
         let peer = self.peers.introduction(from);
         let is_older =
             peer.is_none_or(|peer| !peer.features.contains(Feature::SchemaChanges.name()));
@@ -136,7 +143,7 @@ impl Trials {
             tried => tried,
         });
         let json = serde_json::to_string(&tried);
-        Observed(json.expect("invariant: plain data encodes"))
+        JsonReply(json.expect("invariant: plain data encodes"))
     }
 
     /// Tests one rollback option, or returns a cached result. Returns `None` if the trial cannot start.
@@ -149,24 +156,24 @@ impl Trials {
         } = asked;
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()).min(TRIAL_TIME);
         let _turn = self.turns.turn(group, deadline).await.ok()?;
-        let name = self.known.directory().fsm_of(group)?.0.to_owned();
+        let name = self.cluster.directory().fsm_of(group)?.0.to_owned();
         self.plans.current(&name, deadline).await.ok()?;
-        let applied = self.known.workers.get(group)?.applied;
+        let applied = self.cluster.workers.get(group)?.applied;
         let trial = Trial {
             group,
             way,
             upgrade,
             applied,
         };
-        let (began, directory) = (self.started.elapsed(), self.known.directory());
-        let known = self.made().poll(began, &directory, trial);
+        let (began, directory) = (self.started.elapsed(), self.cluster.directory());
+        let cached = self.cache().poll(began, &directory, trial);
         // Recheck the file behind a cached result, because it can become corrupt without any new entry.
         let rests_on_file = way == rollback::RollbackOption::Replay
-            && matches!(known, Some(TrialResult::Open | TrialResult::OpenUntil(_)));
-        if known.is_some() && !(rests_on_file && self.rollbacks.finds_damage(group).await) {
-            return known;
+            && matches!(cached, Some(TrialResult::Open | TrialResult::OpenUntil(_)));
+        if cached.is_some() && !(rests_on_file && self.rollbacks.detect_damage(group).await) {
+            return cached;
         }
-        self.known.usage.check(tenant_of(&name)).ok()?;
+        self.cluster.usage.check(tenant_of(&name)).ok()?;
         let mut order = match way {
             rollback::RollbackOption::Code => Rollback::new(Way::Code, true),
             rollback::RollbackOption::Replay => Rollback::new(Way::Replay, true),
@@ -187,11 +194,11 @@ impl Trials {
             _ => TrialResult::Untried,
         };
         let now = self.started.elapsed();
-        self.made().ended(now, now - began, trial, tried.clone());
+        self.cache().ended(now, now - began, trial, tried.clone());
         Some(tried)
     }
 
-    fn made(&self) -> MutexGuard<'_, trials::Trials> {
-        self.made.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, trials::Trials> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

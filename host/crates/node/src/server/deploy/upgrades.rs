@@ -14,6 +14,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::api::{ApiError, Care};
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::migrations::intent::{Change, Intent};
 use crate::server::deploy::migrations::status::UpgradeTracker;
 use crate::server::deploy::migrations::{Migrations, in_progress};
@@ -21,22 +24,19 @@ use crate::server::deploy::plans::Plans;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::verifier::{Verifier, forced};
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Entered;
+use crate::server::rpc::reply::AppliedEntry;
 use crate::server::rpc::{Done, Failure, request};
 use crate::server::settings::Settings;
 
 /// Changes the plugin and the limits of fsms.
 #[derive(Debug)]
 pub(crate) struct Upgrades {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     settings: Arc<Settings>,
     features: Arc<Features>,
     revisions: Arc<Revisions>,
@@ -48,7 +48,7 @@ pub(crate) struct Upgrades {
 
 impl Upgrades {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         revisions: &Arc<Revisions>,
         verifier: &Arc<Verifier>,
@@ -56,10 +56,10 @@ impl Upgrades {
         (migrations, tracker): (&Arc<Migrations>, &Arc<UpgradeTracker>),
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
             revisions: Arc::clone(revisions),
@@ -96,18 +96,18 @@ impl Upgrades {
             name: name.clone(),
             plugin,
         };
-        let is_other = self.runs(group) != Some(plugin);
+        let is_other = self.current_plugin(group) != Some(plugin);
         let probation = match care {
             Care::Probation(terms) => Some(self.probation(&upgrade, &terms, deadline).await?),
             _ => None,
         };
         // The leader checks this too, unless it runs an earlier release.
-        if !self.known.leaders.is_local(group) {
+        if !self.cluster.leaders.is_local(group) {
             self.plans
                 .check_refill((&name, group), plugin, false, deadline)
                 .await?;
         }
-        let upgraded = if self.revisions.are_noted(is_other, deadline).await {
+        let upgraded = if self.revisions.is_history_enabled(is_other, deadline).await {
             let here = |request| self.upgrade_here_by(request, deadline);
             self.router
                 .change(request::UpgradeBy(upgrade, by, probation), deadline, here)
@@ -120,7 +120,7 @@ impl Upgrades {
         let switched =
             self.tracker
                 .wait((&name, group), change, upgraded.map(Done::reply), deadline);
-        let Entered { index, unsaved } = switched.await?;
+        let AppliedEntry { index, unsaved } = switched.await?;
         let unsaved = unsaved.map(|why| why.to_string());
         self.replicas.follow(group, index, deadline).await;
         Ok(Checked::new(
@@ -129,12 +129,13 @@ impl Upgrades {
         ))
     }
 
-    fn runs(&self, group: GroupId) -> Option<Digest> {
+    fn current_plugin(&self, group: GroupId) -> Option<Digest> {
         let here = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .and_then(|status| Some(status.spec.as_ref()?.plugin));
-        here.or_else(|| Some(self.known.directory().fsm_of(group)?.1.plugin))
+        here.or_else(|| Some(self.cluster.directory().fsm_of(group)?.1.plugin))
     }
 
     /// Validates a probation, and refuses it if its automatic rollback could not work.
@@ -153,10 +154,8 @@ impl Upgrades {
             );
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
-        let tried = self
-            .plans
-            .there_and_back(&upgrade.name, upgrade.plugin, deadline);
-        if let Some(why) = tried.await?.no_way_back {
+        let tried = self.plans.dry_run(&upgrade.name, upgrade.plugin, deadline);
+        if let Some(why) = tried.await?.rollback_error {
             let words = format!(
                 "cannot upgrade with a probation, because the rollback fails its dry run: {why}; nothing was \
                  changed"
@@ -191,7 +190,7 @@ impl Upgrades {
             .change(set, deadline, |request| self.limit_here(request, deadline));
         let index = set
             .await
-            .map_err(|failure| failure.of(&name, &self.known.hints))?
+            .map_err(|failure| failure.of(&name, &self.cluster.hints))?
             .reply()
             .index;
         self.replicas.follow(group, index, deadline).await;
@@ -202,7 +201,7 @@ impl Upgrades {
         self: &Arc<Self>,
         upgrade: request::Upgrade,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.upgrade_here_by(request::UpgradeBy(upgrade, Author::Unknown, None), deadline)
             .await
     }
@@ -211,7 +210,7 @@ impl Upgrades {
         self: &Arc<Self>,
         request::UpgradeBy(upgrade, by, probation): request::UpgradeBy,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         let request::Upgrade {
             group,
             name,
@@ -231,7 +230,7 @@ impl Upgrades {
             .check_refill((&name, group), plugin, false, deadline)
             .await?;
         // A competing request can replace the plan while this one stages its plugin.
-        let held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
+        let held = self.artifacts.uses.hold(Attachment::Plugin(plugin)).await;
         // The plan keeps the nodes from deleting the plugin.
         self.revisions.plan(group, plugin, deadline).await?;
         let migrations = Arc::clone(&self.migrations);
@@ -242,7 +241,7 @@ impl Upgrades {
                 .await
         };
         let staged = self
-            .library
+            .artifacts
             .stage_everywhere(plugin, Some(group), deadline)
             .await;
         let changed = match staged.map(drop) {
@@ -263,7 +262,7 @@ impl Upgrades {
             limits,
         }: request::SetLimits,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.replicas.check_leads(group)?;
         let this = Arc::clone(self);
         let limit = move |current, seen, deadline| async move {
@@ -273,7 +272,7 @@ impl Upgrades {
     }
 
     fn has_snapshot_quota(&self, group: GroupId) -> bool {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let quotas = directory
             .fsm_of(group)
             .and_then(|(name, _)| directory.tenants.get(tenant_of(name)));
@@ -287,11 +286,11 @@ impl Upgrades {
         seen: Index,
         changes: &BTreeMap<String, u64>,
         deadline: Instant,
-    ) -> Result<Entered, Failure> {
+    ) -> Result<AppliedEntry, Failure> {
         self.revisions.check_unlocked(group)?;
         // New limits restart the plugin, which would discard the converted rows.
-        if let Some(pending) = self.known.workers.pending_migration(group) {
-            return Err(in_progress(&self.known, group, &pending));
+        if let Some(pending) = self.cluster.workers.pending_migration(group) {
+            return Err(in_progress(&self.cluster, group, &pending));
         }
         let had = current.limits;
         let bad = |wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}"));
@@ -333,7 +332,7 @@ impl Upgrades {
                 deadline,
             )
         };
-        let name = self.known.events.fsm_name(group).unwrap_or_default();
+        let name = self.cluster.events.fsm_name(group).unwrap_or_default();
         note(either, seen).await?;
         let spec = MachineSpec { limits, ..current };
         let entry = Body::Activate(spec);
@@ -356,7 +355,7 @@ impl Upgrades {
             .catch_up(deadline)
             .await
             .map_err(Failure::in_doubt)?;
-        if self.known.directory().is_superseded(&name, group) {
+        if self.cluster.directory().is_superseded(&name, group) {
             return Err(Failure::unknown(format!(
                 "a restore is replacing fsm {name}: check `coracle fsm limits {name}` when the restore has ended"
             )));

@@ -13,28 +13,26 @@ use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::Instant;
 
 use crate::api::ApiError;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::snapshots::Snapshots;
 use crate::server::fsms::checks::{Checks, Subject};
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::parts::Parts;
-use crate::server::replicas::{Replicas, describe, halfway, stands_still};
+use crate::server::replicas::{Replicas, describe, halfway, is_stuck_replica};
 use crate::server::router::Router;
 use crate::server::rpc::hints::near;
-use crate::server::rpc::{Failure, Hints, Why};
+use crate::server::rpc::{Failure, FailureKind, Hints};
 
-const FORCE_SAVE: &str =
-    "`coracle snapshot save --force` saves the state anyway, for use with a plugin build that can read it";
+const FORCE_SAVE: &str = "`coracle snapshot save --force` saves the state anyway, for use with a plugin build that can read it";
 const FORCE_UPGRADE: &str =
     "`coracle upgrade --force` upgrades anyway, and keeps the state as the new plugin restores it";
 
-const REHEARSE_ELSEWHERE: &str =
-    "send the request to the fsm's leader or another node that runs the fsm; `coracle upgrade --force` skips the \
+const REHEARSE_ELSEWHERE: &str = "send the request to the fsm's leader or another node that runs the fsm; `coracle upgrade --force` skips the \
      dry run";
 
 /// The result of the check before an export.
 #[derive(Debug)]
-pub(crate) struct Foreseen {
+pub(crate) struct ExportPrecheck {
     verification: Verification,
     /// A lower bound on the index of the checked state, or `None` if no check ran.
     after: Option<Index>,
@@ -44,23 +42,23 @@ pub(crate) struct Foreseen {
 #[derive(Debug)]
 pub(crate) struct Verifier {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     checks: Arc<Checks>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     snapshots: Arc<Snapshots>,
 }
 
 impl Verifier {
-    pub(crate) fn new(parts: &Parts, snapshots: &Arc<Snapshots>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, snapshots: &Arc<Snapshots>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             checks: Arc::clone(&parts.checks),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             snapshots: Arc::clone(snapshots),
         })
     }
@@ -73,18 +71,18 @@ impl Verifier {
         deadline: Instant,
     ) -> Result<Verification, ApiError> {
         self.router.catch_up(deadline).await?;
-        let allowed = self.known.directory().check_upgrade(name, plugin);
-        allowed.map_err(|refusal| Failure::from(Why::Directory(refusal)))?;
+        let allowed = self.cluster.directory().check_upgrade(name, plugin);
+        allowed.map_err(|refusal| Failure::from(FailureKind::Directory(refusal)))?;
         self.check_hosted(name, group)?;
-        let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
-        let nodes = self.known.nodes.fsm_hosts();
-        self.library.stage_here(plugin, &nodes).await?;
+        let _held = self.artifacts.uses.hold(Attachment::Plugin(plugin)).await;
+        let nodes = self.cluster.nodes.fsm_hosts();
+        self.artifacts.stage_here(plugin, &nodes).await?;
         let (finding, _) = self.check_running(group, Some(plugin), deadline).await?;
         // A replica that has moved away meanwhile would let the upgrade pass unverified.
         self.check_hosted(name, group)?;
         // Suggest `--force` only if the state differs. A call that fails here would also fail in the log.
         let differs = matches!(finding, Err(RoundTripError::Differs { .. }));
-        let failure = match judge(finding) {
+        let failure = match finding_to_result(finding) {
             Ok(verification) => return Ok(verification),
             Err(failure) => failure,
         };
@@ -95,13 +93,13 @@ impl Verifier {
                     .await
             }
         };
-        let error = failure.of(name, &self.known.hints);
+        let error = failure.of(name, &self.cluster.hints);
         Err(hint.into_iter().fold(error, ApiError::with_hint))
     }
 
     /// Fails if the fsm has no local replica for a dry run, so that the client tries another node.
     fn check_hosted(&self, name: &str, group: GroupId) -> Result<(), ApiError> {
-        if self.known.workers.get(group).is_some() {
+        if self.cluster.workers.get(group).is_some() {
             return Ok(());
         }
         let why = self.replicas.not_hosted(group);
@@ -118,13 +116,13 @@ impl Verifier {
         deadline: Instant,
     ) -> Option<String> {
         let hit = failure.limit()?;
-        let limits = self.known.workers.get(group)?.spec.as_ref()?.limits;
+        let limits = self.cluster.workers.get(group)?.spec.as_ref()?.limits;
         let needs = self
             .checks
             .needs(group, (successor, hit.clone()), halfway(deadline));
-        let short: Vec<_> = near(needs.await?, &limits).collect();
-        let has_it = short.iter().any(|(name, ..)| *name == hit.name);
-        has_it.then(|| self.known.hints.for_needs(name, short))
+        let preview: Vec<_> = near(needs.await?, &limits).collect();
+        let has_it = preview.iter().any(|(name, ..)| *name == hit.name);
+        has_it.then(|| self.cluster.hints.for_needs(name, preview))
     }
 
     /// Checks the state before an export is proposed. An error refuses the export.
@@ -132,11 +130,11 @@ impl Verifier {
         &self,
         (name, group): (&str, GroupId),
         deadline: Instant,
-    ) -> Result<Foreseen, ApiError> {
+    ) -> Result<ExportPrecheck, ApiError> {
         let (finding, after) = self.check_running(group, None, deadline).await?;
-        let failure = match judge(finding) {
+        let failure = match finding_to_result(finding) {
             Ok(verification) => {
-                return Ok(Foreseen {
+                return Ok(ExportPrecheck {
                     verification,
                     after,
                 });
@@ -146,7 +144,7 @@ impl Verifier {
         let hint = self
             .measured_hint((name, group), None, &failure, deadline)
             .await;
-        let error = refused_export(name, failure, &self.known.hints);
+        let error = refused_export(name, failure, &self.cluster.hints);
         Err(hint.into_iter().fold(error, ApiError::with_hint))
     }
 
@@ -154,7 +152,7 @@ impl Verifier {
     pub(crate) async fn after_export(
         &self,
         name: &str,
-        (foreseen, index): (Foreseen, Index),
+        (foreseen, index): (ExportPrecheck, Index),
         deadline: Instant,
     ) -> Result<Verification, ApiError> {
         if foreseen.after.is_none_or(|after| after + 1 == index) {
@@ -162,7 +160,8 @@ impl Verifier {
         }
         let finding = self.check_file(name, Some(index), deadline).await;
         let finding = finding.unwrap_or_else(|gone| Err(unchecked(&gone)));
-        judge(finding).map_err(|failure| refused_export(name, failure, &self.known.hints))
+        finding_to_result(finding)
+            .map_err(|failure| refused_export(name, failure, &self.cluster.hints))
     }
 
     /// Verifies a local snapshot for a caller who may have only read access.
@@ -173,15 +172,15 @@ impl Verifier {
         deadline: Instant,
     ) -> Result<Verification, ApiError> {
         self.router.group_of(name, deadline).await?;
-        if let Err(throttled) = self.known.usage.check(tenant_of(name)) {
+        if let Err(throttled) = self.cluster.usage.check(tenant_of(name)) {
             return Ok(Verification::not_verified(
                 Failure::from(throttled).to_string(),
             ));
         }
-        judge(self.check_file(name, index, deadline).await?).map_err(|failure| {
+        finding_to_result(self.check_file(name, index, deadline).await?).map_err(|failure| {
             // Omit the guest's log output, which this caller may not read.
             let detail = None;
-            refused_export(name, Failure { detail, ..failure }, &self.known.hints)
+            refused_export(name, Failure { detail, ..failure }, &self.cluster.hints)
         })
     }
 
@@ -193,11 +192,13 @@ impl Verifier {
         deadline: Instant,
     ) -> Result<(Finding, Option<Index>), Failure> {
         let runs = || {
-            let status = self.known.workers.get(group);
-            status.filter(|status| matches!(status.state, WorkerState::Starting | WorkerState::Running))
+            let status = self.cluster.workers.get(group);
+            status.filter(|status| {
+                matches!(status.state, WorkerState::Starting | WorkerState::Running)
+            })
         };
-        // An upgrade goes unverified only if the leader could not rehearse it either.
-        let may_pass = || successor.is_none() || self.known.leaders.get(group) == Some(self.node);
+        // An upgrade goes unverified only if the leader could not perform the dry run either.
+        let may_pass = || successor.is_none() || self.cluster.leaders.get(group) == Some(self.node);
         let elsewhere = |why: String| {
             let words = format!(
                 "cannot perform a dry run of the upgrade on {}: {why}; {REHEARSE_ELSEWHERE}",
@@ -209,7 +210,7 @@ impl Verifier {
             let acknowledged = self.router.confirm(group, false, deadline).await?;
             if let Err(behind) = self
                 .replicas
-                .wait_at_work(group, acknowledged, halfway(deadline))
+                .wait_while_active(group, acknowledged, halfway(deadline))
                 .await
             {
                 return match may_pass() {
@@ -218,7 +219,11 @@ impl Verifier {
                 };
             }
         }
-        let stuck = self.known.workers.get(group).filter(|status| stands_still(status));
+        let stuck = self
+            .cluster
+            .workers
+            .get(group)
+            .filter(|status| is_stuck_replica(status));
         if let Some(status) = stuck.filter(|_| !may_pass()) {
             return Err(elsewhere(describe(&status.state)));
         }
@@ -243,8 +248,10 @@ impl Verifier {
     ) -> Result<Finding, Failure> {
         let file = self.snapshots.opened(name, index, deadline).await?;
         let (group, subject) = (GroupId(file.info.group), Subject::File(file.reader));
-        let status = self.known.workers.get(group);
-        if status.is_some_and(|status| status.state == WorkerState::Running && status.mode == Mode::Logical) {
+        let status = self.cluster.workers.get(group);
+        if status.is_some_and(|status| {
+            status.state == WorkerState::Running && status.mode == Mode::Logical
+        }) {
             return Ok(Err(Unverified::NoImages.into()));
         }
         Ok(self.checks.check(group, subject, halfway(deadline)).await)
@@ -261,13 +268,13 @@ fn unchecked(failure: &Failure) -> RoundTripError {
 }
 
 /// Converts a finding to a result. A failed call is reported as if it had failed in a log entry.
-fn judge(finding: Finding) -> Result<Verification, Failure> {
+fn finding_to_result(finding: Finding) -> Result<Verification, Failure> {
     match finding {
         Ok(()) => Ok(Verification::verified()),
         Err(RoundTripError::Unverified(why)) => Ok(Verification::not_verified(why.to_string())),
         Err(RoundTripError::Failed(call)) => Err(Failure {
             detail: call.class.map(|_| Box::new(call.detail)),
-            ..Failure::from(Why::HostEntry {
+            ..Failure::from(FailureKind::HostEntry {
                 step: call.step,
                 class: call.class,
                 message: call.message,
@@ -283,7 +290,7 @@ fn judge(finding: Finding) -> Result<Verification, Failure> {
 fn refused_export(name: &str, failure: Failure, hints: &Hints) -> ApiError {
     let is_written = !matches!(
         failure.why,
-        Why::HostEntry {
+        FailureKind::HostEntry {
             step: Step::Snapshot,
             ..
         }

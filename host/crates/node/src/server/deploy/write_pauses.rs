@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout};
 use tracing::debug;
 
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, request};
@@ -37,7 +37,7 @@ pub(super) struct WritePauses {
 }
 
 impl WritePauses {
-    pub(super) fn new(parts: &Parts, features: &Arc<Features>) -> Self {
+    pub(super) fn new(parts: &Components, features: &Arc<Features>) -> Self {
         Self {
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
@@ -58,10 +58,12 @@ impl WritePauses {
         fill_random(&mut id)
             .map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
         let id = u64::from_le_bytes(id);
-        let last = self.ask(group, id, true).await?;
+        let last = self.set_paused(group, id, true).await?;
         let (sender, dropped) = oneshot::channel();
         tokio::spawn(self.clone().renew(group, id, dropped));
-        self.replicas.wait_at_work(group, last, deadline).await?;
+        self.replicas
+            .wait_while_active(group, last, deadline)
+            .await?;
         Ok(WritePause { _sender: sender })
     }
 
@@ -70,13 +72,13 @@ impl WritePauses {
         while is_paused {
             is_paused =
                 timeout(RENEW_INTERVAL, &mut dropped).await.is_err() && Instant::now() < end;
-            if let Err(failure) = self.ask(group, id, is_paused).await {
+            if let Err(failure) = self.set_paused(group, id, is_paused).await {
                 debug!(%group, %failure, "cannot update a write pause");
             }
         }
     }
 
-    async fn ask(&self, group: GroupId, id: u64, is_paused: bool) -> Result<Index, Failure> {
+    async fn set_paused(&self, group: GroupId, id: u64, is_paused: bool) -> Result<Index, Failure> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let here = |asked| self.replicas.pause_writes_here(asked, deadline);
         let asked = request::PauseWrites {

@@ -18,8 +18,8 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index, NodeId};
 use crate::backup::whole::Whole;
 use crate::bundle::{ENTRIES, PLUGIN, REPORT, Report, SNAPSHOT};
 use crate::files::{create_private_folder, private_file, write_private};
-use crate::server::library::plugins::Plugins;
-use crate::server::library::room::Room;
+use crate::server::artifacts::disk_space::SpaceChecker;
+use crate::server::artifacts::plugins::Plugins;
 
 /// The maximum number of bundles per node. The oldest is deleted first.
 const MAX_BUNDLES: usize = 16;
@@ -36,7 +36,7 @@ pub(crate) struct Bundles {
     pub(crate) log: Reader,
     pub(crate) files: SnapshotFiles,
     pub(crate) plugins: Arc<Plugins>,
-    pub(crate) room: Room,
+    pub(crate) room: SpaceChecker,
 }
 
 impl Bundles {
@@ -55,15 +55,15 @@ impl Bundles {
             .plugin;
         let (snapshot, entries) = self.history(status.group, plugin, quarantine.through)?;
         let (entries, plugin) = (recording::encode(&entries), self.plugins.read(plugin)?);
-        let bytes =
-            snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes) + (entries.len() + plugin.len()) as u64;
+        let bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes)
+            + (entries.len() + plugin.len()) as u64;
         self.room.check(bytes, 0)?;
 
         let (draft, path) = (
             folder.join("draft"),
             folder.join(format!("{}-{}", status.group, quarantine.ruling.index)),
         );
-        make_room(&folder, [&draft, &path])?;
+        free_space(&folder, [&draft, &path])?;
         create_private_folder(&draft)?;
         write_private(&draft.join(ENTRIES), entries)?;
         write_private(&draft.join(PLUGIN), plugin)?;
@@ -88,11 +88,13 @@ impl Bundles {
         let floor = self.log.floor(group).context("the fsm was removed")?;
         let (base, floor) = (floor.base().unwrap_or(0), floor.last.index);
         let is_its = |snapshot: &SnapshotInfo| {
-            SnapshotHeader::decode(&snapshot.header).is_ok_and(|header| header.spec.plugin == plugin)
+            SnapshotHeader::decode(&snapshot.header)
+                .is_ok_and(|header| header.spec.plugin == plugin)
         };
         let needs_more = |entry: &Entry| {
             entry.kind == EntryKind::Normal
-                && attachment_of(&entry.payload).is_some_and(|attachment| attachment != Attachment::Plugin(plugin))
+                && attachment_of(&entry.payload)
+                    .is_some_and(|attachment| attachment != Attachment::Plugin(plugin))
         };
         let snapshots = self.files.list(group)?.into_iter().filter(is_its).map(Some);
         let mut newest = None;
@@ -153,7 +155,7 @@ impl Bundles {
 }
 
 /// Deletes the paths `in_the_way` and the oldest bundles, to make room for a new bundle.
-fn make_room(folder: &Path, in_the_way: [&PathBuf; 2]) -> std::io::Result<()> {
+fn free_space(folder: &Path, in_the_way: [&PathBuf; 2]) -> std::io::Result<()> {
     let mut bundles = Vec::new();
     for entry in fs::read_dir(folder)? {
         match entry?.path() {

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 /// The maximum age of a charged entry, measured when its worker became busy.
-const RECENT: Duration = Duration::from_secs(10);
+const MAX_CHARGED_AGE: Duration = Duration::from_secs(10);
 
 /// The idle time that ends a worker's busy period.
-const BREAK: Duration = Duration::from_secs(1);
+const IDLE_GAP: Duration = Duration::from_secs(1);
 
 /// The start and end of a worker's latest busy period.
 #[derive(Debug, Default)]
@@ -16,13 +16,13 @@ impl Busy {
     /// Records a turn, and returns the age up to which its last entry is charged.
     ///
     /// Entries age while they run or wait in the queue, so a fixed threshold would make the slowest entries free.
-    pub(super) fn note(&mut self, began: Instant, ended: Instant) -> Duration {
+    pub(super) fn record_turn(&mut self, began: Instant, ended: Instant) -> Duration {
         let since = match self.0 {
-            Some((since, until)) if began.saturating_duration_since(until) < BREAK => since,
+            Some((since, until)) if began.saturating_duration_since(until) < IDLE_GAP => since,
             _ => began,
         };
         self.0 = Some((since, ended));
-        RECENT + ended.saturating_duration_since(since)
+        MAX_CHARGED_AGE + ended.saturating_duration_since(since)
     }
 }
 
@@ -34,7 +34,7 @@ mod tests {
     fn an_entry_counts_however_long_it_has_run_or_waited_for_others() {
         let (mut busy, start) = (Busy::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut oldest = |began, ended| busy.note(at(began), at(ended)).as_secs();
+        let mut oldest = |began, ended| busy.record_turn(at(began), at(ended)).as_secs();
         assert_eq!(oldest(0, 30), 40);
         assert_eq!(oldest(30, 60), 70);
         assert_eq!(oldest(600, 600), 10, "it catches up after a break");

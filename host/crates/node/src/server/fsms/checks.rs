@@ -11,23 +11,23 @@ use coracle_contract::Digest;
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::DirectoryHandle;
 use coracle_driver::fsm::{
-    MemoryApproval, Finding, RoundTripError, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
-    WorkerStatus,
+    Finding, MemoryApproval, Published, RoundTrip, RoundTripError, Unverified, WorkerContext,
+    WorkerOptions, WorkerStatus,
 };
 use coracle_proto::GroupId;
 use coracle_runtime::{Engine, STACK_BYTES, Urgency, time_beside};
-use tokio::sync::{Mutex as Turn, Semaphore, oneshot};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use crate::events::Newer;
 use crate::metrics::Metrics;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::machines::Sandboxes;
+use crate::server::cluster::ClusterView;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::pool::processor_time;
-use crate::server::fsms::record::Stamp;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::machines::Sandboxes;
+use crate::server::fsms::record::StateVersion;
 
 /// The maximum number of concurrent checks for clients. Each uses a thread and guest memory.
 const MAX_CHECKS: usize = 8;
@@ -45,7 +45,7 @@ pub(crate) enum Subject {
 }
 
 /// The context for work on a copy of an fsm.
-pub(crate) struct Beside<'a> {
+pub(crate) struct CheckContext<'a> {
     pub(crate) context: &'a WorkerContext,
     pub(crate) published: &'a Published,
     /// Reserves guest memory. It also fails once the caller has stopped waiting.
@@ -55,29 +55,29 @@ pub(crate) struct Beside<'a> {
 #[derive(Debug)]
 pub(crate) struct Checks {
     fsms: Arc<Fsms>,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     context: WorkerContext,
     sandboxes: Sandboxes,
     engine: Arc<Engine>,
     metrics: Arc<Metrics>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Per-fsm locks, which limit each fsm to one permit.
-    turns: Mutex<BTreeMap<GroupId, Arc<Turn<()>>>>,
+    group_locks: Mutex<BTreeMap<GroupId, Arc<AsyncMutex<()>>>>,
 }
 
 impl Checks {
     pub(in crate::server) fn new(
         fsms: Arc<Fsms>,
-        known: Arc<Known>,
-        library: &Library,
+        cluster: Arc<ClusterView>,
+        artifacts: &ArtifactStore,
         metrics: Arc<Metrics>,
     ) -> Self {
         // Use throwaway metrics, so that low-priority checks do not distort the latencies of guest calls.
         let unread = Arc::new(Metrics::new());
-        let sandboxes = Sandboxes::new(Arc::clone(&library.plugins), unread);
+        let sandboxes = Sandboxes::new(Arc::clone(&artifacts.plugins), unread);
         let context = WorkerContext {
-            log: Arc::new(library.log.clone()),
-            snapshots: Arc::new(library.files.clone()),
+            log: Arc::new(artifacts.log.clone()),
+            snapshots: Arc::new(artifacts.files.clone()),
             machines: Arc::new(sandboxes.clone()),
             // A check writes no file, so it needs no label.
             directory: DirectoryHandle::default(),
@@ -85,13 +85,13 @@ impl Checks {
         };
         Self {
             fsms,
-            known,
+            cluster,
             context,
             sandboxes,
-            engine: Arc::clone(&library.plugins.engine),
+            engine: Arc::clone(&artifacts.plugins.engine),
             metrics,
-            places: Arc::new(Semaphore::new(MAX_CHECKS)),
-            turns: Mutex::default(),
+            permits: Arc::new(Semaphore::new(MAX_CHECKS)),
+            group_locks: Mutex::default(),
         }
     }
 
@@ -102,26 +102,29 @@ impl Checks {
         subject: Subject,
         deadline: Instant,
     ) -> Finding {
-        self.beside(group, deadline, self.checking(group, subject))
+        self.run_on_copy(group, deadline, self.checking(group, subject))
             .await?
     }
 
     /// Runs `work` for a client under the concurrency limits of checks, and charges the fsm's tenant.
-    pub(crate) async fn beside<T: Send + 'static>(
+    pub(crate) async fn run_on_copy<T: Send + 'static>(
         self: &Arc<Self>,
         group: GroupId,
         deadline: Instant,
-        work: impl FnOnce(Beside<'_>) -> T + Send + 'static,
+        work: impl FnOnce(CheckContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Unverified> {
         let turn = {
-            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-            turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-            Arc::clone(turns.entry(group).or_default())
+            let mut group_locks = self
+                .group_locks
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            group_locks.retain(|_, turn| Arc::strong_count(turn) > 1);
+            Arc::clone(group_locks.entry(group).or_default())
         };
         let checked = timeout_at(deadline, async {
             let turn = turn.lock_owned().await;
-            let place = Arc::clone(&self.places).acquire_owned().await;
-            self.apart(group, work, (turn, place)).await
+            let place = Arc::clone(&self.permits).acquire_owned().await;
+            self.run_in_background(group, work, (turn, place)).await
         });
         let late = |_| Err(Unverified::Host("the check took too long".into()));
         checked.await.unwrap_or_else(late)
@@ -133,13 +136,13 @@ impl Checks {
         while !interval.is_zero() && awake.changed().await.is_ok() {
             let all = awake.borrow_and_update().clone();
             for (group, idle) in all {
-                if self.begins(group, idle, interval) {
+                if self.try_begin(group, idle, interval) {
                     let check = self.checking(group, Subject::Running(None));
-                    if let Ok(Err(objection)) = self.apart(group, check, ()).await
+                    if let Ok(Err(objection)) = self.run_in_background(group, check, ()).await
                         && let Some(hit) = objection.limit()
                     {
                         let measure = self.measuring(group, None, hit.clone());
-                        let _noted = self.apart(group, measure, ()).await;
+                        let _noted = self.run_in_background(group, measure, ()).await;
                     }
                 }
             }
@@ -148,28 +151,31 @@ impl Checks {
 
     /// Records the start of a background check and returns true, if one should start now. Only the leader, or a node
     /// with a warning that it may need to clear, runs these checks.
-    fn begins(&self, group: GroupId, idle: Duration, interval: Duration) -> bool {
-        let status = self.known.workers.get(group);
-        let Some((stamp, status)) = status.and_then(|status| Some((Stamp::of(&status)?, status))) else {
+    fn try_begin(&self, group: GroupId, idle: Duration, interval: Duration) -> bool {
+        let status = self.cluster.workers.get(group);
+        let Some((state_version, status)) =
+            status.and_then(|status| Some((StateVersion::of(&status)?, status)))
+        else {
             return false;
         };
-        let leads = self.known.leaders.get(group) == Some(self.known.node);
+        let leads = self.cluster.leaders.get(group) == Some(self.cluster.node);
         let (mut all, now) = (self.fsms.hosted(), StdInstant::now());
         let Some(hosted) = all.get_mut(&group) else {
             return false;
         };
-        let warns = hosted.record.flaw().is_some() || hosted.record.growth.is_near(&status);
+        let warns =
+            hosted.record.export_problem().is_some() || hosted.record.growth.is_near(&status);
         let interval = interval.min(hosted.record.growth.interval(&status));
         let begins = (leads || warns)
-            && hosted.record.is_due(stamp, idle, interval, now)
+            && hosted.record.is_due(state_version, idle, interval, now)
             && hosted.published.has_image()
             && self.has_headroom(status.memory_bytes)
             && self
-                .known
+                .cluster
                 .usage
                 .with(|shares, now, directory| shares.has_tokens(now, directory, group));
         if begins {
-            hosted.record.begin(stamp, now);
+            hosted.record.begin(state_version, now);
         }
         begins
     }
@@ -181,10 +187,10 @@ impl Checks {
 
     /// Runs `work` on a new background thread. A guest cannot be interrupted, so the thread keeps `held` even if the
     /// caller gives up.
-    async fn apart<T: Send + 'static>(
+    async fn run_in_background<T: Send + 'static>(
         self: &Arc<Self>,
         group: GroupId,
-        work: impl FnOnce(Beside<'_>) -> T + Send + 'static,
+        work: impl FnOnce(CheckContext<'_>) -> T + Send + 'static,
         held: impl Send + 'static,
     ) -> Result<T, Unverified> {
         let published = self
@@ -203,8 +209,8 @@ impl Checks {
             let done = checks.run((group, &published), work, || answer.is_closed());
             // Charge one unit of fuel per nanosecond, as a worker does.
             let took = (processor_time() + time_beside()).as_nanos();
-            let (known, fuel) = (&checks.known, u64::try_from(took).unwrap_or(u64::MAX));
-            known.usage.charge(group, (0, fuel));
+            let (cluster, fuel) = (&checks.cluster, u64::try_from(took).unwrap_or(u64::MAX));
+            cluster.usage.charge(group, (0, fuel));
             let _gone = answer.send(done);
         });
         spawned.map_err(|error| Unverified::Host(format!("cannot start a thread: {error}")))?;
@@ -215,7 +221,7 @@ impl Checks {
     fn run<T>(
         &self,
         (group, published): (GroupId, &Published),
-        work: impl FnOnce(Beside<'_>) -> T,
+        work: impl FnOnce(CheckContext<'_>) -> T,
         is_given_up: impl Fn() -> bool,
     ) -> T {
         let (mut share, mut taken) = (self.engine.share(), 0);
@@ -237,7 +243,7 @@ impl Checks {
             machines: Arc::new(self.sandboxes.of(group)),
             ..self.context.clone()
         };
-        work(Beside {
+        work(CheckContext {
             context: &context,
             published,
             allowance: &mut allowance,
@@ -248,7 +254,7 @@ impl Checks {
         self: &Arc<Self>,
         group: GroupId,
         subject: Subject,
-    ) -> impl FnOnce(Beside<'_>) -> Finding + use<> {
+    ) -> impl FnOnce(CheckContext<'_>) -> Finding + use<> {
         let checks = Arc::clone(self);
         move |beside| {
             let finding = checks.round_trip(group, subject, beside);
@@ -257,8 +263,8 @@ impl Checks {
         }
     }
 
-    fn round_trip(&self, group: GroupId, subject: Subject, beside: Beside<'_>) -> Finding {
-        let Beside {
+    fn round_trip(&self, group: GroupId, subject: Subject, beside: CheckContext<'_>) -> Finding {
+        let CheckContext {
             context,
             published,
             allowance,
@@ -270,33 +276,39 @@ impl Checks {
             }
             Subject::Running(successor) => successor,
         };
-        let status = self.known.workers.get(group).ok_or(Unverified::NotRunning)?;
-        let now = self.known.time.now();
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(Unverified::NotRunning)?;
+        let now = self.cluster.time.now();
         let trip = RoundTrip::new(machines, successor, allowance);
         let began = StdInstant::now();
         let (finding, needs) = trip.measure_running(context, (group, published), now);
         if is_own(successor, &status) {
-            let news = self.fsms.hosted().get_mut(&group).and_then(|hosted| {
+            let event = self.fsms.hosted().get_mut(&group).and_then(|hosted| {
                 if is_measured(&finding) {
-                    hosted.record.growth.note(needs, &status, began.elapsed());
+                    hosted.record.growth.record(needs, &status, began.elapsed());
                 }
                 hosted
                     .record
-                    .note(Stamp::of(&status), status.applied, &finding)
+                    .record_result(StateVersion::of(&status), status.applied, &finding)
             });
-            self.known.workers.add_news(group);
-            news.into_iter().for_each(|news| self.tell(group, news));
+            self.cluster.workers.mark_changed(group);
+            event
+                .into_iter()
+                .for_each(|event| self.publish_event(group, event));
         }
         finding
     }
 
-    fn tell(&self, group: GroupId, news: Newer) {
-        if let Newer::FsmUnexportable { index, .. } = news {
+    fn publish_event(&self, group: GroupId, event: Newer) {
+        if let Newer::FsmUnexportable { index, .. } = event {
             warn!(%group, index, "an fsm cannot be exported: `coracle status` shows the reason");
         }
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let fsm = directory.fsm_of(group).map(|(name, _)| name.to_owned());
-        self.known.events.stream.tell_newer(group.0, fsm, news);
+        self.cluster.events.stream.tell_newer(group.0, fsm, event);
     }
 }
 

@@ -3,16 +3,16 @@
 use coracle_driver::fsm::{DroppedWork, Published, WorkerStatus};
 use tracing::warn;
 
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
 
 /// Logs recently dropped work. Every replica does so, because the leader may fail before it applies the entry.
-pub(super) fn log(known: &Known, published: &Published, status: &WorkerStatus) {
+pub(super) fn log(cluster: &ClusterView, published: &Published, status: &WorkerStatus) {
     let (messages, timers) = (status.totals.dropped_messages, status.totals.dropped_timers);
     if messages.count == 0 && timers.count == 0 {
         return;
     }
     for work in published.take_dropped() {
-        let (directory, group, now) = (known.directory(), status.group, known.time.now());
+        let (directory, group, now) = (cluster.directory(), status.group, cluster.time.now());
         let fsm = directory.fsm_of(group).map_or("", |(name, _)| name);
         match work {
             DroppedWork::Message { link, id, outcome } if messages.is_recent(now) => {

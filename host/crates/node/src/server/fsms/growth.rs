@@ -25,7 +25,7 @@ const MORE_MEMORY_PERCENT: u64 = 106;
 const MORE_COMMANDS_PERCENT: u64 = 125;
 
 #[derive(Debug, Default)]
-pub(super) struct Growth {
+pub(super) struct GrowthTracker {
     measured: Option<(RequiredLimits, Size)>,
     took: Duration,
 }
@@ -48,7 +48,7 @@ impl Size {
     }
 }
 
-impl Growth {
+impl GrowthTracker {
     pub(super) fn needs(&self) -> Option<RequiredLimits> {
         self.measured.map(|(needs, _)| needs)
     }
@@ -62,7 +62,7 @@ impl Growth {
         ))
     }
 
-    pub(super) fn note(&mut self, needs: RequiredLimits, status: &WorkerStatus, took: Duration) {
+    pub(super) fn record(&mut self, needs: RequiredLimits, status: &WorkerStatus, took: Duration) {
         (self.measured, self.took) = (Some((needs, Size::of(status))), took);
     }
 
@@ -83,7 +83,11 @@ impl Growth {
 }
 
 /// Scales the needs with the memory, but only while a check is due that will correct the estimate.
-fn extrapolate((needs, then): (RequiredLimits, Size), now: Size, limits: &Limits) -> RequiredLimits {
+fn extrapolate(
+    (needs, then): (RequiredLimits, Size),
+    now: Size,
+    limits: &Limits,
+) -> RequiredLimits {
     let memory = percent(now.memory_bytes, then.memory_bytes);
     let is_comparable = then.memory_bytes > 0 && now.beginnings == then.beginnings;
     if !is_comparable || memory < MORE_MEMORY_PERCENT || !is_outdated((needs, then), now, limits) {
@@ -125,7 +129,7 @@ fn is_outdated((needs, then): (RequiredLimits, Size), now: Size, limits: &Limits
 mod tests {
     use super::*;
 
-    /// A state that needed so many percent of its memory and of `snapshot_bytes` has grown to so many percent.
+    /// A state that needed the given percent of its memory and of `snapshot_bytes` has grown to the given percent.
     fn is_due((memory_bytes, snapshot_bytes): (u64, u64), (memory, commands): (u64, u64)) -> bool {
         let limits = Limits {
             memory_bytes: 100,

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::Fsms;
 use crate::allocator;
-use crate::server::known::Known;
-use crate::server::known::workers::Subscriber;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::workers::Subscriber;
 use crate::server::settings::Settings;
 
 /// The interval between sweeps of the active fsms.
@@ -52,7 +52,7 @@ impl Fsms {
     /// Periodically releases the memory of idle fsms.
     pub(in crate::server) async fn sweep(
         self: Arc<Self>,
-        known: Arc<Known>,
+        cluster: Arc<ClusterView>,
         settings: Arc<Settings>,
     ) {
         let (mut groups, mut sleepers) = (BTreeSet::new(), 0);
@@ -64,11 +64,11 @@ impl Fsms {
                 (sleepers, last_departure) = (0, None);
                 spawn_blocking(allocator::trim);
             }
-            groups.extend(known.workers.take_news(Subscriber::Sleep));
+            groups.extend(cluster.workers.take_changed(Subscriber::Sleep));
             if groups.is_empty() {
                 continue;
             }
-            let sweep = self.sweep_once(&groups, &known, settings.sleep_after());
+            let sweep = self.sweep_once(&groups, &cluster, settings.sleep_after());
             (groups, sleepers) = (sweep.unfinished, sleepers + sweep.sleepers);
             last_departure = sweep.has_departures.then(Instant::now).or(last_departure);
             self.awake.send_replace(sweep.awake);
@@ -82,7 +82,7 @@ impl Fsms {
     pub(in crate::server) fn reclaim(&self) -> Vec<(GroupId, Index)> {
         let awake = self.awake.borrow().clone();
         let ended = awake.into_iter().filter_map(|(group, _)| {
-            let _gone = self.tell(group, Task::Reclaim);
+            let _gone = self.send(group, Task::Reclaim);
             Some((
                 group,
                 self.hosted().get(&group)?.published.take_compaction()?,
@@ -94,7 +94,7 @@ impl Fsms {
     fn sweep_once(
         &self,
         groups: &BTreeSet<GroupId>,
-        known: &Known,
+        cluster: &ClusterView,
         sleep_after: Duration,
     ) -> Sweep {
         let mut sweep = Sweep::default();
@@ -106,7 +106,7 @@ impl Fsms {
                 continue;
             };
             let idle = &mut hosted.idle;
-            if idle.pass(hosted.published.applied()) {
+            if idle.tick(hosted.published.applied()) {
                 sweep.unused.push(hosted.published.clone());
             }
             let has_image = hosted.published.has_image();
@@ -120,11 +120,11 @@ impl Fsms {
                 sweep.awake.push((*group, idle.without_entries));
             }
             if has_image
-                && let Some(status) = known.workers.get(*group)
+                && let Some(status) = cluster.workers.get(*group)
                 && let Some(task) = idle.task(sleep_after, status.memory_bytes)
             {
                 sweep.sleepers += usize::from(task == Task::Sleep);
-                let _gone = self.tell(*group, task);
+                let _gone = self.send(*group, task);
             }
         }
         sweep
@@ -147,7 +147,7 @@ impl Idle {
     }
 
     /// Advances the idle times by one interval. Returns true if the query instances should be dropped.
-    fn pass(&mut self, applied: Index) -> bool {
+    fn tick(&mut self, applied: Index) -> bool {
         self.without_entries = match std::mem::replace(&mut self.applied, applied) == applied {
             true => self.without_entries + INTERVAL,
             false => Duration::ZERO,
@@ -171,14 +171,14 @@ impl Idle {
 mod tests {
     use super::*;
 
-    /// What is done in each of five intervals after an entry.
+    /// Returns the actions in each of five intervals after an entry.
     fn tasks(sleep_after: Duration, memory_bytes: u64, is_queried: bool) -> Vec<Option<Task>> {
         let mut idle = Idle::default();
         let interval = |_| {
             if is_queried {
                 idle.queried();
             }
-            idle.pass(7);
+            idle.tick(7);
             idle.task(sleep_after, memory_bytes)
         };
         (0..5).map(interval).collect()

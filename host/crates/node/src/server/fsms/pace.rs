@@ -11,49 +11,49 @@ use coracle_proto::Index;
 use super::pool::processor_time;
 
 /// The processor time between pauses. It exceeds a time slice, so that contention becomes measurable.
-const STRETCH: Duration = Duration::from_millis(4);
+const WORK_SLICE: Duration = Duration::from_millis(4);
 
 /// The slowdown factor of a saver under contention. Three savers then use about 5% of two processors.
-const SPREAD: u32 = 32;
+const SLOWDOWN_FACTOR: u32 = 32;
 
 /// The maximum length of a pause, because the worker may start waiting for the file meanwhile.
 const MAX_PAUSE: Duration = Duration::from_millis(125);
 
 /// The pace of one saver while it writes one file.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct SnapshotThrottle {
     /// The start of the current stretch, in elapsed time and in this thread's processor time.
     began: (Instant, Duration),
     /// The fsm's applied index at the end of the last stretch.
     applied: Index,
     /// True if the saver had to wait for a processor in the last stretch.
-    was_crowded: bool,
+    was_contended: bool,
 }
 
-impl Pace {
+impl SnapshotThrottle {
     pub(crate) fn begin(applied: Index) -> Self {
         Self {
             began: (Instant::now(), processor_time()),
             applied,
-            was_crowded: false,
+            was_contended: false,
         }
     }
 
     /// Sleeps if a pause is due. `applied` returns the fsm's applied index.
-    pub(crate) fn keep(&mut self, applied: impl FnOnce() -> Index) {
+    pub(crate) fn throttle(&mut self, applied: impl FnOnce() -> Index) {
         let took = self.began.0.elapsed();
-        if took < STRETCH {
+        if took < WORK_SLICE {
             return;
         }
         let worked = processor_time().saturating_sub(self.began.1);
-        if worked >= STRETCH {
+        if worked >= WORK_SLICE {
             std::thread::sleep(self.pause(worked, took, applied()));
             self.began = (Instant::now(), processor_time());
         }
     }
 
     /// Runs a blocking `wait`, and excludes its duration from the measurement of contention.
-    pub(crate) fn aside<T>(&mut self, wait: impl FnOnce() -> T) -> T {
+    pub(crate) fn exclude_wait<T>(&mut self, wait: impl FnOnce() -> T) -> T {
         let (since, result) = (Instant::now(), wait());
         self.began.0 += since.elapsed();
         result
@@ -63,10 +63,12 @@ impl Pace {
     /// chance.
     fn pause(&mut self, worked: Duration, took: Duration, applied: Index) -> Duration {
         let is_crowded = took > worked + worked / 4;
-        let was_crowded = std::mem::replace(&mut self.was_crowded, is_crowded);
+        let was_contended = std::mem::replace(&mut self.was_contended, is_crowded);
         let is_busy = std::mem::replace(&mut self.applied, applied) != applied;
-        match is_busy && (is_crowded || was_crowded) {
-            true => (worked * SPREAD).saturating_sub(took).min(MAX_PAUSE),
+        match is_busy && (is_crowded || was_contended) {
+            true => (worked * SLOWDOWN_FACTOR)
+                .saturating_sub(took)
+                .min(MAX_PAUSE),
             false => Duration::ZERO,
         }
     }
@@ -76,10 +78,10 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The pauses behind stretches of 4 ms, each of which took so many and ended at this index.
+    /// Returns the pause after each 4 ms work slice, given its elapsed milliseconds and its applied index.
     fn pauses(stretches: &[(u64, Index)]) -> Vec<u128> {
-        let mut pace = Pace::begin(0);
-        let pause = |&(took, applied)| pace.pause(STRETCH, Duration::from_millis(took), applied);
+        let mut pace = SnapshotThrottle::begin(0);
+        let pause = |&(took, applied)| pace.pause(WORK_SLICE, Duration::from_millis(took), applied);
         stretches
             .iter()
             .map(pause)

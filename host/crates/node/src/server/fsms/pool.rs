@@ -20,10 +20,10 @@ use crate::server::alarm::Alarm;
 /// The idle time after which a thread exits and frees its stack.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An actor whose turn uses more processor time than this runs at a lower priority, until it has had `QUICK_AGAIN`
-/// short turns in a row.
-const LONG: Duration = Duration::from_millis(10);
-const QUICK_AGAIN: u8 = 32;
+/// An actor whose turn uses more processor time than this runs at a lower priority, until it has had
+/// `SHORT_TURNS_TO_RECOVER` short turns in a row.
+const LONG_TURN: Duration = Duration::from_millis(10);
+const SHORT_TURNS_TO_RECOVER: u8 = 32;
 
 /// How long shutdown waits for the threads. A guest that runs longer ends with the process.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ pub(crate) trait Actor: Send + 'static {
 /// A pool of threads over actors, one actor per group.
 pub(crate) struct Pool<A: Actor> {
     actors: Mutex<BTreeMap<GroupId, Arc<Slot<A>>>>,
-    crew: Arc<Crew<A>>,
+    scheduler: Arc<Scheduler<A>>,
 }
 
 /// The configuration of a pool's threads.
@@ -61,7 +61,7 @@ pub(crate) struct Threads {
 }
 
 /// The threads of a pool and their run queue.
-struct Crew<A: Actor> {
+struct Scheduler<A: Actor> {
     ready: Mutex<Ready<A>>,
     changed: Condvar,
     threads: Threads,
@@ -80,13 +80,13 @@ struct Ready<A: Actor> {
 
 struct Slot<A: Actor> {
     mailbox: Mutex<Mailbox<A::Message>>,
-    actor: Mutex<Turns<A>>,
+    actor: Mutex<PrioritizedActor<A>>,
 }
 
 /// An actor, and the number of short turns that it needs to regain its normal priority.
-struct Turns<A> {
+struct PrioritizedActor<A> {
     actor: A,
-    owed: u8,
+    short_turns_needed: u8,
 }
 
 struct Mailbox<M> {
@@ -96,7 +96,7 @@ struct Mailbox<M> {
     removed: bool,
 }
 
-impl<A: Actor> Crew<A> {
+impl<A: Actor> Scheduler<A> {
     fn ready(&self) -> MutexGuard<'_, Ready<A>> {
         self.ready.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -122,7 +122,7 @@ impl<A: Actor> Crew<A> {
     }
 
     fn spawn(self: &Arc<Self>) -> std::io::Result<()> {
-        let crew = Arc::clone(self);
+        let scheduler = Arc::clone(self);
         let guard = self.alarm.guard();
         let thread = std::thread::Builder::new()
             .name(self.threads.name.into())
@@ -130,8 +130,8 @@ impl<A: Actor> Crew<A> {
         let spawned = thread.spawn(move || {
             let _guard = guard;
             let mut urgency = None;
-            while let Some(slot) = crew.next() {
-                run_once(&crew, slot, &mut urgency);
+            while let Some(slot) = scheduler.next() {
+                run_once(&scheduler, slot, &mut urgency);
             }
         });
         spawned.map(drop)
@@ -183,7 +183,7 @@ impl<A: Actor> Pool<A> {
         };
         Self {
             actors: Mutex::default(),
-            crew: Arc::new(Crew {
+            scheduler: Arc::new(Scheduler {
                 ready: Mutex::new(ready),
                 changed: Condvar::new(),
                 threads,
@@ -202,13 +202,16 @@ impl<A: Actor> Pool<A> {
         };
         let slot = Arc::new(Slot {
             mailbox: Mutex::new(mailbox),
-            actor: Mutex::new(Turns { actor, owed: 0 }),
+            actor: Mutex::new(PrioritizedActor {
+                actor,
+                short_turns_needed: 0,
+            }),
         });
         self.actors
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(group, Arc::clone(&slot));
-        self.crew.push(slot);
+        self.scheduler.push(slot);
     }
 
     /// Removes a group's actor. Its `end` method runs on a pool thread, after its current work.
@@ -224,14 +227,14 @@ impl<A: Actor> Pool<A> {
             if !mailbox.scheduled {
                 mailbox.scheduled = true;
                 drop(mailbox);
-                self.crew.push(slot);
+                self.scheduler.push(slot);
             }
         }
     }
 
     /// Sends a message to a group's actor. Returns the message if the actor does not exist or has `limit` messages
     /// queued.
-    pub(crate) fn tell(
+    pub(crate) fn send(
         &self,
         group: GroupId,
         message: A::Message,
@@ -255,7 +258,7 @@ impl<A: Actor> Pool<A> {
         if !mailbox.scheduled && !can_wait {
             mailbox.scheduled = true;
             drop(mailbox);
-            self.crew.push(slot);
+            self.scheduler.push(slot);
         }
         Ok(())
     }
@@ -272,12 +275,12 @@ impl<A: Actor> Pool<A> {
 
     /// Returns the number of actors currently running.
     pub(crate) fn working(&self) -> usize {
-        self.crew.working.load(Ordering::Relaxed)
+        self.scheduler.working.load(Ordering::Relaxed)
     }
 
     /// Stops the threads after their current work, and drops the actors.
     pub(crate) fn stop(&self) {
-        self.crew.stop();
+        self.scheduler.stop();
         self.actors
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -294,7 +297,11 @@ impl<A: Actor> fmt::Debug for Pool<A> {
 }
 
 /// Runs one turn of an actor. `urgency` tracks this thread's current priority.
-fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Option<Urgency>) {
+fn run_once<A: Actor>(
+    scheduler: &Arc<Scheduler<A>>,
+    slot: Arc<Slot<A>>,
+    urgency: &mut Option<Urgency>,
+) {
     let (mut messages, removed) = {
         let mut mailbox = slot.mailbox.lock().unwrap_or_else(PoisonError::into_inner);
         (std::mem::take(&mut mailbox.messages), mailbox.removed)
@@ -304,9 +311,9 @@ fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Opt
         turns.actor.end(messages);
         return;
     }
-    crew.working.fetch_add(1, Ordering::Relaxed);
-    let again = turns.take(&mut messages, crew.threads.urgency, urgency);
-    crew.working.fetch_sub(1, Ordering::Relaxed);
+    scheduler.working.fetch_add(1, Ordering::Relaxed);
+    let again = turns.take(&mut messages, scheduler.threads.urgency, urgency);
+    scheduler.working.fetch_sub(1, Ordering::Relaxed);
     drop(turns);
     let mut mailbox = slot.mailbox.lock().unwrap_or_else(PoisonError::into_inner);
     // Put unhandled messages back in front of those that arrived meanwhile.
@@ -316,7 +323,7 @@ fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Opt
     if again || mailbox.removed || !mailbox.messages.iter().all(A::can_wait) {
         drop(mailbox);
         // This thread is about to look for work, so no other has to be woken.
-        let mut ready = crew.ready();
+        let mut ready = scheduler.ready();
         if !ready.stopped {
             ready.slots.push_back(slot);
         }
@@ -325,7 +332,7 @@ fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Opt
     }
 }
 
-impl<A: Actor> Turns<A> {
+impl<A: Actor> PrioritizedActor<A> {
     /// Runs the actor at the appropriate priority. Returns true if it should run again immediately.
     fn take(
         &mut self,
@@ -333,7 +340,7 @@ impl<A: Actor> Turns<A> {
         usual: Urgency,
         current: &mut Option<Urgency>,
     ) -> bool {
-        let urgency = match (usual, self.owed) {
+        let urgency = match (usual, self.short_turns_needed) {
             (Urgency::Node | Urgency::Background, _) | (_, 0) => usual,
             _ => Urgency::Patient,
         };
@@ -345,9 +352,9 @@ impl<A: Actor> Turns<A> {
         }
         let began = processor_time();
         let again = self.actor.handle(messages);
-        self.owed = match processor_time().saturating_sub(began) > LONG {
-            true => QUICK_AGAIN,
-            false => self.owed.saturating_sub(1),
+        self.short_turns_needed = match processor_time().saturating_sub(began) > LONG_TURN {
+            true => SHORT_TURNS_TO_RECOVER,
+            false => self.short_turns_needed.saturating_sub(1),
         };
         again
     }
@@ -404,7 +411,7 @@ mod tests {
         pool.add(GroupId(7), Echo(sender));
 
         for number in 0..100 {
-            pool.tell(GroupId(7), number, 1000).unwrap();
+            pool.send(GroupId(7), number, 1000).unwrap();
         }
 
         let seen: Vec<u32> = receiver.iter().take(100).collect();
@@ -415,11 +422,11 @@ mod tests {
     #[test]
     fn a_message_for_a_group_that_is_not_here_is_given_back() {
         let pool: Pool<Echo> = Pool::new(threads(1), &Alarm::new());
-        assert_eq!(pool.tell(GroupId(1), 5, 10), Err(5));
+        assert_eq!(pool.send(GroupId(1), 5, 10), Err(5));
         pool.stop();
     }
 
-    /// Handles what it is told when it is let go.
+    /// An actor that blocks until the test releases it.
     struct Held {
         go: mpsc::Receiver<()>,
         seen: mpsc::Sender<(&'static str, Vec<u32>)>,
@@ -451,10 +458,10 @@ mod tests {
             assert_eq!(saw.recv_timeout(RECEIVE_TIMEOUT), Ok(("handles", vec![])));
 
             for message in &missed {
-                pool.tell(GroupId(7), *message, 10).unwrap();
+                pool.send(GroupId(7), *message, 10).unwrap();
             }
             pool.remove(GroupId(7));
-            assert_eq!(pool.tell(GroupId(7), 9, 10), Err(9));
+            assert_eq!(pool.send(GroupId(7), 9, 10), Err(9));
             let_go.send(()).unwrap();
 
             assert_eq!(saw.recv_timeout(RECEIVE_TIMEOUT), Ok(("ends", missed)));
@@ -503,14 +510,14 @@ mod tests {
         pool.stop();
     }
 
-    /// Computes for long when it is told so.
+    /// An actor that takes a long turn on request.
     struct Computes;
 
     impl Actor for Computes {
         type Message = bool;
 
         fn handle(&mut self, messages: &mut VecDeque<bool>) -> bool {
-            let until = processor_time() + 2 * LONG;
+            let until = processor_time() + 2 * LONG_TURN;
             while messages.pop_front() == Some(true) && processor_time() < until {
                 messages.push_front(true);
             }
@@ -522,9 +529,9 @@ mod tests {
 
     #[test]
     fn who_computes_for_long_stands_behind_until_it_is_quick_again() {
-        let mut turns = Turns {
+        let mut turns = PrioritizedActor {
             actor: Computes,
-            owed: 0,
+            short_turns_needed: 0,
         };
         let mut take = |long| {
             let mut urgency = None;
@@ -532,7 +539,7 @@ mod tests {
             urgency
         };
         assert_eq!(take(true), Some(Urgency::Guest), "nobody knew");
-        for _ in 0..QUICK_AGAIN {
+        for _ in 0..SHORT_TURNS_TO_RECOVER {
             assert_eq!(take(false), Some(Urgency::Patient));
         }
         assert_eq!(take(false), Some(Urgency::Guest));

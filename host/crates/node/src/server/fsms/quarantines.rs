@@ -52,7 +52,7 @@ impl Quarantines {
     }
 
     /// Durably stores a group's quarantine.
-    pub(super) fn keep(&self, group: GroupId, quarantine: &Quarantine) -> io::Result<()> {
+    pub(super) fn store(&self, group: GroupId, quarantine: &Quarantine) -> io::Result<()> {
         files::create_private_folder(&self.data.join(FOLDER))?;
         fs::File::open(&self.data)?.sync_all()?;
         files::replace(
@@ -77,7 +77,7 @@ fn path(data: &Path, group: GroupId) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use coracle_contract::Digest;
-    use coracle_driver::divergence::{Finding, ChainVerdict};
+    use coracle_driver::divergence::{ChainVerdict, Finding};
 
     use super::*;
 

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::Batch;
 use super::pool::{Actor, processor_time};
 use crate::server::clock::Clock;
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
 
 /// The maximum number of query batches per turn of a reader.
 const QUERIES_PER_TURN: usize = 64;
@@ -24,7 +24,7 @@ const BATCH_TIME: Duration = Duration::from_millis(10);
 const BATCH_REPLY_BYTES: usize = 1 << 20;
 
 /// The expected wait above which a lane counts as busy.
-pub(super) const MUCH: Duration = Duration::from_millis(5);
+pub(super) const BUSY_THRESHOLD: Duration = Duration::from_millis(5);
 
 /// The load of one lane of an fsm.
 #[derive(Debug, Clone, Default)]
@@ -41,19 +41,22 @@ struct Backlog {
 
 /// A guard that counts toward a lane's load until it is dropped.
 #[derive(Debug)]
-pub(super) struct Counted(Load);
+pub(super) struct LoadGuard(Load);
 
 impl Load {
     /// Estimates the wait of a new query. A running query is assumed to need as long again as it has taken so far.
     pub(super) fn wait(&self) -> Duration {
         let backlog = self.backlog();
-        let running = backlog.began.map(|start| start.elapsed()).unwrap_or_default();
+        let running = backlog
+            .began
+            .map(|start| start.elapsed())
+            .unwrap_or_default();
         running.max(backlog.each * backlog.queries)
     }
 
-    pub(super) fn count(&self) -> Counted {
+    pub(super) fn count(&self) -> LoadGuard {
         self.backlog().queries += 1;
-        Counted(self.clone())
+        LoadGuard(self.clone())
     }
 
     fn measure<T>(&self, answer: impl FnOnce() -> T) -> T {
@@ -70,7 +73,7 @@ impl Load {
     }
 }
 
-impl Drop for Counted {
+impl Drop for LoadGuard {
     fn drop(&mut self) {
         self.0.backlog().queries -= 1;
     }
@@ -79,8 +82,8 @@ impl Drop for Counted {
 /// A batch of queries sent to a reader.
 #[derive(Debug)]
 pub(crate) struct Query {
-    pub(super) lane: Counted,
-    pub(crate) came: Instant,
+    pub(super) lane: LoadGuard,
+    pub(crate) received_at: Instant,
     pub(crate) min_index: Index,
     pub(crate) queries: Batch,
     pub(crate) answer: oneshot::Sender<Vec<Result<(Index, Reply), QueryError>>>,
@@ -91,30 +94,35 @@ pub(crate) struct Query {
 pub(crate) struct ReaderActor {
     group: GroupId,
     reader: Reader,
-    pub(super) known: Arc<Known>,
+    pub(super) cluster: Arc<ClusterView>,
     clock: Clock,
     times: Histogram,
 }
 
 impl ReaderActor {
-    pub(crate) fn new(group: GroupId, reader: Reader, known: Arc<Known>, times: Histogram) -> Self {
+    pub(crate) fn new(
+        group: GroupId,
+        reader: Reader,
+        cluster: Arc<ClusterView>,
+        times: Histogram,
+    ) -> Self {
         Self {
             group,
             reader,
-            known,
+            cluster,
             clock: Clock::start(),
             times,
         }
     }
 
-    fn ask(&mut self, query: &Query) -> Vec<Result<(Index, Reply), QueryError>> {
+    fn run_queries(&mut self, query: &Query) -> Vec<Result<(Index, Reply), QueryError>> {
         let (bodies, caller) = &query.queries;
         let (began, caller) = (self.clock.now(), caller.as_deref().map(str::as_bytes));
         let (mut results, mut bytes) = (Vec::with_capacity(bodies.len()), 0);
         for body in bodies.iter() {
             let now = Clocks {
                 monotonic: self.clock.now(),
-                wall: self.known.time.now(),
+                wall: self.cluster.time.now(),
             };
             let result = match results.last() {
                 None => self.reader.query(now, query.min_index, body, caller),
@@ -138,7 +146,7 @@ impl ReaderActor {
             return;
         }
         let (before, began) = (self.reader.status(), Instant::now());
-        let results = query.lane.0.measure(|| self.ask(&query));
+        let results = query.lane.0.measure(|| self.run_queries(&query));
         if self.group != GroupId::SYSTEM {
             let now = self.reader.status();
             let mut used = (results.len() as u64, now.fuel - before.fuel);
@@ -148,9 +156,10 @@ impl ReaderActor {
                     .1
                     .max(u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX));
             }
-            self.known.usage.charge(self.group, used);
+            self.cluster.usage.charge(self.group, used);
         }
-        self.times.observe(query.came.elapsed().as_secs_f64());
+        self.times
+            .observe(query.received_at.elapsed().as_secs_f64());
         // The client may have gone meanwhile.
         let _ = query.answer.send(results);
     }

@@ -5,21 +5,21 @@ use std::time::{Duration, Instant};
 use coracle_driver::fsm::{Finding, RoundTripError, Unverified, WorkerStatus};
 use coracle_proto::Index;
 
-use super::growth::Growth;
+use super::growth::GrowthTracker;
 use crate::events::Newer;
 
 /// The idle time that a check waits for, so that it covers a whole burst of commands.
-const SETTLED: Duration = Duration::from_secs(6);
+const QUIET_PERIOD: Duration = Duration::from_secs(6);
 
 /// The maximum time that a check waits for the fsm to become idle.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 
 /// The maximum number of characters in a reason. The guest controls the text, and a status includes one for every fsm.
-const MAX_REASON_LETTERS: usize = 512;
+const MAX_REASON_CHARS: usize = 512;
 
 /// Why an export would be refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Flaw {
+pub(crate) struct ExportProblem {
     pub(crate) index: Index,
     pub(crate) reason: String,
 }
@@ -27,13 +27,13 @@ pub(crate) struct Flaw {
 /// Identifies a version of an fsm's state. The log index is unsuitable, because elections and snapshots also advance
 /// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub(super) struct StateVersion {
     beginnings: u64,
     commands: u64,
 }
 
-impl Stamp {
-    /// Returns the current stamp, or `None` if the fsm has not changed since its creation.
+impl StateVersion {
+    /// Returns the current version, or `None` if the fsm has not changed since its creation.
     pub(super) fn of(status: &WorkerStatus) -> Option<Self> {
         let totals = &status.totals;
         let (beginnings, commands) = (totals.beginnings, totals.ok + totals.refused);
@@ -45,57 +45,57 @@ impl Stamp {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Record {
+pub(super) struct CheckRecord {
     /// The state that was last checked.
-    checked: Option<Stamp>,
-    flaw: Option<Flaw>,
+    checked: Option<StateVersion>,
+    export_problem: Option<ExportProblem>,
     lacks_snapshot: bool,
     /// When the last check in the background began.
     began: Option<Instant>,
     /// When the next check started waiting for the fsm to become idle.
     waits: Option<Instant>,
-    pub(super) growth: Growth,
+    pub(super) growth: GrowthTracker,
 }
 
-impl Record {
-    pub(super) fn flaw(&self) -> Option<&Flaw> {
-        self.flaw.as_ref()
+impl CheckRecord {
+    pub(super) fn export_problem(&self) -> Option<&ExportProblem> {
+        self.export_problem.as_ref()
     }
 
     /// Returns true if a background check is due. `idle` is the time since the fsm last applied an entry.
     pub(super) fn is_due(
         &mut self,
-        stamp: Stamp,
+        state_version: StateVersion,
         idle: Duration,
         interval: Duration,
         now: Instant,
     ) -> bool {
         let is_replaced = self
             .checked
-            .is_some_and(|checked| checked.beginnings != stamp.beginnings);
-        if self.checked == Some(stamp) || (self.lacks_snapshot && !is_replaced) {
+            .is_some_and(|checked| checked.beginnings != state_version.beginnings);
+        if self.checked == Some(state_version) || (self.lacks_snapshot && !is_replaced) {
             return false;
         }
         // An operator has attempted a fix, so recheck now instead of warning for another interval.
-        if is_replaced && self.flaw.is_some() {
+        if is_replaced && self.export_problem.is_some() {
             return true;
         }
         if self.began.is_some_and(|began| now - began < interval) {
             return false;
         }
         let waited = now - *self.waits.get_or_insert(now);
-        idle >= SETTLED || waited >= MAX_DELAY.min(interval)
+        idle >= QUIET_PERIOD || waited >= MAX_DELAY.min(interval)
     }
 
     /// Records the start of a background check, so that it is not repeated immediately, whatever its result.
-    pub(super) fn begin(&mut self, stamp: Stamp, now: Instant) {
-        (self.checked, self.began, self.waits) = (Some(stamp), Some(now), None);
+    pub(super) fn begin(&mut self, state_version: StateVersion, now: Instant) {
+        (self.checked, self.began, self.waits) = (Some(state_version), Some(now), None);
     }
 
     /// Records the result of a check at `index`. Returns an event if the fsm became exportable or unexportable.
-    pub(super) fn note(
+    pub(super) fn record_result(
         &mut self,
-        stamp: Option<Stamp>,
+        state_version: Option<StateVersion>,
         index: Index,
         finding: &Finding,
     ) -> Option<Newer> {
@@ -106,15 +106,25 @@ impl Record {
             return None;
         }
         let objection = finding.as_ref().err();
-        self.checked = stamp;
+        self.checked = state_version;
         self.lacks_snapshot = objection.is_some_and(RoundTripError::lacks_snapshot);
-        let flaw = objection.filter(|objection| objection.refuses() && !self.lacks_snapshot);
-        let flaw = flaw.map(|objection| Flaw {
+        let export_problem =
+            objection.filter(|objection| objection.refuses() && !self.lacks_snapshot);
+        let export_problem = export_problem.map(|objection| ExportProblem {
             index,
-            reason: objection.to_string().chars().take(MAX_REASON_LETTERS).collect(),
+            reason: objection
+                .to_string()
+                .chars()
+                .take(MAX_REASON_CHARS)
+                .collect(),
         });
-        match (std::mem::replace(&mut self.flaw, flaw.clone()), flaw) {
-            (None, Some(Flaw { index, reason })) => Some(Newer::FsmUnexportable { index, reason }),
+        match (
+            std::mem::replace(&mut self.export_problem, export_problem.clone()),
+            export_problem,
+        ) {
+            (None, Some(ExportProblem { index, reason })) => {
+                Some(Newer::FsmUnexportable { index, reason })
+            }
             (Some(_), None) => Some(Newer::FsmExportable { index }),
             _ => None,
         }
@@ -130,8 +140,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn stamp(beginnings: u64, commands: u64) -> Stamp {
-        Stamp {
+    fn state_version(beginnings: u64, commands: u64) -> StateVersion {
+        StateVersion {
             beginnings,
             commands,
         }
@@ -146,19 +156,19 @@ mod tests {
         }))
     }
 
-    /// Of an fsm whose first command was checked just then.
-    fn after(finding: &Finding) -> (Record, Instant) {
-        let (mut record, now) = (Record::default(), Instant::now());
-        record.begin(stamp(1, 1), now);
-        record.note(Some(stamp(1, 1)), 5, finding);
+    /// Returns the record of an fsm whose first command has just been checked.
+    fn after(finding: &Finding) -> (CheckRecord, Instant) {
+        let (mut record, now) = (CheckRecord::default(), Instant::now());
+        record.begin(state_version(1, 1), now);
+        record.record_result(Some(state_version(1, 1)), 5, finding);
         (record, now)
     }
 
     #[test]
     fn a_check_takes_a_change_and_an_hour() {
         let (mut record, then) = after(&Ok(()));
-        assert!(!record.is_due(stamp(1, 1), HOUR, HOUR, then + 9 * HOUR));
-        for changed in [stamp(1, 2), stamp(2, 1)] {
+        assert!(!record.is_due(state_version(1, 1), HOUR, HOUR, then + 9 * HOUR));
+        for changed in [state_version(1, 2), state_version(2, 1)] {
             assert!(!record.is_due(changed, HOUR, HOUR, then + HOUR / 2));
             assert!(record.is_due(changed, HOUR, HOUR, then + HOUR));
         }
@@ -166,35 +176,49 @@ mod tests {
 
     #[test]
     fn a_busy_fsm_is_checked_a_little_later() {
-        let (mut record, now) = (Record::default(), Instant::now());
-        assert!(!record.is_due(stamp(1, 1), Duration::ZERO, HOUR, now));
-        assert!(record.is_due(stamp(1, 9), Duration::ZERO, HOUR, now + MAX_DELAY));
+        let (mut record, now) = (CheckRecord::default(), Instant::now());
+        assert!(!record.is_due(state_version(1, 1), Duration::ZERO, HOUR, now));
+        assert!(record.is_due(state_version(1, 9), Duration::ZERO, HOUR, now + MAX_DELAY));
     }
 
     #[test]
     fn a_flaw_is_told_once_and_stays_until_a_check_finds_none() {
         let (mut record, then) = after(&refusal("NaN"));
-        assert_eq!(record.note(Some(stamp(1, 2)), 6, &refusal("NaN")), None);
-        assert!(!record.is_due(stamp(1, 3), HOUR, HOUR, then));
+        assert_eq!(
+            record.record_result(Some(state_version(1, 2)), 6, &refusal("NaN")),
+            None
+        );
+        assert!(!record.is_due(state_version(1, 3), HOUR, HOUR, then));
         assert!(
-            record.is_due(stamp(2, 3), Duration::ZERO, HOUR, then),
+            record.is_due(state_version(2, 3), Duration::ZERO, HOUR, then),
             "it was upgraded"
         );
 
         let starved = Err(Unverified::Host("no memory".into()).into());
-        assert_eq!(record.note(Some(stamp(2, 3)), 7, &starved), None);
-        assert_eq!(record.flaw().map(|flaw| flaw.index), Some(6));
-        assert!(record.is_due(stamp(2, 3), HOUR, HOUR, then + HOUR));
+        assert_eq!(
+            record.record_result(Some(state_version(2, 3)), 7, &starved),
+            None
+        );
+        assert_eq!(
+            record
+                .export_problem()
+                .map(|export_problem| export_problem.index),
+            Some(6)
+        );
+        assert!(record.is_due(state_version(2, 3), HOUR, HOUR, then + HOUR));
 
         let mended = Some(Newer::FsmExportable { index: 8 });
-        assert_eq!(record.note(Some(stamp(2, 3)), 8, &Ok(())), mended);
+        assert_eq!(
+            record.record_result(Some(state_version(2, 3)), 8, &Ok(())),
+            mended
+        );
     }
 
     #[test]
     fn a_plugin_without_snapshot_is_left_alone_until_it_is_replaced() {
         let (mut record, then) = after(&refusal("the plugin has no `snapshot`"));
-        assert_eq!(record.flaw(), None);
-        assert!(!record.is_due(stamp(1, 2), HOUR, HOUR, then + HOUR));
-        assert!(record.is_due(stamp(2, 2), HOUR, HOUR, then + HOUR));
+        assert_eq!(record.export_problem(), None);
+        assert!(!record.is_due(state_version(1, 2), HOUR, HOUR, then + HOUR));
+        assert!(record.is_due(state_version(2, 2), HOUR, HOUR, then + HOUR));
     }
 }

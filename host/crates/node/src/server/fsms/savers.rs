@@ -10,7 +10,7 @@ use coracle_log::SnapshotFiles;
 use coracle_proto::GroupId;
 
 use super::Fsms;
-use super::pace::Pace;
+use super::pace::SnapshotThrottle;
 use super::pool::{Actor, Pool};
 use crate::metrics::Metrics;
 
@@ -18,9 +18,9 @@ pub(super) type Savers = Pool<SaverActor>;
 
 impl Savers {
     /// Notifies a group's saver that an image is ready to be written.
-    pub(super) fn tell_due(&self, group: GroupId) {
+    pub(super) fn notify_image_ready(&self, group: GroupId) {
         // Errors are harmless: one queued message covers all images, and a removed group has none.
-        let _needless = self.tell(group, (), 1);
+        let _needless = self.send(group, (), 1);
     }
 }
 
@@ -46,8 +46,8 @@ impl Actor for SaverActor {
         crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeCheckpoint);
         let began = Instant::now();
         let applied = || self.published.applied();
-        let mut pace = Pace::begin(applied());
-        self.saver.run(|| pace.keep(applied));
+        let mut pace = SnapshotThrottle::begin(applied());
+        self.saver.run(|| pace.throttle(applied));
         self.metrics
             .fsms
             .save
@@ -55,7 +55,7 @@ impl Actor for SaverActor {
         #[cfg(feature = "failpoints")]
         crate::server::failpoints::pass(crate::server::failpoints::Place::AfterCheckpoint);
         if let Some(fsms) = self.fsms.upgrade() {
-            let _gone = fsms.tell(self.group, Task::Saved);
+            let _gone = fsms.send(self.group, Task::Saved);
         }
         self.saver.is_due()
     }

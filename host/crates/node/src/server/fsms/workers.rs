@@ -18,17 +18,17 @@ use tracing::{error, info, trace, warn};
 use super::busy::Busy;
 use crate::metrics::{Cost, Metrics};
 use crate::server::alarm::Alarm;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::removed::RemovedFsms;
+use crate::server::artifacts::rollback_store::RollbackStore;
+use crate::server::artifacts::skip_holds::{RESUMED_HOLD, SkipHolds};
+use crate::server::cluster::ClusterView;
 use crate::server::consensus::Inbox;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::bundles::Bundles;
 use crate::server::fsms::pool::{Actor, processor_time};
 use crate::server::fsms::quarantines::{self, Quarantines};
 use crate::server::fsms::savers::Savers;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::kept::KeptStates;
-use crate::server::library::removed::RemovedFsms;
-use crate::server::library::skip_holds::{RESUMED_HOLD, SkipHolds};
 use crate::server::settings::Settings;
 
 /// The maximum number of entries that a worker applies per turn.
@@ -38,11 +38,11 @@ const ENTRIES_PER_TURN: usize = 64;
 #[derive(Debug, Clone)]
 pub(crate) struct Reports {
     pub(crate) inbox: Inbox,
-    pub(crate) known: Arc<Known>,
+    pub(crate) cluster: Arc<ClusterView>,
     settings: Arc<Settings>,
     pub(crate) alarm: Alarm,
     pub(super) metrics: Arc<Metrics>,
-    kept: Arc<KeptStates>,
+    kept: Arc<RollbackStore>,
     removed_fsms: Arc<RemovedFsms>,
     skip_holds: Arc<SkipHolds>,
     quarantines: Arc<Quarantines>,
@@ -52,33 +52,33 @@ pub(crate) struct Reports {
 
 impl Reports {
     /// Connects to the node's components, and loads the quarantines of the hosted `groups`.
-    pub(crate) fn to(
+    pub(crate) fn connect(
         (inbox, alarm): (&Inbox, &Alarm),
-        known: &Arc<Known>,
+        cluster: &Arc<ClusterView>,
         settings: &Arc<Settings>,
         metrics: &Arc<Metrics>,
-        library: &Library,
+        artifacts: &ArtifactStore,
         fsms: &Fsms,
         groups: impl Iterator<Item = GroupId>,
     ) -> anyhow::Result<Self> {
         let data = &settings.file.data_dir;
         let bundles = Bundles {
-            node: known.node,
+            node: cluster.node,
             folder: data.join(quarantines::FOLDER).into(),
-            log: library.log.clone(),
-            files: library.files.clone(),
-            plugins: Arc::clone(&library.plugins),
-            room: library.room.clone(),
+            log: artifacts.log.clone(),
+            files: artifacts.files.clone(),
+            plugins: Arc::clone(&artifacts.plugins),
+            room: artifacts.room.clone(),
         };
         Ok(Self {
             inbox: inbox.clone(),
-            known: Arc::clone(known),
+            cluster: Arc::clone(cluster),
             settings: Arc::clone(settings),
             alarm: alarm.clone(),
             metrics: Arc::clone(metrics),
-            kept: Arc::clone(&library.kept),
-            removed_fsms: Arc::clone(&library.removed_fsms),
-            skip_holds: Arc::clone(&library.skip_holds),
+            kept: Arc::clone(&artifacts.kept),
+            removed_fsms: Arc::clone(&artifacts.removed_fsms),
+            skip_holds: Arc::clone(&artifacts.skip_holds),
             quarantines: Arc::new(Quarantines::open(data, groups)?),
             bundles: Arc::new(bundles),
             savers: Arc::clone(&fsms.savers),
@@ -87,7 +87,7 @@ impl Reports {
 }
 
 /// A message for a group's worker.
-pub(crate) enum Mail {
+pub(crate) enum WorkerMessage {
     Task(Task),
     /// Read the worker's state at the end of its turn.
     Visit {
@@ -132,7 +132,7 @@ impl WorkerActor {
                 index,
             });
         }
-        reports.known.add_worker(group, worker.status());
+        reports.cluster.add_worker(group, worker.status());
         Self {
             group,
             worker,
@@ -155,14 +155,14 @@ impl WorkerActor {
         self.worker.saver()
     }
 
-    /// Persists and reports a quarantine change. This must happen before the steward sees it, because healing deletes
-    /// the files needed for the bundle.
-    fn note_quarantine(&self, before: &WorkerStatus, now: &WorkerStatus) {
+    /// Persists and reports a quarantine change. This must happen before the reconciler sees it, because healing
+    /// deletes the files needed for the bundle.
+    fn record_quarantine(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let (group, reports) = (self.group, &self.reports);
         let (was, is) = (before.quarantine(), now.quarantine());
         let kept = match (was, is) {
             _ if was == is => return,
-            (_, Some(is)) => reports.quarantines.keep(group, &is),
+            (_, Some(is)) => reports.quarantines.store(group, &is),
             // The floor may not name the new snapshot yet. Once it does, the file has no effect.
             (Some(was), None) if now.snapshot_index > was.through => Ok(()),
             _ => reports.quarantines.forget(group),
@@ -172,7 +172,7 @@ impl WorkerActor {
         }
         let Some(is) = is else {
             info!(%group, "the quarantine of an fsm has ended");
-            return self.tell(Happening::FsmQuarantineEnded);
+            return self.publish_event(Happening::FsmQuarantineEnded);
         };
         if was.is_none() {
             reports.metrics.fsms.quarantines.inc();
@@ -180,32 +180,35 @@ impl WorkerActor {
                 Ok(path) => {
                     warn!(%group, "`coracle replay {}` shows where the fsm has diverged", path.display())
                 }
-                Err(error) => warn!(%group, "cannot write the diagnostic bundle of the diverged replica: {error:#}"),
+                Err(error) => {
+                    warn!(%group, "cannot write the diagnostic bundle of the diverged replica: {error:#}")
+                }
             }
         }
-        self.tell(Happening::FsmQuarantined {
+        self.publish_event(Happening::FsmQuarantined {
             index: is.ruling.index,
             outvoted: is.is_outvoted(),
         });
     }
 
     /// Records the final index of a retired fsm with methods, before its name can be reused.
-    fn note_removal(&self, before: &WorkerStatus, now: &WorkerStatus) {
+    fn record_removal(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let has_ended = before.tables.is_some() && now.state == WorkerState::Retired;
         if has_ended
-            && let Some(name) = self.reports.known.events.fsm_name(self.group)
-            && let Err(error) = self.reports.removed_fsms.note(&name, now.applied)
+            && let Some(name) = self.reports.cluster.events.fsm_name(self.group)
+            && let Err(error) = self.reports.removed_fsms.record(&name, now.applied)
         {
             warn!(fsm = name, %error, "cannot persist the last log index of a removed fsm; the index will be lost \
                  at a restart");
         }
     }
 
-    /// Notifies the couriers when the fsm gains or loses links. The directory does not do so for links without routes.
-    fn note_links(&mut self, now: &WorkerStatus) {
+    /// Notifies the outbox relays when the fsm gains or loses links. The directory does not do so for links without
+    /// routes.
+    fn notify_link_changes(&mut self, now: &WorkerStatus) {
         let has_links = now.tables.is_some() && self.published().has_links();
         if std::mem::replace(&mut self.has_links, has_links) != has_links {
-            self.reports.known.link_news.add(self.group);
+            self.reports.cluster.link_changes.add(self.group);
         }
     }
 
@@ -214,7 +217,7 @@ impl WorkerActor {
         let (group, to) = (self.group, &self.reports);
         for report in reports {
             if let Report::Progress(Progress::Checkpointed(snapshot)) = report
-                && let Err(error) = to.kept.note(group, snapshot, &to.inbox)
+                && let Err(error) = to.kept.retain_if_needed(group, snapshot, &to.inbox)
             {
                 warn!(%group, %error, "cannot retain a snapshot for rollback on this node");
             }
@@ -230,7 +233,7 @@ impl WorkerActor {
                 crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeAnswer);
                 self.reports.inbox.answer(waiter, answer);
             }
-            Report::SaveDue => self.reports.savers.tell_due(group),
+            Report::SaveDue => self.reports.savers.notify_image_ready(group),
             Report::LogFailed(reason) => {
                 self.reports.alarm.raise(format!("group {group}: {reason}"));
             }
@@ -241,9 +244,9 @@ impl WorkerActor {
             // The applied index is urgent only on a leader, and for group 0, which must persist it.
             Report::Progress(progress @ Progress::Applied(_)) if group != GroupId::SYSTEM => {
                 let event = Event::Worker { group, progress };
-                match self.reports.known.leaders.is_local(group) {
+                match self.reports.cluster.leaders.is_local(group) {
                     true => self.reports.inbox.push_soon(event),
-                    false => self.reports.inbox.leave(event),
+                    false => self.reports.inbox.enqueue_quietly(event),
                 }
             }
             Report::Progress(progress) => {
@@ -257,7 +260,7 @@ impl WorkerActor {
                              reason");
                     }
                     Progress::Checkpointed(snapshot) => {
-                        self.tell(Happening::SnapshotTaken {
+                        self.publish_event(Happening::SnapshotTaken {
                             index: snapshot.last.index,
                         });
                         self.report_row_bytes();
@@ -274,8 +277,9 @@ impl WorkerActor {
         let group = self.group;
         if let Some(status) = self
             .reports
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .filter(|status| status.tables.is_some())
         {
             let progress = Progress::RowBytes(status.rows.as_ref().map_or(0, |rows| rows.bytes()));
@@ -285,15 +289,15 @@ impl WorkerActor {
 
     /// Returns the time until which the tenant's rate limit delays timers, in nanoseconds since the Unix epoch.
     fn throttled_until(&self) -> u64 {
-        let known = &self.reports.known;
-        let directory = known.directory();
+        let cluster = &self.reports.cluster;
+        let directory = cluster.directory();
         let tenant = directory
             .fsm_of(self.group)
             .map(|(name, _)| tenant_of(name));
-        let throttled = tenant.and_then(|tenant| known.usage.check(tenant).err());
+        let throttled = tenant.and_then(|tenant| cluster.usage.check(tenant).err());
         throttled.map_or(0, |throttled| {
             let wait = throttled.retry_seconds.saturating_mul(1_000_000_000);
-            known.time.now().saturating_add(wait)
+            cluster.time.now().saturating_add(wait)
         })
     }
 
@@ -312,8 +316,8 @@ impl WorkerActor {
         if self.group == GroupId::SYSTEM || before.entries == now.entries {
             return;
         }
-        let oldest = self.busy.note(began, Instant::now());
-        let age = self.reports.known.time.now().checked_sub(now.time);
+        let oldest = self.busy.record_turn(began, Instant::now());
+        let age = self.reports.cluster.time.now().checked_sub(now.time);
         if age.is_none_or(|age| Duration::from_nanos(age) >= oldest) {
             return;
         }
@@ -333,12 +337,12 @@ impl WorkerActor {
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let fuel = fuel.max(took);
         self.reports
-            .known
+            .cluster
             .usage
             .charge(self.group, (commands, fuel));
     }
 
-    fn note_cost(&self, before: &WorkerStatus, now: &WorkerStatus, began: Instant) {
+    fn record_cost(&self, before: &WorkerStatus, now: &WorkerStatus, began: Instant) {
         let more = |of: fn(&Totals) -> u64| of(&now.totals).saturating_sub(of(&before.totals));
         let cost = Cost {
             time: began.elapsed(),
@@ -351,20 +355,20 @@ impl WorkerActor {
             .applied(self.group, now.applied, cost);
     }
 
-    fn tell(&self, what: Happening) {
-        self.reports.known.events.publish(self.group, what);
+    fn publish_event(&self, what: Happening) {
+        self.reports.cluster.events.publish(self.group, what);
     }
 
     /// Publishes events for the fsm's changes since `before`.
-    fn tell_changes(&self, before: &WorkerStatus, now: &WorkerStatus) {
+    fn publish_changes(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let plugin = |status: &WorkerStatus| status.spec.as_ref().map(|spec| spec.plugin);
         let native = |plugin: &Digest| *plugin == MachineSpec::NATIVE;
         match (plugin(before), plugin(now)) {
-            (None, Some(plugin)) if !native(&plugin) => self.tell(Happening::FsmStarted {
+            (None, Some(plugin)) if !native(&plugin) => self.publish_event(Happening::FsmStarted {
                 plugin: plugin.to_string(),
             }),
             (Some(from), Some(plugin)) if from != plugin && before.applied >= self.inherited => {
-                self.tell(Happening::FsmUpgraded {
+                self.publish_event(Happening::FsmUpgraded {
                     from: from.to_string(),
                     plugin: plugin.to_string(),
                     index: now.applied,
@@ -378,7 +382,7 @@ impl WorkerActor {
             | WorkerState::WaitingForUpgrade { reason }
                 if before.state != now.state =>
             {
-                self.tell(Happening::FsmHalted {
+                self.publish_event(Happening::FsmHalted {
                     reason: reason.clone(),
                 });
             }
@@ -388,19 +392,19 @@ impl WorkerActor {
 }
 
 impl Actor for WorkerActor {
-    type Message = Mail;
+    type Message = WorkerMessage;
 
     /// Defers the registration of waiters, which matters only once their entry is applied.
-    fn can_wait(mail: &Mail) -> bool {
-        matches!(mail, Mail::Task(Task::Expect { .. }))
+    fn can_wait(mail: &WorkerMessage) -> bool {
+        matches!(mail, WorkerMessage::Task(Task::Expect { .. }))
     }
 
-    fn handle(&mut self, mailbox: &mut VecDeque<Mail>) -> bool {
+    fn handle(&mut self, mailbox: &mut VecDeque<WorkerMessage>) -> bool {
         let (mut visits, mut must_wake) = (Vec::new(), false);
         for mail in mailbox.drain(..) {
             match mail {
-                Mail::Task(task) => self.worker.push(task),
-                Mail::Visit { wakes, read } => {
+                WorkerMessage::Task(task) => self.worker.push(task),
+                WorkerMessage::Visit { wakes, read } => {
                     must_wake |= wakes;
                     visits.push(read);
                 }
@@ -434,7 +438,7 @@ impl Actor for WorkerActor {
             self.times.observe(mean);
             self.entries = status.totals.entries;
         }
-        let before = self.reports.known.workers.get(self.group);
+        let before = self.reports.cluster.workers.get(self.group);
         #[cfg(feature = "failpoints")]
         if before.as_ref().map_or(0, |before| before.totals.forgotten) < status.totals.forgotten {
             crate::server::failpoints::pass(crate::server::failpoints::Place::SessionExpiry);
@@ -453,36 +457,36 @@ impl Actor for WorkerActor {
         let changed = turned || self.group == GroupId::SYSTEM;
         self.count(before.as_deref(), &status, (began, took));
         if let Some(before) = &before {
-            self.note_cost(before, &status, began);
-            self.note_quarantine(before, &status);
-            self.note_removal(before, &status);
+            self.record_cost(before, &status, began);
+            self.record_quarantine(before, &status);
+            self.record_removal(before, &status);
         }
         self.keep_snapshots(&reports);
-        self.note_links(&status);
-        super::dropped::log(&self.reports.known, &self.published(), &status);
+        self.notify_link_changes(&status);
+        super::dropped::log(&self.reports.cluster, &self.published(), &status);
         // Publish the status before the answers, because a client may read it immediately.
         self.reports
-            .known
+            .cluster
             .set_worker(self.group, Arc::clone(&status));
         if let Some(before) = before {
-            self.tell_changes(&before, &status);
+            self.publish_changes(&before, &status);
         }
         for report in reports {
             self.deliver(report);
         }
         if changed {
-            self.reports.known.changes.notify();
+            self.reports.cluster.changes.notify();
         }
         visits.into_iter().for_each(|read| read(&self.worker));
         more
     }
 
-    fn end(&mut self, mailbox: VecDeque<Mail>) {
+    fn end(&mut self, mailbox: VecDeque<WorkerMessage>) {
         if let Err(error) = self.reports.quarantines.forget(self.group) {
             warn!(group = %self.group, %error, "cannot delete the quarantine file of a removed fsm");
         }
         for mail in mailbox {
-            if let Mail::Task(task) = mail {
+            if let WorkerMessage::Task(task) = mail {
                 self.worker.push(task);
             }
         }

@@ -9,7 +9,7 @@ use coracle_driver::directory::Fsm;
 use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, NodeId};
 
-use super::{Report, Survey, Trouble};
+use super::{ReplicaProblem, Report, Survey};
 
 /// Returns the availability of `fsms`, which must be sorted by name.
 pub(crate) fn list<'a>(
@@ -27,7 +27,7 @@ pub(crate) fn list<'a>(
 
 /// Why a group accepts no commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Lack {
+pub(super) enum OutageCause {
     Majority,
     Room,
     Restore,
@@ -38,7 +38,7 @@ pub(super) enum Lack {
     Progress,
 }
 
-impl Lack {
+impl OutageCause {
     pub(super) fn problem(self) -> &'static str {
         match self {
             Self::Majority => "no majority of the voters is reachable",
@@ -146,46 +146,46 @@ impl Voters {
     }
 
     /// Returns how many more voters may fail, or why the group already accepts no commands.
-    pub(super) fn spare(&self, survey: &Survey) -> Result<usize, Lack> {
+    pub(super) fn spare(&self, survey: &Survey) -> Result<usize, OutageCause> {
         let (group, quorum) = (&self.group.0, majority(self.all.len()));
         let voters = || self.all.iter().filter_map(|node| survey.get(node));
         let replicas = || self.replicas().filter_map(|node| survey.get(node));
         if voters().count() < quorum {
-            return Err(Lack::Majority);
+            return Err(OutageCause::Majority);
         }
         // The directory accepts the commands that free space, however full the disks are.
         let is_fsm = self.group != GroupId::SYSTEM;
         let with_room = || voters().filter(|report| !(is_fsm && report.is_full));
         if with_room().count() < quorum || is_fsm && replicas().all(|report| report.is_short) {
-            return Err(Lack::Room);
+            return Err(OutageCause::Room);
         }
         if survey
             .values()
             .any(|report| report.unfilled.contains(group))
         {
-            return Err(Lack::Restore);
+            return Err(OutageCause::Restore);
         }
         let serving = replicas().filter(|report| !report.troubles.contains_key(group));
         let able = serving
             .filter(|report| !(is_fsm && report.is_short))
             .count();
-        let others = able.checked_sub(1).ok_or(Lack::Replica)?;
+        let others = able.checked_sub(1).ok_or(OutageCause::Replica)?;
         let in_zones = spare_in_zones(&Vec::from_iter(replicas()))?;
         if replicas().all(|report| report.leaderless.contains(group)) {
-            return Err(Lack::Leader);
+            return Err(OutageCause::Leader);
         }
         if is_fsm && survey.values().all(|report| report.is_isolated) {
-            return Err(Lack::Directory);
+            return Err(OutageCause::Directory);
         }
         if survey
             .values()
             .any(|report| report.work.commands.contains(group))
         {
-            return Err(Lack::Progress);
+            return Err(OutageCause::Progress);
         }
         // A halted replica still stores entries, whereas a replica that is behind cannot store the next entry.
-        let storing =
-            with_room().filter(|report| report.troubles.get(group) != Some(&Trouble::Behind));
+        let storing = with_room()
+            .filter(|report| report.troubles.get(group) != Some(&ReplicaProblem::Behind));
         Ok(others
             .min(storing.count().saturating_sub(quorum))
             .min(in_zones))
@@ -194,7 +194,7 @@ impl Voters {
 
 /// Returns how many voters may fail before too few zones remain. The strictest setting counts, because any voter may
 /// become leader.
-fn spare_in_zones(voters: &[&Report]) -> Result<usize, Lack> {
+fn spare_in_zones(voters: &[&Report]) -> Result<usize, OutageCause> {
     let mut zones = BTreeMap::<&str, usize>::new();
     for zone in voters.iter().filter_map(|report| report.zone.as_deref()) {
         *zones.entry(zone).or_default() += 1;
@@ -203,7 +203,7 @@ fn spare_in_zones(voters: &[&Report]) -> Result<usize, Lack> {
         .iter()
         .all(|report| report.commit_zones > zones.len().max(1))
     {
-        return Err(Lack::Zones);
+        return Err(OutageCause::Zones);
     }
     let needed = voters
         .iter()

@@ -23,8 +23,9 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
         return;
     };
     let (verification, feature) = (Verification::of(directory), Feature::VerifiedBackups);
-    health.backup_verified_age_seconds = verification.found.time.map(|time| now.saturating_sub(time));
-    let mut findings = Vec::from_iter(of_runs(backups, now));
+    health.backup_verified_age_seconds =
+        verification.found.time.map(|time| now.saturating_sub(time));
+    let mut findings = Vec::from_iter(run_finding(backups, now));
     findings.extend(directory.needs_backup_review().then(|| {
         Finding::new(
             Condition::Degraded,
@@ -35,11 +36,17 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
         .with_lasting(true)
     }));
     match directory.uses(feature) {
-        true => findings.extend(of_verification(backups, verification, verification.age(directory, now))),
+        true => findings.extend(verification_findings(
+            backups,
+            verification,
+            verification.age(directory, now),
+        )),
         false => findings.push(Finding::new(
             Condition::Healthy,
             "the cluster does not record when a backup was last verified by a test restore",
-            format!("when you no longer need to downgrade any node, run `coracle feature use {feature}`"),
+            format!(
+                "when you no longer need to downgrade any node, run `coracle feature use {feature}`"
+            ),
         )),
     }
     for finding in findings {
@@ -48,7 +55,7 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
     }
 }
 
-fn of_verification(
+fn verification_findings(
     backups: &Backups,
     verification: Verification,
     age: u64,
@@ -90,7 +97,7 @@ fn of_verification(
         .map(|finding| finding.with_lasting(true))
 }
 
-fn of_runs(backups: &Backups, now: u64) -> Option<Finding> {
+fn run_finding(backups: &Backups, now: u64) -> Option<Finding> {
     let age = backups.age(now);
     let most = backups.schedule.every_seconds.saturating_mul(2);
     let problem = match backups.failures {
@@ -104,6 +111,7 @@ fn of_runs(backups: &Backups, now: u64) -> Option<Finding> {
         Some(_) => format!("{problem}; the last successful backup is {age} old"),
         None => format!("{problem}; no backup has succeeded yet"),
     };
-    let remedy = "`coracle backup status` shows the cause; fix it, then run `coracle backup schedule --now`";
+    let remedy =
+        "`coracle backup status` shows the cause; fix it, then run `coracle backup schedule --now`";
     Some(Finding::new(Condition::Degraded, problem, remedy))
 }

@@ -14,7 +14,7 @@ use crate::server::deploy::restore_requests::HaltedFsms;
 impl Monitor {
     /// Returns the commit index of each replica on this node that is halted or has lost its snapshot, by group.
     pub(super) fn halted_here(&self) -> BTreeMap<u64, Index> {
-        let halted = self.known.workers.stuck().into_iter().filter(|status| {
+        let halted = self.cluster.workers.stuck().into_iter().filter(|status| {
             matches!(
                 status.state,
                 WorkerState::Halted { .. } | WorkerState::WaitingForSnapshot { .. }
@@ -34,7 +34,7 @@ impl Monitor {
 impl HaltedFsms for Monitor {
     fn halted_fsms(&self, deadline: Instant) -> BoxFuture<'_, BTreeMap<GroupId, Index>> {
         Box::pin(async move {
-            let (survey, directory) = (self.survey(deadline).await, self.known.directory());
+            let (survey, directory) = (self.survey(deadline).await, self.cluster.directory());
             let halted_everywhere = |group: GroupId| {
                 let replicas = directory.fsm_of(group)?.1.present();
                 let voters = replicas.voters.iter().chain(&replicas.witnesses);

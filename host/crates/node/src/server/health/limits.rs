@@ -9,8 +9,8 @@ use coracle_driver::fsm::{LastCommands, RequiredLimits};
 use serde::{Deserialize, Serialize};
 
 use super::Survey;
+use crate::server::cluster::ClusterView;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
 use crate::server::rpc::Hints;
 use crate::server::rpc::hints::{near, percent};
 
@@ -23,14 +23,14 @@ const FULL_PERCENT: u64 = 80;
 /// One node's limit findings, by fsm name.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct AtLimits {
+pub(super) struct LimitFindings {
     commands: BTreeMap<String, Finding>,
     states: BTreeMap<String, Finding>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     rows: BTreeMap<String, Finding>,
 }
 
-impl AtLimits {
+impl LimitFindings {
     pub(super) fn is_empty(&self) -> bool {
         self.commands.is_empty() && self.states.is_empty() && self.rows.is_empty()
     }
@@ -38,26 +38,26 @@ impl AtLimits {
     /// Collects the findings for the local replicas of the `named` fsms.
     pub(super) fn among<'a>(
         named: impl IntoIterator<Item = (&'a str, &'a Fsm)>,
-        known: &Known,
+        cluster: &ClusterView,
         fsms: &Fsms,
     ) -> Self {
-        let (mut found, hints) = (Self::default(), &known.hints);
+        let (mut found, hints) = (Self::default(), &cluster.hints);
         for (name, fsm) in named {
-            let Some(status) = known.workers.get(fsm.group) else {
+            let Some(status) = cluster.workers.get(fsm.group) else {
                 continue;
             };
             let Some(spec) = &status.spec else {
                 continue;
             };
             // Only the leader reports, because a follower may not have applied the fix yet.
-            let leads = known.leaders.get(fsm.group) == Some(known.node);
-            let commands =
-                leads.then(|| of_commands(name, status.totals.last_commands, &spec.limits, hints));
+            let leads = cluster.leaders.get(fsm.group) == Some(cluster.node);
+            let commands = leads
+                .then(|| command_finding(name, status.totals.last_commands, &spec.limits, hints));
             let state = fsms
                 .expected_needs(&status)
-                .map(|needs| of_state(name, needs, &spec.limits, hints));
+                .map(|needs| state_finding(name, needs, &spec.limits, hints));
             let rows = status.rows.as_ref().filter(|_| leads);
-            let rows = rows.map(|rows| of_rows(name, rows.bytes(), &spec.limits, hints));
+            let rows = rows.map(|rows| table_finding(name, rows.bytes(), &spec.limits, hints));
             for (all, finding) in [
                 (&mut found.commands, commands),
                 (&mut found.states, state),
@@ -74,7 +74,7 @@ impl AtLimits {
 
 /// Adds the findings of all nodes, deduplicated by fsm.
 pub(super) fn add(health: &mut Health, survey: &Survey) {
-    let mut all = AtLimits::default();
+    let mut all = LimitFindings::default();
     for report in survey.values() {
         all.commands.extend(report.at_limits.commands.clone());
         all.states.extend(report.at_limits.states.clone());
@@ -86,7 +86,12 @@ pub(super) fn add(health: &mut Health, survey: &Survey) {
     }
 }
 
-fn of_commands(fsm: &str, last: LastCommands, limits: &Limits, hints: &Hints) -> Option<Finding> {
+fn command_finding(
+    fsm: &str,
+    last: LastCommands,
+    limits: &Limits,
+    hints: &Hints,
+) -> Option<Finding> {
     let (ended, all) = (last.at_limit(), LastCommands::COUNT);
     if ended <= all / 2 {
         return None;
@@ -107,7 +112,12 @@ fn of_commands(fsm: &str, last: LastCommands, limits: &Limits, hints: &Hints) ->
     Some(Finding::new(Condition::Degraded, problem, remedy))
 }
 
-fn of_state(fsm: &str, needs: RequiredLimits, limits: &Limits, hints: &Hints) -> Option<Finding> {
+fn state_finding(
+    fsm: &str,
+    needs: RequiredLimits,
+    limits: &Limits,
+    hints: &Hints,
+) -> Option<Finding> {
     let shares = near(needs, limits).map(|(name, needed, limit)| match needed < limit {
         true => format!("{} % of `{name}`", percent(needed, limit)),
         false => format!("more than `{name}`"),
@@ -130,7 +140,7 @@ fn of_state(fsm: &str, needs: RequiredLimits, limits: &Limits, hints: &Hints) ->
     })
 }
 
-fn of_rows(fsm: &str, bytes: u64, limits: &Limits, hints: &Hints) -> Option<Finding> {
+fn table_finding(fsm: &str, bytes: u64, limits: &Limits, hints: &Hints) -> Option<Finding> {
     let share = percent(bytes, limits.store_bytes);
     (share >= FULL_PERCENT).then(|| {
         let problem = format!("{fsm}: its tables take {share} % of `store_bytes`");
@@ -150,7 +160,7 @@ mod tests {
             store_bytes: 1000,
             ..ceilings
         };
-        let found = |bytes| of_rows("shop", bytes, &limits, &Hints { ceilings });
+        let found = |bytes| table_finding("shop", bytes, &limits, &Hints { ceilings });
         assert!(found(790).is_none());
         assert!(found(800).unwrap().remedy.contains("shop store_bytes="));
     }

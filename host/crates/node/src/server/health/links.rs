@@ -48,8 +48,11 @@ pub(super) fn findings(
         let outgoing = links
             .outgoing
             .iter()
-            .flat_map(|link| [of_queue(fsm, link), of_answers(fsm, link)]);
-        let incoming = links.incoming.iter().map(|link| of_receiver(fsm, link));
+            .flat_map(|link| [queue_finding(fsm, link), answers_finding(fsm, link)]);
+        let incoming = links
+            .incoming
+            .iter()
+            .map(|link| receiver_finding(fsm, link));
         found.extend(outgoing.chain(incoming).flatten().enumerate());
     }
     // Interleave the fsms, so that one with many links does not crowd out the others.
@@ -59,7 +62,10 @@ pub(super) fn findings(
         let problem = format!("further problems with links: {rest}");
         finding(problem, "`coracle status` lists all links".into())
     });
-    let named = found.into_iter().take(MAX_NAMED).map(|(_, finding)| finding);
+    let named = found
+        .into_iter()
+        .take(MAX_NAMED)
+        .map(|(_, finding)| finding);
     named.chain(rest).collect()
 }
 
@@ -75,7 +81,7 @@ fn finding(problem: String, remedy: String) -> Finding {
     Finding::new(Condition::Degraded, problem, remedy).with_lasting(true)
 }
 
-fn of_queue(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
+fn queue_finding(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
     let name = &link.name;
     let age = Duration::from_millis(link.age_ms.unwrap_or(0));
     let (state, remedy) = if link.state == LinkState::Held {
@@ -84,7 +90,7 @@ fn of_queue(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
             true => format!(
                 "specify the receiver with --to or --url of `coracle fsm link {fsm} {name}`, or remove the link"
             ),
-            false => relinking(fsm, name),
+            false => resume_hint(fsm, name),
         };
         ("is held", remedy)
     } else if link.full {
@@ -116,7 +122,7 @@ fn of_queue(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
     Some(finding(problem, remedy))
 }
 
-fn of_answers(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
+fn answers_finding(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
     let (name, count) = (&link.name, link.dormant_answers);
     (count > 0).then(|| {
         finding(
@@ -127,7 +133,7 @@ fn of_answers(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
     })
 }
 
-fn of_receiver(fsm: &str, link: &IncomingLink) -> Option<Finding> {
+fn receiver_finding(fsm: &str, link: &IncomingLink) -> Option<Finding> {
     let (sender, name) = (link.from.as_ref()?, &link.name);
     (link.state == LinkState::Held).then(|| {
         finding(
@@ -135,21 +141,23 @@ fn of_receiver(fsm: &str, link: &IncomingLink) -> Option<Finding> {
             format!(
                 "{}; if this fsm is a restored copy, `coracle fsm unlink {fsm} {name} --from {sender}` removes \
                  the link",
-                relinking(sender, name)
+                resume_hint(sender, name)
             ),
         )
     })
 }
 
-fn relinking(fsm: &str, link: &str) -> String {
-    format!("`coracle fsm link {fsm} {link}` resumes the link, or reports which messages may be lost or duplicated")
+fn resume_hint(fsm: &str, link: &str) -> String {
+    format!(
+        "`coracle fsm link {fsm} {link}` resumes the link, or reports which messages may be lost or duplicated"
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// An fsm with a busy link that is well but for the change.
+    /// An fsm with a busy link that is healthy apart from the given change.
     fn sender(fsm: &str, change: fn(&mut OutgoingLink)) -> FsmLinks {
         let (mut links, mut link) = (FsmLinks::default(), OutgoingLink::default());
         (link.name, link.state) = ("out".into(), LinkState::Open);
@@ -172,7 +180,9 @@ mod tests {
         (end.from, end.name, end.state) = (Some("a".into()), "in".into(), LinkState::Held);
         receiver.incoming.push(end);
         let led = [
-            sender("a", |link| (link.state, link.backlog) = (LinkState::Held, 0)),
+            sender("a", |link| {
+                (link.state, link.backlog) = (LinkState::Held, 0)
+            }),
             sender("b", |link| link.full = true),
             sender("c", |link| {
                 (link.age_ms, link.last_error) = (Some(300_000), Some("no leader".into()))

@@ -9,8 +9,8 @@ use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
 
-use super::verdict::listed;
-use super::{Survey, Trouble};
+use super::verdict::name_list;
+use super::{ReplicaProblem, Survey};
 
 /// The facts that determine the advice for an fsm. Fsms with the same situation share a finding.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,13 +21,13 @@ struct Situation {
     down: Vec<NodeId>,
     /// The nodes in `down` whose removal has not begun.
     staying: Vec<NodeId>,
-    /// If no replica survives, the removed nodes whose data folders may still hold a replica.
+    /// If no replica survives, the removed nodes whose data directories may still hold a replica.
     to_salvage: Vec<NodeId>,
-    outlook: Outlook,
+    recovery_state: RecoveryState,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Outlook {
+enum RecoveryState {
     Recovering(NodeId),
     Survivors(Vec<NodeId>),
     /// No usable replica answers. Contains the newest complete scheduled backup of the fsm.
@@ -69,7 +69,11 @@ impl Situation {
                 let trouble = report.troubles.get(&fsm.group.0);
                 !matches!(
                     trouble,
-                    Some(Trouble::NoSnapshot | Trouble::Quarantined | Trouble::Diverged)
+                    Some(
+                        ReplicaProblem::NoSnapshot
+                            | ReplicaProblem::Quarantined
+                            | ReplicaProblem::Diverged
+                    )
                 )
             })
         };
@@ -80,21 +84,24 @@ impl Situation {
                 .copied()
                 .filter(is_usable),
         );
-        let outlook = match source.filter(|node| survey.contains_key(node)) {
-            _ if fsm.retiring => Outlook::Retiring,
-            Some(source) => Outlook::Recovering(source),
-            None if survivors.is_empty() => Outlook::Lost(newest_backup(directory, fsm)),
-            None => Outlook::Survivors(survivors),
+        let recovery_state = match source.filter(|node| survey.contains_key(node)) {
+            _ if fsm.retiring => RecoveryState::Retiring,
+            Some(source) => RecoveryState::Recovering(source),
+            None if survivors.is_empty() => RecoveryState::Lost(newest_backup(directory, fsm)),
+            None => RecoveryState::Survivors(survivors),
         };
         let holders = present.voters.union(&present.learners).copied();
-        let to_salvage = Vec::from_iter(
-            holders.filter(|node| matches!(outlook, Outlook::Lost(_)) && members.is_removed(*node)),
-        );
+        let to_salvage = Vec::from_iter(holders.filter(|node| {
+            matches!(recovery_state, RecoveryState::Lost(_)) && members.is_removed(*node)
+        }));
         let halted = survey.iter().filter(|(_, report)| {
             let trouble = report.troubles.get(&fsm.group.0);
             source.is_none()
                 && !fsm.retiring
-                && matches!(trouble, Some(Trouble::Stuck | Trouble::NoSnapshot))
+                && matches!(
+                    trouble,
+                    Some(ReplicaProblem::Stuck | ReplicaProblem::NoSnapshot)
+                )
         });
         Some(Self {
             to_restart: halted.map(|(node, _)| *node).collect(),
@@ -105,7 +112,7 @@ impl Situation {
                 .collect(),
             to_salvage,
             down,
-            outlook,
+            recovery_state,
         })
     }
 
@@ -115,20 +122,20 @@ impl Situation {
             [name] => *name,
             _ => "FSM",
         };
-        let (condition, problem, last_step) = match &self.outlook {
-            Outlook::Recovering(source) => (
+        let (condition, problem, last_step) = match &self.recovery_state {
+            RecoveryState::Recovering(source) => (
                 Condition::Unavailable,
                 format!("being recovered from the replica on {source}"),
                 "wait; if that replica halts, the node's log shows the reason".to_owned(),
             ),
-            Outlook::Survivors(nodes) => (
+            RecoveryState::Survivors(nodes) => (
                 Condition::Unavailable,
                 format!("{NO_MAJORITY}; a replica survives on {}", node_list(nodes)),
                 format!(
                     "see what may be lost with `coracle fsm recover {name}`, and keep the rest with `coracle fsm recover {name} --yes`"
                 ),
             ),
-            Outlook::Lost(Some(backup)) => (
+            RecoveryState::Lost(Some(backup)) => (
                 Condition::Unavailable,
                 format!("{NO_MAJORITY}, and no usable replica is reachable"),
                 format!(
@@ -136,7 +143,7 @@ impl Situation {
                      If that succeeds, run `coracle fsm remove {name}` and `coracle restore LOCATION --id {backup} --fsm {name}`"
                 ),
             ),
-            Outlook::Lost(None) => (
+            RecoveryState::Lost(None) => (
                 Condition::Unavailable,
                 format!(
                     "{NO_MAJORITY}, no usable replica is reachable, and the cluster knows of no backup"
@@ -147,7 +154,7 @@ impl Situation {
                      `coracle restore LOCATION --fsm {name}`"
                 ),
             ),
-            Outlook::Retiring => (
+            RecoveryState::Retiring => (
                 Condition::Degraded,
                 format!("the removal is waiting, because {NO_MAJORITY}"),
                 "wait 30 seconds for the removal to finish".to_owned(),
@@ -155,7 +162,7 @@ impl Situation {
         };
         Finding::new(
             condition,
-            format!("{}: {problem}", listed(names)),
+            format!("{}: {problem}", name_list(names)),
             self.first_steps(directory) + &last_step,
         )
     }

@@ -7,11 +7,11 @@ use coracle_client::{Finding, Health};
 use coracle_driver::directory::{DirectoryState, MoveReason};
 
 use super::Survey;
-use super::verdict::listed;
+use super::verdict::name_list;
 
 /// A condition that is reported once for all affected fsms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Topic {
+enum FindingKind {
     /// The fsm has fewer replicas than it should.
     Short {
         lacks_nodes: bool,
@@ -30,7 +30,7 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
         .keys()
         .filter(|node| members.runs_fsms(**node))
         .count();
-    let mut topics = BTreeMap::<Topic, Vec<&str>>::new();
+    let mut topics = BTreeMap::<FindingKind, Vec<&str>>::new();
     for (name, fsm) in directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring) {
         let Some(set) = fsm.replica_set() else {
             continue;
@@ -40,13 +40,13 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
             let lacks_nodes = nodes <= voters.len();
             let mut others = survey.keys().filter(|node| !voters.contains(*node));
             match lacks_nodes || others.any(|node| members.runs_fsms(*node)) {
-                true => Topic::Short { lacks_nodes },
-                false => Topic::Stranded,
+                true => FindingKind::Short { lacks_nodes },
+                false => FindingKind::Stranded,
             }
         });
         let moves = match fsm.coming().iter().all(|node| survey.contains_key(node)) {
-            true => fsm.is_moving().then_some(Topic::Moves(set.reason)),
-            false => Some(Topic::Held),
+            true => fsm.is_moving().then_some(FindingKind::Moves(set.reason)),
+            false => Some(FindingKind::Held),
         };
         for topic in short.into_iter().chain(moves) {
             topics.entry(topic).or_default().push(name);
@@ -56,33 +56,33 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
         const SHORT: &str = "there are fewer replicas than requested";
         const WAIT: &str = "wait; `coracle placement show` lists the moves";
         let (condition, what, remedy) = match topic {
-            Topic::Short { lacks_nodes: true } => (
+            FindingKind::Short { lacks_nodes: true } => (
                 Degraded,
                 SHORT.into(),
                 "add nodes, or request fewer replicas with `coracle fsm place`",
             ),
-            Topic::Short { lacks_nodes: false } => (Degraded, SHORT.into(), WAIT),
-            Topic::Stranded => (
+            FindingKind::Short { lacks_nodes: false } => (Degraded, SHORT.into(), WAIT),
+            FindingKind::Stranded => (
                 Degraded,
                 SHORT.into(),
                 "no node that could host another replica is reachable: start those that are down, or add a node",
             ),
-            Topic::Held => (
+            FindingKind::Held => (
                 Degraded,
                 "a replica is waiting to move to an unreachable node".into(),
                 "start that node, or wait until the cluster selects another node",
             ),
-            Topic::Moves(reason) => (
+            FindingKind::Moves(reason) => (
                 Healthy,
                 format!("a replica is moving (reason: `{}`)", reason.word()),
                 WAIT,
             ),
         };
-        let finding = Finding::new(condition, format!("{}: {what}", listed(&names)), remedy);
+        let finding = Finding::new(condition, format!("{}: {what}", name_list(&names)), remedy);
         health.condition = health.condition.max(condition);
         health
             .findings
-            .push(finding.with_lasting(topic == Topic::Short { lacks_nodes: true }));
+            .push(finding.with_lasting(topic == FindingKind::Short { lacks_nodes: true }));
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
     use crate::server::health::Report;
 
-    /// The remedy for an fsm that has one of its two replicas, among so many nodes of which the first are up.
+    /// The remedy for an fsm that has one of its two replicas, given the numbers of all and of running nodes.
     fn remedy(nodes: u64, up: u64) -> String {
         let founders = (1..=nodes).map(|node| Founder {
             node: NodeId(node),

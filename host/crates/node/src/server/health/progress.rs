@@ -12,7 +12,7 @@ use coracle_proto::{GroupId, Index};
 use tokio::time::{Instant, sleep};
 
 use super::work::{COMMAND_GRACE, MOVE_GRACE, TIMER_GRACE, WorkReport};
-use super::{Monitor, Notable};
+use super::{Monitor, SuspectFsms};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -57,8 +57,8 @@ impl Monitor {
     pub(crate) async fn watch_progress(self: Arc<Self>) {
         loop {
             sleep(SAMPLE_INTERVAL).await;
-            let time = self.known.time.now();
-            let sample = self.inbox.look(move |node| {
+            let time = self.cluster.time.now();
+            let sample = self.inbox.inspect(move |node| {
                 (
                     node.groups_with_pending_commands(),
                     node.groups_with_due_timers(time),
@@ -67,17 +67,18 @@ impl Monitor {
             let Some((commands, timers)) = sample.await else {
                 continue;
             };
-            let notable = self.notable();
+            let suspects = self.suspects();
             let (mut frozen, mut misplaced) = (Vec::new(), Vec::new());
-            for fsm in notable.fsms().into_values() {
+            for fsm in suspects.fsms().into_values() {
                 let is_frozen = self
-                    .known
-                    .workers.get(fsm.group)
+                    .cluster
+                    .workers
+                    .get(fsm.group)
                     .is_some_and(|status| status.is_frozen());
-                if is_frozen && self.known.leaders.is_local(fsm.group) {
+                if is_frozen && self.cluster.leaders.is_local(fsm.group) {
                     frozen.push((fsm.group, ()));
                 }
-                if self.leads_misplaced(&notable.directory, fsm) {
+                if self.leads_misplaced(&suspects.directory, fsm) {
                     misplaced.push((fsm.group, ()));
                 }
             }
@@ -93,32 +94,32 @@ impl Monitor {
     pub(super) fn leads_misplaced(&self, directory: &DirectoryState, fsm: &Fsm) -> bool {
         fsm.replica_set().is_none()
             && !directory.members.nodes.is_empty()
-            && self.known.leaders.is_local(fsm.group)
+            && self.cluster.leaders.is_local(fsm.group)
             && fsm.present() != directory.wanted(fsm)
     }
 
     pub(super) fn has_dropped_work(&self, status: &WorkerStatus) -> bool {
-        let (totals, now) = (&status.totals, self.known.time.now());
+        let (totals, now) = (&status.totals, self.cluster.time.now());
         totals.dropped_messages.is_recent(now) || totals.dropped_timers.is_recent(now)
     }
 
     fn has_overdue_timer(&self, status: &WorkerStatus) -> bool {
         let next = status.tables.as_ref().and_then(|tables| tables.timers.next);
-        let now = self.known.time.now();
+        let now = self.cluster.time.now();
         next.is_some_and(|due| Duration::from_nanos(now.saturating_sub(due)) >= TIMER_GRACE)
     }
 
-    pub(super) fn work_report(&self, notable: &Notable) -> WorkReport {
+    pub(super) fn work_report(&self, suspects: &SuspectFsms) -> WorkReport {
         let moves = self.mover.stalled_moves(MOVE_GRACE).into_iter();
         let (samples, now) = (self.samples(), Instant::now());
         let due = samples
             .timers
             .iter()
-            .filter_map(|group| self.known.workers.get(*group));
-        let workers = notable
+            .filter_map(|group| self.cluster.workers.get(*group));
+        let workers = suspects
             .groups
             .iter()
-            .filter_map(|group| self.known.workers.get(*group));
+            .filter_map(|group| self.cluster.workers.get(*group));
         let mut commands = samples.commands.for_at_least(COMMAND_GRACE, now);
         commands.extend(samples.frozen.for_at_least(COMMAND_GRACE, now));
         WorkReport {

@@ -16,16 +16,16 @@ use super::work::WorkProblems;
 use super::{Monitor, SURVEY_TIMEOUT, Survey, availability};
 use crate::metrics::{GroupScene, Metrics, PeerScene, Scene, StoreScene};
 use crate::server::alarm::Alarm;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::couriers::Couriers;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::library::Library;
 use crate::server::membership::roster::tolerance;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::relays::RelayManager;
 use crate::server::replicas::state_of;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
 /// The name of group 0 in metrics; no fsm can have it.
@@ -35,12 +35,12 @@ const SYSTEM: &str = "_system";
 #[derive(Debug)]
 pub(crate) struct Scraper {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     fsms: Arc<Fsms>,
-    couriers: Arc<Couriers>,
-    library: Arc<Library>,
+    relays: Arc<RelayManager>,
+    artifacts: Arc<ArtifactStore>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
     monitor: Arc<Monitor>,
@@ -49,18 +49,18 @@ pub(crate) struct Scraper {
 
 impl Scraper {
     pub(crate) fn new(
-        parts: &Parts,
-        couriers: &Arc<Couriers>,
+        parts: &Components,
+        relays: &Arc<RelayManager>,
         monitor: &Arc<Monitor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             fsms: Arc::clone(&parts.fsms),
-            couriers: Arc::clone(couriers),
-            library: Arc::clone(&parts.library),
+            relays: Arc::clone(relays),
+            artifacts: Arc::clone(&parts.artifacts),
             settings: Arc::clone(&parts.settings),
             metrics: Arc::clone(&parts.metrics),
             monitor: Arc::clone(monitor),
@@ -72,9 +72,9 @@ impl Scraper {
         let survey = self.monitor.survey(Instant::now() + SURVEY_TIMEOUT).await;
         let statuses = self
             .inbox
-            .look(|node| node.statuses())
+            .inspect(|node| node.statuses())
             .await
-            .ok_or(Why::Stopping)?;
+            .ok_or(FailureKind::Stopping)?;
         let folder = self.settings.file.data_dir.clone();
         let tls = &self.settings.file.tls;
         let files = [("node", tls.cert.clone()), ("ca", tls.ca.clone())];
@@ -82,7 +82,7 @@ impl Scraper {
             tokio::task::spawn_blocking(move || (StoreScene::measure(&folder), ends(&files)));
         let (store, certificates) = on_disk.await.unwrap_or_default();
         let scene = self.scene(statuses, store, certificates, &survey);
-        let (directory, now) = (self.known.directory(), self.known.time.seconds());
+        let (directory, now) = (self.cluster.directory(), self.cluster.time.seconds());
         self.metrics.backups.show(&directory, now);
         Ok(self.metrics.encode(&scene))
     }
@@ -94,16 +94,18 @@ impl Scraper {
         certificates: Vec<(&'static str, i64)>,
         survey: &Survey,
     ) -> Scene {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let hosted = statuses.len();
         let quiet = statuses.iter().filter(|status| status.raft.quiet).count();
         let transport = &self.peers.transport;
-        let peers = self.known.nodes.serving().into_iter();
+        let peers = self.cluster.nodes.serving().into_iter();
         let peers = peers.filter(|node| *node != self.node);
         let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
         let named = first_fsms(&directory, most);
-        let led = named.iter().filter(|(_, group)| self.known.leaders.is_local(*group));
-        let links = led.filter_map(|(_, group)| self.couriers.links_here(*group));
+        let led = named
+            .iter()
+            .filter(|(_, group)| self.cluster.leaders.is_local(*group));
+        let links = led.filter_map(|(_, group)| self.relays.links_here(*group));
         let availability = availability::list(directory.fsms.iter(), survey);
         let mut groups = self.group_scenes(&directory, statuses, &named);
         for group in &mut groups {
@@ -118,7 +120,7 @@ impl Scraper {
             links: links.collect(),
             groups,
             named,
-            tenants: self.known.usage.with(|shares, _, _| {
+            tenants: self.cluster.usage.with(|shares, _, _| {
                 let first = shares.totals().take(most);
                 first
                     .map(|(tenant, totals)| (tenant.to_owned(), totals))
@@ -136,7 +138,7 @@ impl Scraper {
             transport: transport.stats(),
             certificates,
             store,
-            guest_memory: self.library.plugins.engine.memory(),
+            guest_memory: self.artifacts.plugins.engine.memory(),
             failed: self.alarm.is_raised(),
             waiting: self.inbox.waiting(),
         }
@@ -175,18 +177,18 @@ impl Scraper {
         name: &str,
         status: GroupStatus,
     ) -> GroupScene {
-        let worker = self.known.workers.get(status.group);
+        let worker = self.cluster.workers.get(status.group);
         let digest = worker
             .as_ref()
             .and_then(|worker| worker.spec.as_ref())
             .map(|spec| spec.plugin)
             .filter(|plugin| *plugin != MachineSpec::NATIVE);
         let plugin = digest.map(|digest| {
-            let known = directory.plugins.get(&digest);
+            let record = directory.plugins.get(&digest);
             let word = |text: Option<&String>| text.cloned().unwrap_or_default();
             (
-                word(known.map(|plugin| &plugin.name)),
-                word(known.map(|plugin| &plugin.version)),
+                word(record.map(|plugin| &plugin.name)),
+                word(record.map(|plugin| &plugin.version)),
                 digest.to_string(),
             )
         });
@@ -194,9 +196,9 @@ impl Scraper {
             fsm: name.to_owned(),
             state: worker.as_ref().map_or_else(
                 || "starting".into(),
-                |worker| state_of(&self.known, worker).to_string(),
+                |worker| state_of(&self.cluster, worker).to_string(),
             ),
-            is_unexportable: self.fsms.flaw(status.group).is_some(),
+            is_unexportable: self.fsms.export_problem(status.group).is_some(),
             needs: self.fsms.needs(status.group),
             rollback: (directory.histories.get(status.group)).and_then(AutomaticRollback::of),
             tolerance: tolerance(&status.raft.configuration, |node| {

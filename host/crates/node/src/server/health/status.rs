@@ -10,44 +10,48 @@ use coracle_proto::{GroupId, NodeId};
 
 use crate::metrics::Metrics;
 use crate::server::clocks::Clocks;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::consensus::fitness::Fitness;
-use crate::server::couriers::Couriers;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::data::methods::timers_of;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
 use crate::server::membership::zones::zone_status;
 use crate::server::operations::outcome::describe;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::moves;
+use crate::server::relays::RelayManager;
 use crate::server::replicas::state_of;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 /// Answers `coracle status`.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     fsms: Arc<Fsms>,
-    couriers: Arc<Couriers>,
-    fitness: Arc<Fitness>,
+    relays: Arc<RelayManager>,
+    eligibility: Arc<LeaderEligibility>,
     metrics: Arc<Metrics>,
     clocks: Arc<Clocks>,
 }
 
 impl Reporter {
-    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>, couriers: &Arc<Couriers>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Components,
+        clocks: &Arc<Clocks>,
+        relays: &Arc<RelayManager>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             fsms: Arc::clone(&parts.fsms),
-            couriers: Arc::clone(couriers),
-            fitness: Arc::clone(&parts.fitness),
+            relays: Arc::clone(relays),
+            eligibility: Arc::clone(&parts.eligibility),
             metrics: Arc::clone(&parts.metrics),
             clocks: Arc::clone(clocks),
         })
@@ -57,15 +61,15 @@ impl Reporter {
     pub(crate) async fn status(&self) -> Result<StatusReport, Failure> {
         let statuses = self
             .inbox
-            .look(|node| node.statuses())
+            .inspect(|node| node.statuses())
             .await
-            .ok_or(Why::Stopping)?;
+            .ok_or(FailureKind::Stopping)?;
         let of = |group: GroupId| {
             let at = statuses.binary_search_by_key(&group, |status| status.group);
             statuses.get(at.ok()?)
         };
         let system = of(GroupId::SYSTEM);
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let fsms = directory.fsms.iter();
         let status = Status {
             node: self.node.0,
@@ -75,25 +79,32 @@ impl Reporter {
                 .map(|(name, fsm)| self.fsm_status(&directory, (name, fsm), of(fsm.group)))
                 .collect(),
             fsyncs: Some(self.metrics.store.commits.get()),
-            recovered: self.known.recovered.clone(),
+            recovered: self.cluster.recovered.clone(),
         };
         let unexportable = directory.fsms.iter().filter_map(|(name, fsm)| {
-            let flaw = self.fsms.flaw(fsm.group)?;
-            Some(Unexportable::new(name.to_owned(), flaw.index, flaw.reason))
+            let export_problem = self.fsms.export_problem(fsm.group)?;
+            Some(Unexportable::new(
+                name.to_owned(),
+                export_problem.index,
+                export_problem.reason,
+            ))
         });
         let mut report = StatusReport::new(status, unexportable.collect());
         let timers = directory.fsms.iter().filter_map(|(name, fsm)| {
-            let status = self.known.workers.get(fsm.group)?;
+            let status = self.cluster.workers.get(fsm.group)?;
             let timers = &status.tables.as_ref()?.timers;
             let mut timers =
                 (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
             // The monitor role may not read text from guests.
-            timers.failures.iter_mut().for_each(|timer| timer.reason = None);
+            timers
+                .failures
+                .iter_mut()
+                .for_each(|timer| timer.reason = None);
             Some(timers)
         });
         report.timers = timers.collect();
         let links = directory.fsms.iter().filter_map(|(_, fsm)| {
-            let mut links = self.couriers.links_here(fsm.group)?;
+            let mut links = self.relays.links_here(fsm.group)?;
             links
                 .outgoing
                 .iter_mut()
@@ -103,9 +114,9 @@ impl Reporter {
         report.links = links.collect();
         report.moves = moves(&directory);
         report.operations = directory.active_operations().map(describe).collect();
-        report.unfit = self.fitness.reasons();
+        report.unfit = self.eligibility.reasons();
         report.clock = self.clocks.clock_info();
-        report.zones = zone_status(&self.inbox, &self.known, &self.peers, &statuses).await;
+        report.zones = zone_status(&self.inbox, &self.cluster, &self.peers, &statuses).await;
         Ok(report)
     }
 
@@ -115,13 +126,13 @@ impl Reporter {
         (name, fsm): (&str, &Fsm),
         group: Option<&GroupStatus>,
     ) -> FsmStatus {
-        let worker = self.known.workers.get(fsm.group);
+        let worker = self.cluster.workers.get(fsm.group);
         let plugin = worker.as_ref().and_then(|status| status.spec.as_ref());
         let state = match &worker {
             _ if fsm.retiring => FsmState::Retired,
-            None if self.known.is_elsewhere(directory, fsm) => FsmState::Elsewhere,
+            None if self.cluster.is_elsewhere(directory, fsm) => FsmState::Elsewhere,
             None => FsmState::Starting,
-            Some(status) => state_of(&self.known, status),
+            Some(status) => state_of(&self.cluster, status),
         };
         FsmStatus {
             name: name.to_owned(),

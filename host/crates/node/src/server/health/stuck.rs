@@ -18,7 +18,7 @@ const SURVEYS: u32 = 2;
 
 impl Stuck {
     /// Records a survey. `found` lists every stuck local replica, and whether its fsm runs on another node.
-    pub(super) fn note(&mut self, found: impl Iterator<Item = (GroupId, bool)>) {
+    pub(super) fn record_survey(&mut self, found: impl Iterator<Item = (GroupId, bool)>) {
         let count = |(group, runs_elsewhere)| {
             let before = self.groups.get(&group).copied().unwrap_or(0);
             (
@@ -51,12 +51,12 @@ mod tests {
     fn it_is_this_nodes_fault_only_while_the_fsm_keeps_running_elsewhere() {
         let (mut stuck, group) = (Stuck::default(), GroupId(3));
         let verdicts = [true, false, true, true, true, false].map(|runs_elsewhere| {
-            stuck.note([(group, runs_elsewhere)].into_iter());
+            stuck.record_survey([(group, runs_elsewhere)].into_iter());
             stuck.is_own_fault(group)
         });
         let (own, general) = (Some(true), Some(false));
         assert_eq!(verdicts, [None, general, None, own, own, general]);
-        stuck.note(std::iter::empty());
+        stuck.record_survey(std::iter::empty());
         assert_eq!(stuck.is_own_fault(group), None);
     }
 }

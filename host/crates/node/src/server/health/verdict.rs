@@ -8,23 +8,23 @@ use coracle_driver::directory::DirectoryState;
 use coracle_driver::rollback::probations::AutomaticRollback;
 use coracle_proto::{GroupId, NodeId};
 
-use super::availability::{Lack, Voters};
-use super::{Survey, TimeTrouble, Trouble};
+use super::availability::{OutageCause, Voters};
+use super::{ClockProblem, ReplicaProblem, Survey};
 
 /// The maximum number of fsms named in a finding. The rest are only counted.
-const NAMED: usize = 5;
+const MAX_NAMED: usize = 5;
 
 /// A condition that is reported once for all affected groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Topic {
-    Lacks(Lack),
-    Replica(NodeId, Trouble),
+enum FindingKind {
+    Lacks(OutageCause),
+    Replica(NodeId, ReplicaProblem),
     Unexportable,
     Dormant,
     Probation(AutomaticRollback),
 }
 
-impl Topic {
+impl FindingKind {
     fn finding(self, names: &[&str]) -> Finding {
         let is_lasting = matches!(
             self,
@@ -33,7 +33,7 @@ impl Topic {
         let (condition, what, remedy) = match self {
             Self::Lacks(lack) => (Unavailable, lack.problem().into(), lack.remedy()),
             Self::Replica(node, trouble) => {
-                let (state, remedy) = trouble.words();
+                let (state, remedy) = trouble.describe();
                 (Degraded, format!("{state} on {node}"), remedy)
             }
             Self::Unexportable => (
@@ -60,22 +60,22 @@ impl Topic {
                  fixed plugin",
             ),
         };
-        Finding::new(condition, format!("{}: {what}", listed(names)), remedy)
+        Finding::new(condition, format!("{}: {what}", name_list(names)), remedy)
             .with_lasting(is_lasting)
     }
 }
 
 /// Formats the first few names, followed by the number of omitted ones.
-pub(super) fn listed(names: &[&str]) -> String {
-    let named = names[..names.len().min(NAMED)].join(", ");
-    match names.len().saturating_sub(NAMED) {
+pub(super) fn name_list(names: &[&str]) -> String {
+    let named = names[..names.len().min(MAX_NAMED)].join(", ");
+    match names.len().saturating_sub(MAX_NAMED) {
         0 => named,
         more => format!("{named} and {more} more"),
     }
 }
 
-impl Trouble {
-    fn words(self) -> (&'static str, &'static str) {
+impl ReplicaProblem {
+    fn describe(self) -> (&'static str, &'static str) {
         const WAIT: &str = "wait, and do not stop another node in the meantime";
         match self {
             Self::Starting => ("starting, or compiling the plugin,", WAIT),
@@ -116,7 +116,7 @@ impl Trouble {
 
 /// Computes the cluster's health from a survey of `nodes`. `lost` is the advice for fsms without a majority, which
 /// requires a working directory.
-pub(super) fn judge(
+pub(super) fn evaluate(
     directory: &DirectoryState,
     nodes: &[NodeId],
     survey: &Survey,
@@ -137,7 +137,7 @@ pub(super) fn judge(
     };
     let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
     let fsms = fsms.map(|(name, fsm)| (name.as_str(), Voters::of(fsm)));
-    judge_groups(
+    evaluate_groups(
         [("the directory", system)].into_iter().chain(fsms),
         |group| AutomaticRollback::of(directory.histories.get(group)?),
         nodes,
@@ -146,45 +146,47 @@ pub(super) fn judge(
     )
 }
 
-fn judge_groups<'a>(
+fn evaluate_groups<'a>(
     groups: impl Iterator<Item = (&'a str, Voters)>,
     rollback: impl Fn(GroupId) -> Option<AutomaticRollback>,
     nodes: &[NodeId],
     survey: &Survey,
     lost: Vec<Finding>,
 ) -> Health {
-    let (mut topics, mut survives) = (BTreeMap::<Topic, Vec<&str>>::new(), nodes.len());
+    let (mut topics, mut survives) = (BTreeMap::<FindingKind, Vec<&str>>::new(), nodes.len());
     // The directory comes first.
     let mut has_directory = false;
     for (name, voters) in groups {
         let (group, spare) = (&voters.group.0, voters.spare(survey));
-        has_directory |= voters.group == GroupId::SYSTEM && spare != Err(Lack::Majority);
+        has_directory |= voters.group == GroupId::SYSTEM && spare != Err(OutageCause::Majority);
         let lack = spare
             .err()
-            .filter(|lack| *lack != Lack::Majority || !has_directory);
-        let lacks = lack.map(Topic::Lacks);
+            .filter(|lack| *lack != OutageCause::Majority || !has_directory);
+        let lacks = lack.map(FindingKind::Lacks);
         survives = survives.min(spare.unwrap_or(0));
         let replicas = survey.iter().filter_map(|(node, report)| {
             let trouble = *report.troubles.get(group)?;
             // Nothing depends on a replica that is being added, and waiting does not bring back a lost fsm.
-            let is_expected = matches!(trouble, Trouble::Starting | Trouble::Behind)
+            let is_expected = matches!(trouble, ReplicaProblem::Starting | ReplicaProblem::Behind)
                 && (voters.coming.contains(node)
-                    || matches!(spare, Err(Lack::Majority | Lack::Restore)));
-            (!is_expected).then_some(Topic::Replica(*node, trouble))
+                    || matches!(spare, Err(OutageCause::Majority | OutageCause::Restore)));
+            (!is_expected).then_some(FindingKind::Replica(*node, trouble))
         });
-        let is_unexportable = survey.values().any(|report| report.unexportable.contains(group));
+        let is_unexportable = survey
+            .values()
+            .any(|report| report.unexportable.contains(group));
         let has_dormant = survey.values().any(|report| report.dormant.contains(group));
         let others = [
             lacks,
-            is_unexportable.then_some(Topic::Unexportable),
-            has_dormant.then_some(Topic::Dormant),
-            rollback(voters.group).map(Topic::Probation),
+            is_unexportable.then_some(FindingKind::Unexportable),
+            has_dormant.then_some(FindingKind::Dormant),
+            rollback(voters.group).map(FindingKind::Probation),
         ];
         for topic in replicas.chain(others.into_iter().flatten()) {
             topics.entry(topic).or_default().push(name);
         }
     }
-    let of_nodes = nodes.iter().flat_map(|node| of_node(*node, survey));
+    let of_nodes = nodes.iter().flat_map(|node| node_findings(*node, survey));
     let of_groups = topics.iter().map(|(topic, names)| topic.finding(names));
     let mut health = Health::default();
     let lost = lost.into_iter().filter(|_| has_directory);
@@ -202,7 +204,7 @@ fn judge_groups<'a>(
     health
 }
 
-fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
+fn node_findings(node: NodeId, survey: &Survey) -> Vec<Finding> {
     let Some(report) = survey.get(&node) else {
         let remedy = format!(
             "start the node, or check its network, clock and log; if it is permanently lost, run `coracle members \
@@ -226,12 +228,12 @@ fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
         Finding::new(Degraded, format!("{node} is not ready: {detail}"), remedy)
     });
     let time = report.time.map(|trouble| match trouble {
-        TimeTrouble::Held => Finding::new(
+        ClockProblem::Held => Finding::new(
             Degraded,
             format!("{node} is ignoring a jump of its system clock"),
             "correct the system clock, or run `coracle time accept` if the new time is correct",
         ),
-        TimeTrouble::Ahead => Finding::new(
+        ClockProblem::Ahead => Finding::new(
             Degraded,
             format!(
                 "{node} reports that the time of a group is ahead of the system clocks and has stopped advancing"
@@ -249,12 +251,12 @@ mod tests {
     use super::*;
     use crate::server::health::Report;
 
-    /// One fsm on so many nodes, of which these are witnesses, are down, or have a trouble.
+    /// Evaluates one fsm on a cluster in which the given nodes are witnesses, are down, or have a problem.
     fn judged(
         count: u64,
         witnesses: &[u64],
         down: &[u64],
-        troubles: &[(u64, Trouble)],
+        troubles: &[(u64, ReplicaProblem)],
     ) -> (Condition, u64) {
         let nodes: Vec<_> = (1..=count).map(NodeId).collect();
         let up = nodes.iter().filter(|node| !down.contains(&node.0));
@@ -269,11 +271,13 @@ mod tests {
         verdict(&nodes, witnesses, &survey)
     }
 
-    /// The same on nodes that say this, or are down.
+    /// Evaluates one fsm from the given reports. A node without a report is down.
     fn judged_by<const N: usize>(reports: [Option<Report>; N]) -> (Condition, u64) {
         let nodes: Vec<_> = (1..=N as u64).map(NodeId).collect();
         let up = nodes.iter().zip(reports);
-        let survey = up.filter_map(|(node, report)| Some((*node, report?))).collect();
+        let survey = up
+            .filter_map(|(node, report)| Some((*node, report?)))
+            .collect();
         verdict(&nodes, &[], &survey)
     }
 
@@ -284,7 +288,7 @@ mod tests {
             witnesses: witnesses.iter().copied().map(NodeId).collect(),
             coming: Vec::new(),
         };
-        let health = judge_groups(
+        let health = evaluate_groups(
             [("kv", voters)].into_iter(),
             |_| None,
             nodes,
@@ -347,7 +351,7 @@ mod tests {
 
     #[test]
     fn a_replica_counts_for_what_it_can_do() {
-        use Trouble::{Behind, Stuck};
+        use ReplicaProblem::{Behind, Stuck};
         assert_eq!(judged(3, &[], &[], &[(1, Behind)]), (Degraded, 0));
         assert_eq!(judged(3, &[], &[], &[(1, Stuck)]), (Degraded, 1));
         assert_eq!(judged(3, &[3], &[], &[]), (Healthy, 1));
@@ -359,7 +363,7 @@ mod tests {
     fn a_lost_fsm_is_not_described_as_starting() {
         for (voters, problem) in [(1, "kv: waiting for a restore"), (3, "kv: no majority")] {
             let report = Report {
-                troubles: [(9, Trouble::Starting)].into(),
+                troubles: [(9, ReplicaProblem::Starting)].into(),
                 unfilled: [9].into(),
                 ..Report::default()
             };
@@ -370,7 +374,7 @@ mod tests {
                 coming: Vec::new(),
             };
             let survey = Survey::from([(NodeId(1), report)]);
-            let health = judge_groups(
+            let health = evaluate_groups(
                 [("kv", voters)].into_iter(),
                 |_| None,
                 &[NodeId(1)],
@@ -403,7 +407,8 @@ mod tests {
                 .collect();
             let nodes = [1, 2, 3, 4, 5].map(NodeId);
             let lost = vec![Finding::new(Unavailable, "kv", "coracle fsm recover")];
-            let found = judge_groups(groups.into_iter(), |_| None, &nodes, &survey, lost).findings;
+            let found =
+                evaluate_groups(groups.into_iter(), |_| None, &nodes, &survey, lost).findings;
             ["coracle fsm recover", "coracle recover"]
                 .map(|words| found.iter().any(|finding| finding.remedy.contains(words)))
         };

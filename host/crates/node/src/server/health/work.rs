@@ -9,8 +9,8 @@ use coracle_driver::fsm::DROP_REPORT_PERIOD;
 use coracle_proto::GroupId;
 use serde::{Deserialize, Serialize};
 
-use super::verdict::listed;
-use super::{Survey, Trouble};
+use super::verdict::name_list;
+use super::{ReplicaProblem, Survey};
 
 /// How long commands may wait while their leader applies nothing.
 pub(super) const COMMAND_GRACE: Duration = Duration::from_secs(30);
@@ -54,7 +54,7 @@ impl<'a> WorkProblems<'a> {
             let mut troubles = survey
                 .values()
                 .filter_map(|report| report.troubles.get(group));
-            troubles.any(|trouble| *trouble == Trouble::Behind)
+            troubles.any(|trouble| *trouble == ReplicaProblem::Behind)
         };
         let mut problems = Self::default();
         for work in survey.values().map(|report| &report.work) {
@@ -100,7 +100,7 @@ impl<'a> WorkProblems<'a> {
             if !fsms.is_empty() {
                 let problem = format!(
                     "{}: {problem}",
-                    listed(&Vec::from_iter(fsms.iter().copied()))
+                    name_list(&Vec::from_iter(fsms.iter().copied()))
                 );
                 health.condition = health.condition.max(Condition::Degraded);
                 health

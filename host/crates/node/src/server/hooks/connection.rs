@@ -21,9 +21,9 @@ use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::error::TryError;
+use super::early_response::EarlyResponseStream;
+use super::error::DeliveryError;
 use super::network::{Network, Stream};
-use super::reads_on::ReadsOn;
 use crate::server::storage::fill_random;
 
 /// The timeout for a TCP connection to one address. The TLS handshake has the same timeout.
@@ -35,7 +35,8 @@ const MAX_DIALS: usize = 2;
 /// The timeout from the first byte of a request to the last byte of its response.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a connection may take to become free after a response. A server that left the request unread never frees it.
+/// How long a connection may take to become free after a response. A server that left the request unread never frees
+/// it.
 const READY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The buffer into which the head of a response must fit.
@@ -62,9 +63,9 @@ impl Connector {
         &self,
         url: &HookUrl,
         addresses: &[SocketAddr],
-    ) -> Result<Connection, TryError> {
+    ) -> Result<Connection, DeliveryError> {
         let (address, stream) = self.dial(addresses).await?;
-        let mut stream: Box<dyn Stream> = Box::new(ReadsOn(stream));
+        let mut stream: Box<dyn Stream> = Box::new(EarlyResponseStream(stream));
         if url.is_https() {
             stream = self.secure(url, stream).await?;
         }
@@ -73,7 +74,7 @@ impl Connector {
             .max_buf_size(MAX_HEAD_BYTES)
             .max_headers(MAX_HEADERS);
         let opened = builder.handshake(TokioIo::new(stream)).await;
-        let (sender, driver) = opened.map_err(|_| TryError::Closed)?;
+        let (sender, driver) = opened.map_err(|_| DeliveryError::Closed)?;
         Ok(Connection {
             address,
             sender,
@@ -85,7 +86,7 @@ impl Connector {
     async fn dial(
         &self,
         addresses: &[SocketAddr],
-    ) -> Result<(SocketAddr, Box<dyn Stream>), TryError> {
+    ) -> Result<(SocketAddr, Box<dyn Stream>), DeliveryError> {
         let (mut dials, mut first_error) = ([0; 2], None);
         // A shared counter could synchronize with the attempts of other hooks.
         let mut random = [0];
@@ -99,29 +100,35 @@ impl Connector {
             }
             match in_time(self.network.dial(address)).await {
                 Ok(stream) => return Ok((address, stream)),
-                Err(error) => first_error = first_error.or(Some(TryError::Connect(address, error))),
+                Err(error) => {
+                    first_error = first_error.or(Some(DeliveryError::Connect(address, error)))
+                }
             }
         }
-        Err(first_error.unwrap_or(TryError::BadUrl))
+        Err(first_error.unwrap_or(DeliveryError::BadUrl))
     }
 
     async fn secure(
         &self,
         url: &HookUrl,
         stream: Box<dyn Stream>,
-    ) -> Result<Box<dyn Stream>, TryError> {
+    ) -> Result<Box<dyn Stream>, DeliveryError> {
         let name = match url.ip() {
             Some(ip) => ServerName::from(ip),
-            None => ServerName::try_from(url.host().to_owned()).map_err(|_| TryError::BadUrl)?,
+            None => {
+                ServerName::try_from(url.host().to_owned()).map_err(|_| DeliveryError::BadUrl)?
+            }
         };
         let network = Arc::clone(&self.network);
         let load = || async move {
             let loaded = spawn_blocking(move || tls_config(&*network)).await;
-            loaded.map_err(|error| TryError::Tls(error.into()))?
+            loaded.map_err(|error| DeliveryError::Tls(error.into()))?
         };
         let tls = TlsConnector::from(Arc::clone(self.tls.get_or_try_init(load).await?));
         let stream = in_time(tls.connect(name, stream)).await;
-        Ok(Box::new(stream.map_err(TryError::of_handshake)?))
+        Ok(Box::new(
+            stream.map_err(DeliveryError::from_handshake_error)?,
+        ))
     }
 }
 
@@ -129,17 +136,17 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> 
     timeout(CONNECT_TIMEOUT, step).await?
 }
 
-fn tls_config(network: &dyn Network) -> Result<Arc<ClientConfig>, TryError> {
+fn tls_config(network: &dyn Network) -> Result<Arc<ClientConfig>, DeliveryError> {
     let file = network.roots_file();
     let roots = coracle_backup::read_roots(&file);
     if roots.is_empty() {
-        return Err(TryError::NoRoots(file));
+        return Err(DeliveryError::NoRoots(file));
     }
     #[expect(deprecated, reason = "the other provider is a large build in C")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| TryError::Tls(io::Error::other(error)))?
+        .map_err(|error| DeliveryError::Tls(io::Error::other(error)))?
         .with_root_certificates(roots)
         .with_no_client_auth();
     Ok(Arc::new(config))
@@ -160,17 +167,17 @@ impl Connection {
     pub(super) async fn exchange(
         &mut self,
         request: Request<Full<Bytes>>,
-    ) -> Result<Attempt, TryError> {
+    ) -> Result<Attempt, DeliveryError> {
         let response = timeout(RESPONSE_TIMEOUT, self.send(request)).await;
-        response.unwrap_or(Err(TryError::SlowResponse(RESPONSE_TIMEOUT)))
+        response.unwrap_or(Err(DeliveryError::SlowResponse(RESPONSE_TIMEOUT)))
     }
 
-    async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<Attempt, TryError> {
+    async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<Attempt, DeliveryError> {
         let response = self.sender.try_send_request(request).await;
         // hyper gives a request back only if it has not begun to write it.
         let response = response.map_err(|mut error| match error.take_message() {
-            Some(_) => TryError::Closed,
-            None => TryError::Broken(error.into_error()),
+            Some(_) => DeliveryError::Closed,
+            None => DeliveryError::Broken(error.into_error()),
         });
         let ((head, mut rest), mut body) = (response?.into_parts(), Vec::new());
         while self.is_reusable
@@ -179,7 +186,7 @@ impl Connection {
             let data = match frame {
                 Ok(frame) => frame.into_data().unwrap_or_default(),
                 Err(error) if is_end_of_body(&head.headers, &error) => break,
-                Err(error) => return Err(TryError::Broken(error)),
+                Err(error) => return Err(DeliveryError::Broken(error)),
             };
             let room = MAX_ANSWER_BYTES + 1 - body.len();
             body.extend_from_slice(&data[..data.len().min(room)]);
@@ -215,7 +222,9 @@ impl Drop for Connection {
 /// Returns true if `error` is the normal end of a body without a length. Many servers close without a TLS
 /// `close_notify`.
 fn is_end_of_body(headers: &HeaderMap, error: &hyper::Error) -> bool {
-    let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());
+    let cause = error
+        .source()
+        .and_then(|source| source.downcast_ref::<io::Error>());
     cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
         && !headers.contains_key(header::CONTENT_LENGTH)
         && !headers.contains_key(header::TRANSFER_ENCODING)

@@ -15,7 +15,7 @@ const MAX_REASON_BYTES: usize = 1024;
 /// The failure of a delivery attempt. The monitor role can read these texts, so they omit URL paths, secrets and
 /// message data.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum TryError {
+pub(super) enum DeliveryError {
     #[error("the message is not a method's name with arguments in JSON")]
     Malformed,
     #[error(
@@ -60,10 +60,10 @@ pub(super) enum TryError {
     SlowResponse(Duration),
 }
 
-impl TryError {
+impl DeliveryError {
     /// Classifies a TLS handshake error. rustls has no dedicated variant for the wrong kind of certificate, such as a
     /// CA's.
-    pub(super) fn of_handshake(error: io::Error) -> Self {
+    pub(super) fn from_handshake_error(error: io::Error) -> Self {
         let cause = error.get_ref();
         match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
             Some(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {

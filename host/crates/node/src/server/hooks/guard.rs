@@ -7,7 +7,7 @@ use std::sync::Arc;
 use coracle_driver::directory::{DirectoryState, HookHosts, HookUrl};
 use coracle_transport::Address;
 
-use super::error::TryError;
+use super::error::DeliveryError;
 use super::network::Network;
 use super::resolver::Resolver;
 use crate::address;
@@ -53,13 +53,13 @@ const NAT64: [u16; 6] = [0x64, 0xff9b, 0, 0, 0, 0];
 const CLUSTER: &str = "";
 
 #[derive(Debug)]
-pub(super) struct Guard {
+pub(super) struct AddressGuard {
     network: Arc<dyn Network>,
     pub(super) resolver: Arc<Resolver>,
     own_listeners: Vec<SocketAddr>,
 }
 
-impl Guard {
+impl AddressGuard {
     pub(super) fn new(network: Arc<dyn Network>, own_listeners: Vec<SocketAddr>) -> Self {
         Self {
             resolver: Resolver::new(Arc::clone(&network)),
@@ -74,12 +74,12 @@ impl Guard {
         directory: &DirectoryState,
         tenant: &str,
         url: &HookUrl,
-    ) -> Result<Vec<SocketAddr>, TryError> {
+    ) -> Result<Vec<SocketAddr>, DeliveryError> {
         let hosts = directory.hook_hosts(tenant);
         // Check before resolving, because a DNS lookup alone can exfiltrate data.
         if !hosts.iter().any(|host| host.covers(url)) {
             let (tenant, host) = (tenant.to_owned(), format!("{}:{}", url.host(), url.port()));
-            return Err(TryError::Unlisted { tenant, host });
+            return Err(DeliveryError::Unlisted { tenant, host });
         }
         let found = match url.ip() {
             Some(ip) => vec![ip],
@@ -96,7 +96,7 @@ impl Guard {
         }
         if allowed.is_empty() {
             let (name, reason) = (url.host().to_owned(), "it has no address".to_owned());
-            return Err(refusal.unwrap_or(TryError::Unresolved { name, reason }));
+            return Err(refusal.unwrap_or(DeliveryError::Unresolved { name, reason }));
         }
         Ok(allowed)
     }
@@ -107,17 +107,19 @@ impl Guard {
         url: &HookUrl,
         hosts: &HookHosts,
         nodes: Option<&[IpAddr]>,
-    ) -> Result<(), TryError> {
+    ) -> Result<(), DeliveryError> {
         let ip = destination(address.ip());
-        // Nodes listen on all their interfaces and announce only one, so any private address with such a port may be theirs.
-        if nodes.is_some_and(|ips| !is_global(ip) || ips.contains(&ip) || self.network.is_local(ip)) {
-            Err(TryError::Node(address))
+        // Nodes listen on all their interfaces and announce only one, so any private address with such a port may be
+        // theirs.
+        if nodes.is_some_and(|ips| !is_global(ip) || ips.contains(&ip) || self.network.is_local(ip))
+        {
+            Err(DeliveryError::Node(address))
         } else if hosts.iter().any(|host| host.address() == Some(address)) {
             Ok(())
         } else if !is_global(ip) {
-            Err(TryError::NotGlobal(address))
+            Err(DeliveryError::NotGlobal(address))
         } else if !url.is_https() {
-            Err(TryError::PlainHttp(address))
+            Err(DeliveryError::PlainHttp(address))
         } else {
             Ok(())
         }
@@ -128,7 +130,7 @@ impl Guard {
         &self,
         directory: &DirectoryState,
         port: u16,
-    ) -> Result<Option<Vec<IpAddr>>, TryError> {
+    ) -> Result<Option<Vec<IpAddr>>, DeliveryError> {
         let mut listeners = Vec::from_iter(self.own_listeners.iter().copied().map(Address::from));
         for node in directory.members.nodes.values() {
             let http = address::of_member(node);
@@ -149,7 +151,7 @@ impl Guard {
             };
             match found {
                 // A node that is down may lose its name, and that must not stop every hook.
-                Err(TryError::Unresolved { .. }) => {}
+                Err(DeliveryError::Unresolved { .. }) => {}
                 found => ips.extend(found?.into_iter().map(destination)),
             }
         }

@@ -12,7 +12,7 @@ use hyper::{Request, header};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::error::TryError;
+use super::error::DeliveryError;
 
 /// A validated message. It borrows its data, since many requests may be waiting for a slot.
 #[derive(Debug)]
@@ -24,15 +24,15 @@ pub(super) struct Payload<'a> {
 
 impl<'a> Payload<'a> {
     /// Validates a message. The arguments must be a single JSON value, or a guest could inject members next to `data`.
-    pub(super) fn of(message: &'a Queued) -> Result<Self, TryError> {
-        let call = str::from_utf8(&message.command).map_err(|_| TryError::Malformed)?;
+    pub(super) fn parse(message: &'a Queued) -> Result<Self, DeliveryError> {
+        let call = str::from_utf8(&message.command).map_err(|_| DeliveryError::Malformed)?;
         let (method, arguments) = call.split_once(' ').unwrap_or((call, ""));
         let arguments = match arguments.trim_ascii() {
             "" => "{}",
             arguments => arguments,
         };
         if method.is_empty() || serde_json::from_str::<IgnoredAny>(arguments).is_err() {
-            return Err(TryError::Malformed);
+            return Err(DeliveryError::Malformed);
         }
         Ok(Self {
             message,
@@ -61,7 +61,7 @@ impl<'a> Payload<'a> {
         &self,
         hook: &Hook,
         now: SystemTime,
-    ) -> Result<Request<Full<Bytes>>, TryError> {
+    ) -> Result<Request<Full<Bytes>>, DeliveryError> {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         let (id, body) = (self.message.id.to_string(), self.body());
         let prefix = format!("{id}.{}.", now.as_secs());
@@ -79,6 +79,6 @@ impl<'a> Payload<'a> {
             .header("webhook-timestamp", now.as_secs())
             .header("webhook-signature", signatures.join(" "))
             .body(Full::from(body))
-            .map_err(|_| TryError::BadUrl)
+            .map_err(|_| DeliveryError::BadUrl)
     }
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::error::TryError;
+use super::error::DeliveryError;
 use super::network::Network;
-use super::slots::Slots;
+use super::slots::KeyedSemaphore;
 
 /// The maximum number of concurrent lookups per node. Each occupies a thread of the blocking pool, which also reads
 /// files.
@@ -38,8 +38,8 @@ type Lookup = watch::Receiver<Option<Result<Vec<IpAddr>, String>>>;
 pub(super) struct Resolver {
     network: Arc<dyn Network>,
     running: Mutex<HashMap<Key, Lookup>>,
-    by_tenant: Slots,
-    by_node: Slots,
+    by_tenant: KeyedSemaphore,
+    by_node: KeyedSemaphore,
 }
 
 impl Resolver {
@@ -47,8 +47,8 @@ impl Resolver {
         Arc::new(Self {
             network,
             running: Mutex::default(),
-            by_tenant: Slots::new(MAX_TENANT_LOOKUPS, "lookups of this tenant"),
-            by_node: Slots::new(MAX_HOOK_LOOKUPS, "lookups of this node"),
+            by_tenant: KeyedSemaphore::new(MAX_TENANT_LOOKUPS, "lookups of this tenant"),
+            by_node: KeyedSemaphore::new(MAX_HOOK_LOOKUPS, "lookups of this node"),
         })
     }
 
@@ -56,13 +56,13 @@ impl Resolver {
         self: &Arc<Self>,
         tenant: &str,
         name: &str,
-    ) -> Result<Vec<IpAddr>, TryError> {
+    ) -> Result<Vec<IpAddr>, DeliveryError> {
         let name = name.to_owned();
         let mut lookup = self.lookup((tenant.to_owned(), name.clone()));
         let ended = timeout(LOOKUP_TIMEOUT, lookup.wait_for(Option::is_some)).await;
         match ended.ok().and_then(|result| result.ok()?.clone()) {
-            Some(found) => found.map_err(|reason| TryError::Unresolved { name, reason }),
-            None => Err(TryError::SlowLookup(name)),
+            Some(found) => found.map_err(|reason| DeliveryError::Unresolved { name, reason }),
+            None => Err(DeliveryError::SlowLookup(name)),
         }
     }
 

@@ -7,20 +7,20 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::error::TryError;
+use super::error::DeliveryError;
 
-/// The timeout for acquiring a slot. The courier bounds the number of waiters.
+/// The timeout for acquiring a slot. The outbox relay bounds the number of waiters.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Slots {
+pub(super) struct KeyedSemaphore {
     limit: usize,
     /// The name of the limited resource, for error messages.
     what: &'static str,
     by_key: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
-impl Slots {
+impl KeyedSemaphore {
     pub(super) fn new(limit: usize, what: &'static str) -> Self {
         let by_key = Mutex::default();
         Self {
@@ -31,11 +31,11 @@ impl Slots {
     }
 
     /// Acquires a slot for `key`. Waiters are served in FIFO order.
-    pub(super) async fn take(&self, key: &str) -> Result<OwnedSemaphorePermit, TryError> {
+    pub(super) async fn take(&self, key: &str) -> Result<OwnedSemaphorePermit, DeliveryError> {
         let Self { limit, what, .. } = *self;
         match timeout(SLOT_TIMEOUT, self.semaphore(key).acquire_owned()).await {
             Ok(Ok(slot)) => Ok(slot),
-            _ => Err(TryError::Busy { limit, what }),
+            _ => Err(DeliveryError::Busy { limit, what }),
         }
     }
 

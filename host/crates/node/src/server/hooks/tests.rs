@@ -25,7 +25,7 @@ const BODY: &str =
 const CALL: &[u8] = br#"charge {"n":1.50}"#;
 const SENDER: GroupId = GroupId(9);
 
-/// That makes eight for a tenant, and two for a server.
+/// The node's request limit, which allows eight requests per tenant and two per server.
 const REQUESTS: usize = 64;
 
 fn message(command: &[u8]) -> Queued {
@@ -103,7 +103,7 @@ impl Rig {
 
     fn with_certificate(is_ca: IsCa) -> Self {
         let network = FakeNetwork::new(is_ca);
-        let hooks = Hooks::on(
+        let hooks = Hooks::with_network(
             network.clone(),
             vec!["[::]:9000".parse().unwrap()],
             REQUESTS,
@@ -216,7 +216,10 @@ fn both_secrets_sign_until_the_old_one_ends() {
         (86_400, "v1,JafVVAlGfvihS0fXgtifMXN1AhcpToHMVi6UZWU+vaU="),
     ] {
         let now = UNIX_EPOCH + Duration::from_secs(seconds);
-        let request = Payload::of(&message).unwrap().request(hook, now).unwrap();
+        let request = Payload::parse(&message)
+            .unwrap()
+            .request(hook, now)
+            .unwrap();
         assert_eq!(request.headers()["webhook-timestamp"], seconds.to_string());
         assert_eq!(request.headers()["webhook-signature"], signatures);
     }
@@ -438,7 +441,8 @@ async fn silent_servers_take_only_their_share() {
 async fn silent_name_servers_take_only_their_share() {
     for (names, share, neighbour) in [(1, 1, "shop"), (100, MAX_TENANT_LOOKUPS, "bank")] {
         let rig = Rig::new();
-        let urls = Vec::from_iter((0..100).map(|number| format!("http://s{}.test", number % names)));
+        let urls =
+            Vec::from_iter((0..100).map(|number| format!("http://s{}.test", number % names)));
         rig.while_stuck(&urls, rig.until(|seen| seen.lookups >= share))
             .await;
         assert_eq!(rig.send_as(neighbour, "pay.test", URL).await, ok());

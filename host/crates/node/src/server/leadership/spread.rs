@@ -1,4 +1,5 @@
-//! Spreads the leaders of fsms over the nodes: when an operator asks, when a node is back, and when replicas have moved.
+//! Spreads the leaders of fsms over the nodes: when an operator asks, when a node is back, and when replicas have
+//! moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,52 +13,52 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep};
 use tracing::info;
 
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::consensus::fitness::Fitness;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::health::Monitor;
-use crate::server::known::Known;
-use crate::server::leadership::Leaderships;
-use crate::server::parts::Parts;
+use crate::server::leadership::LeadershipManager;
 use crate::server::settings::Settings;
 
 /// The maximum number of concurrent transfers. A group accepts no writes during its transfer.
-const TRANSFERS_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_TRANSFERS: usize = 4;
 
 /// The interval between checks whether this node has returned, or leads an fsm that it cannot run yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timeout of one automatic round of transfers.
-const ROUND_TIME: Duration = Duration::from_secs(60);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The minimum remaining time for starting a transfer, so that the caller still gets a report.
-const SHORTEST_TRANSFER: Duration = Duration::from_millis(250);
+const MIN_TRANSFER_TIME: Duration = Duration::from_millis(250);
 
 /// The maximum number of rounds after an absence. The delay doubles each time, giving replicas time to become ready.
 const MAX_ROUNDS: u32 = 6;
 
 /// Keeps the leaders of fsms spread over the nodes.
 #[derive(Debug)]
-pub(crate) struct Spreader {
+pub(crate) struct LeaderBalancer {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
-    fitness: Arc<Fitness>,
+    eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
     monitor: Arc<Monitor>,
-    leaderships: Arc<Leaderships>,
+    leaderships: Arc<LeadershipManager>,
 }
 
-impl Spreader {
+impl LeaderBalancer {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         monitor: &Arc<Monitor>,
-        leaderships: &Arc<Leaderships>,
+        leaderships: &Arc<LeadershipManager>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
-            fitness: Arc::clone(&parts.fitness),
+            eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
             monitor: Arc::clone(monitor),
             leaderships: Arc::clone(leaderships),
@@ -67,9 +68,9 @@ impl Spreader {
     /// Moves leaderships until no node leads two more groups than another that could lead one of
     /// them.
     pub(crate) async fn spread_leaders(self: &Arc<Self>, deadline: Instant) -> Spread {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let survey = self.monitor.survey(deadline).await;
-        let mut drained: BTreeSet<_> = self.known.nodes.fsm_hosts().into_iter().collect();
+        let mut drained: BTreeSet<_> = self.cluster.nodes.fsm_hosts().into_iter().collect();
         drained.retain(|node| survey.get(node).is_none_or(|report| report.unwilling));
         // The final counts use this list, because this node may not know the new leaders by then.
         let led = self.led_fsms(&directory, deadline).await;
@@ -90,8 +91,8 @@ impl Spreader {
             moved: Vec::new(),
             failed: early.collect(),
         };
-        for few in moves.chunks(TRANSFERS_AT_ONCE) {
-            if Instant::now() + SHORTEST_TRANSFER >= deadline {
+        for few in moves.chunks(MAX_CONCURRENT_TRANSFERS) {
+            if Instant::now() + MIN_TRANSFER_TIME >= deadline {
                 spread.failed.extend(few.iter().map(|step| NotMoved {
                     fsm: step.fsm.clone(),
                     reason: "timed out before this transfer: spread the leaders again".to_owned(),
@@ -135,31 +136,32 @@ impl Spreader {
     /// Spreads the leaders whenever this node is back: after its start, a drain, or a time in which it was unfit or cut
     /// off. It also does when the cluster has moved replicas here, which all begin as followers. At other times leaders
     /// stay where elections and operators have put them.
-    pub(crate) async fn spread_after_absence(self: Arc<Self>) {
+    pub(crate) async fn rebalance_after_restart(self: Arc<Self>) {
         let settle = Duration::from_millis(self.settings.file.raft.spread_after_ms);
-        let is_away = || self.fitness.is_unwilling() || !self.known.contact.is_recent();
+        let is_away = || self.eligibility.is_unwilling() || !self.cluster.contact.is_recent();
         while !settle.is_zero() {
             while is_away() {
                 sleep(CHECK_INTERVAL).await;
             }
             let arrived = self.arrived();
             // A new cluster has no leaderships to regain.
-            let rounds = if self.known.directory().fsms.iter().next().is_none() {
+            let rounds = if self.cluster.directory().fsms.iter().next().is_none() {
                 0
             } else {
                 MAX_ROUNDS
             };
             // Nodes that have started together take turns.
             let before = self
-                .known
-                .nodes.fsm_hosts()
+                .cluster
+                .nodes
+                .fsm_hosts()
                 .iter()
                 .filter(|node| **node < self.node)
                 .count();
             sleep(CHECK_INTERVAL * before as u32).await;
             for round in 0..rounds {
                 sleep(settle.saturating_mul(1 << round)).await;
-                let spread = self.spread_leaders(Instant::now() + ROUND_TIME).await;
+                let spread = self.spread_leaders(Instant::now() + ROUND_TIMEOUT).await;
                 if !spread.moved.is_empty() {
                     info!(
                         moved = spread.moved.len(),
@@ -177,7 +179,7 @@ impl Spreader {
             while !is_away() {
                 sleep(CHECK_INTERVAL).await;
                 // Rate-limit this check, because it scans all fsms.
-                let index = Some(self.known.latest_directory().0);
+                let index = Some(self.cluster.latest_directory().0);
                 if index != seen && looked.elapsed() >= settle {
                     (looked, seen) = (Instant::now(), index);
                     if !self.arrived().is_subset(&arrived) {
@@ -190,7 +192,7 @@ impl Spreader {
 
     /// The voters that the cluster has moved to this node.
     fn arrived(&self) -> BTreeSet<(GroupId, ReplicaId)> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let fsms = directory.fsms.values();
         let placed = fsms.filter(|fsm| matches!(fsm.placement, Placement::Replicas { .. }));
         let arrived = placed.filter_map(|fsm| {
@@ -203,7 +205,7 @@ impl Spreader {
 
     /// Returns true if this node is a voter in every group that it should vote in, and knows their leaders.
     fn knows_its_place(&self) -> bool {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let is_staged = directory
             .members
             .nodes
@@ -215,14 +217,15 @@ impl Spreader {
             .filter(|fsm| directory.wanted(fsm).voters.contains(&self.node));
         !is_staged
             && fsms.all(|fsm| {
-                let worker = self.known.workers.get(fsm.group);
+                let worker = self.cluster.workers.get(fsm.group);
                 let votes = worker.is_some_and(|status| {
-                    status.configuration
+                    status
+                        .configuration
                         .voters
                         .iter()
                         .any(|id| id.node == self.node)
                 });
-                votes && self.known.leaders.get(fsm.group).is_some()
+                votes && self.cluster.leaders.get(fsm.group).is_some()
             })
     }
 
@@ -232,8 +235,8 @@ impl Spreader {
         let mut before = BTreeSet::new();
         loop {
             sleep(CHECK_INTERVAL).await;
-            let mut waiting = self.known.workers.stuck();
-            waiting.retain(|status| self.known.leaders.get(status.group) == Some(self.node));
+            let mut waiting = self.cluster.workers.stuck();
+            waiting.retain(|status| self.cluster.leaders.get(status.group) == Some(self.node));
             waiting.retain(|status| matches!(status.state, WorkerState::WaitingForPlugin { .. }));
             let now = waiting.iter().map(|status| status.group).collect();
             // Require two consecutive checks, because cached code loads quickly.
@@ -248,13 +251,18 @@ impl Spreader {
                 let Some(set) = status.map(|status| status.raft.configuration) else {
                     continue;
                 };
-                let mut able = set.voters.difference(&set.witnesses).map(|voter| voter.node);
-                if let Some(to) =
-                    able.find(|node| survey.get(node).is_some_and(|report| report.could_lead(group)))
-                {
+                let mut able = set
+                    .voters
+                    .difference(&set.witnesses)
+                    .map(|voter| voter.node);
+                if let Some(to) = able.find(|node| {
+                    survey
+                        .get(node)
+                        .is_some_and(|report| report.could_lead(group))
+                }) {
                     let handed = self
                         .leaderships
-                        .transfer_here(group, Some(to), Instant::now() + ROUND_TIME)
+                        .transfer_here(group, Some(to), Instant::now() + ROUND_TIMEOUT)
                         .await;
                     info!(%group, %to, done = handed.is_ok(), "transferring leadership: the plugin is not \
                          compiled on this node yet");
@@ -272,7 +280,7 @@ impl Spreader {
             Some(LedGroup {
                 fsm: name.clone(),
                 group: fsm.group,
-                leader: told.or_else(|| self.known.leaders.get(fsm.group))?,
+                leader: told.or_else(|| self.cluster.leaders.get(fsm.group))?,
                 configuration: self.staying_voters(directory, fsm),
             })
         });
@@ -281,7 +289,7 @@ impl Spreader {
 
     /// Returns an fsm's configuration without the departing voters, which would have to transfer leadership again.
     fn staying_voters(&self, directory: &DirectoryState, fsm: &Fsm) -> Configuration {
-        let mut set = match (self.known.workers.get(fsm.group), &fsm.members) {
+        let mut set = match (self.cluster.workers.get(fsm.group), &fsm.members) {
             (Some(status), _) => status.configuration.clone(),
             (None, Some(members)) => Configuration::initial(members.nodes().voters),
             (None, None) => Configuration::initial(fsm.nodes.iter().copied()),

@@ -5,9 +5,9 @@ use coracle_driver::directory::tenant_of;
 
 use super::gap::Gap;
 use super::name::LinkName;
-use super::risk::{Risk, messages};
+use super::risk::{ResumeRisk, messages};
 use crate::api::ApiError;
-use crate::server::couriers::error_at;
+use crate::server::relays::error_at;
 use crate::server::rpc::Failure;
 
 /// The reason that a sender has not applied its route in time.
@@ -15,9 +15,9 @@ use crate::server::rpc::Failure;
 pub(super) enum Obstacle {
     #[error("{}", error_at("sender", .0))]
     Sender(Box<Failure>),
-    /// The last error of the link's courier.
+    /// The last error of the link's outbox relay.
     #[error("{0}")]
-    Courier(String),
+    Relay(String),
     #[error("the request timed out")]
     Timeout,
 }
@@ -33,7 +33,9 @@ impl From<Failure> for Obstacle {
 pub(super) enum LinkError {
     #[error("does not exist")]
     Missing,
-    #[error("leads to an fsm, but the secret, retry period and ordering options apply only to webhooks")]
+    #[error(
+        "leads to an fsm, but the secret, retry period and ordering options apply only to webhooks"
+    )]
     NoHook,
     #[error("cannot be created: {fsm} has no methods")]
     NoMethods { fsm: String },
@@ -53,7 +55,7 @@ pub(super) enum LinkError {
     #[error("has {} queued for another kind of receiver", messages(*.backlog))]
     OtherKind { backlog: u64 },
     #[error("stays held (paused), and nothing was changed: {0}")]
-    Inexact(Risk),
+    Inexact(ResumeRisk),
     #[error("was not created: {0}")]
     Gap(Gap),
     #[error(
@@ -85,7 +87,7 @@ pub(super) enum LinkError {
 impl LinkError {
     /// Converts this error to an API error about the link `name`.
     pub(super) fn of(self, name: LinkName<'_>) -> ApiError {
-        let error = ApiError::new(self.code(), format!("{} {self}", name.words()))
+        let error = ApiError::new(self.code(), format!("{} {self}", name.describe()))
             .with_hint(self.hint(name));
         match self {
             Self::NoMethods { .. } => error.with_exact_code(exact_code::NO_METHODS),
@@ -121,38 +123,71 @@ impl LinkError {
     fn hint(&self, name: LinkName<'_>) -> String {
         match self {
             Self::Missing | Self::NotOpen(_) => format!("see `coracle fsm links {}`", name.fsm),
-            Self::NoReceiver => "specify the receiving fsm with --to, or a webhook with --url".into(),
+            Self::NoReceiver => {
+                "specify the receiving fsm with --to, or a webhook with --url".into()
+            }
             Self::NoHook => "specify --url to create a webhook".into(),
             Self::NoMethods { .. } => "both ends need a plugin that declares methods".into(),
             Self::UnlistedHost { host } => {
-                format!("a cluster admin can allow the host with `coracle tenant hooks {} --allow {host}`", tenant_of(name.fsm))
+                format!(
+                    "a cluster admin can allow the host with `coracle tenant hooks {} --allow {host}`",
+                    tenant_of(name.fsm)
+                )
             }
             Self::PlainHttp { port } => {
-                format!("use https, or have the cluster's admin run `coracle tenant hooks {} --allow IP:{port}`", tenant_of(name.fsm))
+                format!(
+                    "use https, or have the cluster's admin run `coracle tenant hooks {} --allow IP:{port}`",
+                    tenant_of(name.fsm)
+                )
             }
-            Self::TooSmall { .. } => "wait until the queue has drained, or specify a larger --queue-bytes".into(),
-            Self::TooMany { fsm, .. } => format!("see `coracle fsm links {fsm}`, and remove a link or drop its \
-                 answers"),
-            Self::OtherKind { .. } => "keep the previous kind of receiver (fsm or webhook), or add --give-up to \
-                 abandon the messages with the outcome `unknown`".into(),
-            Self::Gap(_) => "reconcile the two fsms, then link with --resend, which discards nothing".into(),
-            Self::Inexact(_) => "add --resend to send the backlog anyway, or --give-up to abandon it with the \
-                 outcome `unknown`".into(),
+            Self::TooSmall { .. } => {
+                "wait until the queue has drained, or specify a larger --queue-bytes".into()
+            }
+            Self::TooMany { fsm, .. } => format!(
+                "see `coracle fsm links {fsm}`, and remove a link or drop its \
+                 answers"
+            ),
+            Self::OtherKind { .. } => {
+                "keep the previous kind of receiver (fsm or webhook), or add --give-up to \
+                 abandon the messages with the outcome `unknown`"
+                    .into()
+            }
+            Self::Gap(_) => {
+                "reconcile the two fsms, then link with --resend, which discards nothing".into()
+            }
+            Self::Inexact(_) => {
+                "add --resend to send the backlog anyway, or --give-up to abandon it with the \
+                 outcome `unknown`"
+                    .into()
+            }
             Self::UnknownBacklog(_) => {
-                format!("retry when {0} has a leader; if it has permanently lost its majority, `coracle fsm \
-                     recover {0}` can keep its messages, and `coracle fsm unlink {name} --give-up` drops them", name.fsm)
+                format!(
+                    "retry when {0} has a leader; if it has permanently lost its majority, `coracle fsm \
+                     recover {0}` can keep its messages, and `coracle fsm unlink {name} --give-up` drops them",
+                    name.fsm
+                )
             }
             Self::Backlog(_) | Self::InUse => {
-                format!("wait until the queue is empty, or run `coracle fsm unlink {name} --give-up` to abandon \
-                     its messages with the outcome `unknown`; a held link drains only after `coracle fsm link`")
+                format!(
+                    "wait until the queue is empty, or run `coracle fsm unlink {name} --give-up` to abandon \
+                     its messages with the outcome `unknown`; a held link drains only after `coracle fsm link`"
+                )
             }
             Self::MayBeClosed(_) => format!("retry, or use `coracle fsm unlink {name} --give-up`"),
-            Self::HeldAgain => format!("`coracle fsm link {name}` reports which messages may be lost or duplicated"),
+            Self::HeldAgain => format!(
+                "`coracle fsm link {name}` reports which messages may be lost or duplicated"
+            ),
             Self::NotClosed(_) => {
-                format!("repeat the unlink if `coracle fsm links {0}` still shows the link; if {0} has no \
-                     majority, see `coracle health`", name.fsm)
+                format!(
+                    "repeat the unlink if `coracle fsm links {0}` still shows the link; if {0} has no \
+                     majority, see `coracle health`",
+                    name.fsm
+                )
             }
-            Self::HalfRemoved(_) => format!("repeat the unlink if `coracle fsm links {}` still shows the link", name.fsm),
+            Self::HalfRemoved(_) => format!(
+                "repeat the unlink if `coracle fsm links {}` still shows the link",
+                name.fsm
+            ),
         }
     }
 }

@@ -6,7 +6,7 @@ use coracle_proto::GroupId;
 
 use super::name::LinkName;
 use super::risk::messages;
-use crate::server::couriers::ends::Ends;
+use crate::server::relays::ends::Ends;
 
 /// Why the ends of a link may disagree, although the sender has no queue to compare.
 #[derive(Debug, thiserror::Error)]

@@ -20,14 +20,14 @@ use super::Links;
 use super::error::LinkError;
 use super::gap::Gap;
 use super::name::LinkName;
-use super::reader::soon;
-use super::risk::Risk;
+use super::reader::short_deadline;
+use super::risk::ResumeRisk;
 use crate::api::{ApiError, Caller};
-use crate::server::couriers::ends::Ends;
-use crate::server::couriers::listing::whole_name;
+use crate::server::relays::ends::Ends;
+use crate::server::relays::listing::qualified_name;
 use crate::server::replicas::halfway;
 use crate::server::rpc::request::LinkEnds;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 impl Links {
     /// Creates or updates a link. Succeeds only once the link is open, or resized while its receiver is down. Unless
@@ -70,10 +70,11 @@ impl Links {
             if is_guessed && may_be_copy(name, &new, &own, other.as_ref()) {
                 return Err(LinkError::NoReceiver.of(name));
             }
-            check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|error| error.of(name))?;
+            check_capacity(name, &own, to.as_deref().zip(other.as_ref()))
+                .map_err(|error| error.of(name))?;
         }
         if let Some(other) = &other
-            && let Some(gap) = Gap::find(&self.known.directory(), name, &new, &own, other)
+            && let Some(gap) = Gap::find(&self.cluster.directory(), name, &new, &own, other)
         {
             return Err(LinkError::Gap(gap).of(name));
         }
@@ -117,7 +118,7 @@ impl Links {
             change,
         };
         // The route is already written, so a failure must not claim that nothing has changed.
-        self.couriers
+        self.relays
             .propose(sender, entry, deadline)
             .await
             .map_err(Failure::in_doubt)?;
@@ -147,7 +148,7 @@ impl Links {
         wanted: &SetLink,
         route: Option<Route>,
     ) -> Result<(LinkTarget, Option<String>), ApiError> {
-        let (directory, had) = (self.known.directory(), route.map(|route| route.receiver));
+        let (directory, had) = (self.cluster.directory(), route.map(|route| route.receiver));
         let other_receiver = || {
             refusal(LinkRefusal::OtherReceiver {
                 link: name.link.into(),
@@ -164,7 +165,7 @@ impl Links {
                 .ok_or_else(other_receiver)?
                 .0
                 .to_owned(),
-            (.., None) => whole_name(name.fsm, name.link),
+            (.., None) => qualified_name(name.fsm, name.link),
         };
         if wanted.secret.is_some()
             || wanted.ordered.is_some()
@@ -174,8 +175,10 @@ impl Links {
         }
         caller.check_receiver(&to)?;
         let Some(receiver) = directory.fsm(&to) else {
-            let error = ApiError::from(Failure::from(Why::NoFsm { name: to }));
-            return Err(error.with_hint("specify the receiving fsm with --to, or a webhook with --url"));
+            let error = ApiError::from(Failure::from(FailureKind::NoFsm { name: to }));
+            return Err(
+                error.with_hint("specify the receiving fsm with --to, or a webhook with --url")
+            );
         };
         match had.is_none_or(|previous| previous == Receiver::Fsm(receiver.group)) {
             true => Ok((LinkTarget::Fsm(receiver.group), Some(to))),
@@ -193,7 +196,7 @@ impl Links {
         }
         let url: Option<HookUrl> = parse(wanted.url.as_deref())?;
         let secret = parse(wanted.secret.as_deref())?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let hosts = directory.hook_hosts(tenant_of(name.fsm));
         if let Some(url) = &url {
             check_listed(url, hosts).map_err(|error| error.of(name))?;
@@ -213,14 +216,15 @@ impl Links {
     ) -> Result<(), ApiError> {
         match self.methods.schema(fsm, true, deadline).await {
             Ok(_) => Ok(()),
-            Err(failure) if failure.why == Why::NoMethods => {
+            Err(failure) if failure.why == FailureKind::NoMethods => {
                 Err(LinkError::NoMethods { fsm: fsm.into() }.of(name))
             }
             Err(failure) => Err(failure.into()),
         }
     }
 
-    /// Reads the sender's ends, and the receiver's where they matter. A forced link does not wait for its receiver here.
+    /// Reads the sender's ends, and the receiver's where they matter. A forced link does not wait for its receiver
+    /// here.
     async fn both_ends(
         &self,
         name: LinkName<'_>,
@@ -231,7 +235,7 @@ impl Links {
             window_of: Some(new.link.clone()),
             ..LinkEnds::of(new.sender)
         };
-        let mut own = self.reader.ask(request, deadline).await?;
+        let mut own = self.reader.request_ends(request, deadline).await?;
         let other = match new.target {
             LinkTarget::Fsm(receiver)
                 if new.resumption == Resumption::Exact || new.expected == Some(0) =>
@@ -244,8 +248,12 @@ impl Links {
                 };
                 match is_resize(new, &own) {
                     // Do not require a reply: a queue most needs to grow while its receiver is down.
-                    true => self.reader.ask(request, soon(deadline)).await.ok(),
-                    false => Some(self.reader.ask(request, deadline).await?),
+                    true => self
+                        .reader
+                        .request_ends(request, short_deadline(deadline))
+                        .await
+                        .ok(),
+                    false => Some(self.reader.request_ends(request, deadline).await?),
                 }
             }
             _ => None,
@@ -267,11 +275,12 @@ impl Links {
         let generation = applied
             .reply
             .try_into()
-            .map_err(|_| Failure::from(Why::Nonsense))?;
+            .map_err(|_| Failure::from(FailureKind::Nonsense))?;
         let generation = u64::from_le_bytes(generation);
         let opened = |ends: &Ends| {
             let queue = ends.outgoing.get(name.link);
-            let is_enough = !needs_receiver && queue.is_some_and(|queue| queue.generation >= generation);
+            let is_enough =
+                !needs_receiver && queue.is_some_and(|queue| queue.generation >= generation);
             has_opened(ends, name.link, generation, seen).or(is_enough.then_some(true))
         };
         let ends = self
@@ -294,7 +303,7 @@ fn parse<T: FromStr<Err = HookError>>(text: Option<&str>) -> Result<Option<T>, A
 }
 
 fn refusal(refusal: LinkRefusal) -> ApiError {
-    Failure::from(Why::Directory(Refusal::Link(refusal))).into()
+    Failure::from(FailureKind::Directory(Refusal::Link(refusal))).into()
 }
 
 /// Refuses a URL that the tenant's allowlist can never permit.
@@ -305,8 +314,8 @@ fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
         return Err(LinkError::UnlistedHost { host });
     }
     let mut addresses = hosts.iter().filter_map(HookHost::address);
-    let may_be_plain =
-        addresses.any(|address| address.port() == port && url.ip().is_none_or(|ip| ip == address.ip()));
+    let may_be_plain = addresses
+        .any(|address| address.port() == port && url.ip().is_none_or(|ip| ip == address.ip()));
     match url.is_https() || may_be_plain {
         true => Ok(()),
         false => Err(LinkError::PlainHttp { port }),
@@ -327,7 +336,9 @@ fn is_resize(new: &NewLink, own: &Ends) -> bool {
         && own.outgoing.get(&new.link).is_some_and(|queue| {
             !queue.is_held()
                 && new.expected == Some(queue.generation)
-                && new.queue_bytes.is_some_and(|bytes| bytes != queue.queue_bytes)
+                && new
+                    .queue_bytes
+                    .is_some_and(|bytes| bytes != queue.queue_bytes)
         })
 }
 
@@ -348,7 +359,7 @@ fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), Lin
 
 /// Enforces the link count limits. The directory counts only routes, but restored ends and closed links' answers also
 /// use memory.
-fn check_room(
+fn check_capacity(
     name: LinkName<'_>,
     own: &Ends,
     other: Option<(&str, &Ends)>,
@@ -391,14 +402,14 @@ fn check_resumption(
         return Ok(false);
     }
     let end = other.and_then(|ends| ends.incoming(&name.sender()));
-    let is_taken =
-        other.is_none() || end.is_some_and(|end| !end.is_held && end.generation >= queue.generation);
+    let is_taken = other.is_none()
+        || end.is_some_and(|end| !end.is_held && end.generation >= queue.generation);
     match queue.state {
         // Messages are flowing, so the two reads do not form a consistent cut and cannot be compared.
         LinkState::Open if is_taken => Ok(new.expected == Some(queue.generation)),
         LinkState::Opening { .. } => Ok(false),
         _ if other.is_some_and(|ends| ends.continues) => Ok(false),
-        _ => Err(LinkError::Inexact(Risk::of(queue, end))),
+        _ => Err(LinkError::Inexact(ResumeRisk::of(queue, end))),
     }
 }
 
@@ -416,7 +427,7 @@ fn has_opened(ends: &Ends, link: &str, generation: u64, seen: Index) -> Option<b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::couriers::ends::tests::ends;
+    use crate::server::relays::ends::tests::ends;
 
     const NAME: LinkName<'static> = LinkName {
         fsm: "bank",
@@ -495,8 +506,8 @@ mod tests {
         let mut own = ends();
         own.answers
             .extend((2..MAX_OUTGOING_LINKS).map(|number| (number.to_string(), (1, 1))));
-        assert!(check_room(LinkName::new("bank", "new"), &own, None).is_err());
-        assert!(check_room(NAME, &own, None).is_ok());
+        assert!(check_capacity(LinkName::new("bank", "new"), &own, None).is_err());
+        assert!(check_capacity(NAME, &own, None).is_ok());
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl<'a> LinkName<'a> {
     }
 
     /// Formats the name for use in a message.
-    pub(super) fn words(self) -> String {
+    pub(super) fn describe(self) -> String {
         format!("link {} of {}", self.link, self.fsm)
     }
 }

@@ -15,52 +15,52 @@ use tokio::time::Instant;
 use super::error::LinkError;
 use super::name::LinkName;
 use crate::api::ApiError;
-use crate::server::couriers::ends::{EndedLinks, Ends};
-use crate::server::couriers::{Couriers, error_at, listing};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
 use crate::server::operations::outcome::failure_of;
-use crate::server::parts::Parts;
+use crate::server::relays::ends::{EndedLinks, Ends};
+use crate::server::relays::{RelayManager, error_at, listing};
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::reply::Observed;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::JsonReply;
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The timeout for a leader whose reply is optional.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum number of leaders that one request queries concurrently.
-const MAX_LOOKS: usize = 32;
+const MAX_CONCURRENT_READS: usize = 32;
 
 /// Returns the deadline for a leader whose reply is optional.
-pub(super) fn soon(deadline: Instant) -> Instant {
-    halfway(deadline).min(Instant::now() + LOOK_TIMEOUT)
+pub(super) fn short_deadline(deadline: Instant) -> Instant {
+    halfway(deadline).min(Instant::now() + READ_TIMEOUT)
 }
 
 /// Shows links, and changes no route.
 #[derive(Debug)]
 pub(crate) struct LinkReader {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     fsms: Arc<Fsms>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    couriers: Arc<Couriers>,
+    relays: Arc<RelayManager>,
 }
 
 impl LinkReader {
-    pub(crate) fn new(parts: &Parts, couriers: &Arc<Couriers>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, relays: &Arc<RelayManager>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             fsms: Arc::clone(&parts.fsms),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            couriers: Arc::clone(couriers),
+            relays: Arc::clone(relays),
         })
     }
 
     pub(crate) async fn list(&self, fsm: &str, deadline: Instant) -> Result<FsmLinks, Failure> {
         // If group 0 has no leader, use the local routes, unless there are none or they disagree with the ends.
-        let caught_up = self.router.catch_up(soon(deadline)).await;
+        let caught_up = self.router.catch_up(short_deadline(deadline)).await;
         let group = self.router.group_of(fsm, deadline).await?;
         match self.show(fsm, group, deadline).await {
             (all, Some(failure)) if all.is_empty() => Err(failure),
@@ -76,8 +76,8 @@ impl LinkReader {
         group: GroupId,
         deadline: Instant,
     ) -> (FsmLinks, Option<Failure>) {
-        let (ends, failure) = self.ends_or_local(group, soon(deadline)).await;
-        let directory = self.known.directory();
+        let (ends, failure) = self.ends_or_local(group, short_deadline(deadline)).await;
+        let directory = self.cluster.directory();
         let mut all = listing::list(&directory, fsm, group, &ends);
         if let Some(failure) = &failure {
             show_unknown(&mut all, failure);
@@ -87,7 +87,7 @@ impl LinkReader {
         let others = receivers
             .chain(senders)
             .filter_map(|name| Some((name.clone(), directory.fsm(name)?.group)));
-        let mut asked = self.ends_of_each(others.collect(), soon(deadline));
+        let mut asked = self.ends_of_each(others.collect(), short_deadline(deadline));
         while let Some((other, _, ends)) = asked.next().await {
             join(&mut all, &other, &ends);
         }
@@ -105,9 +105,9 @@ impl LinkReader {
     ) -> Result<(), ApiError> {
         let link = name.link.to_owned();
         let entry = LinkEntry::CloseIfEmpty { link, generation };
-        match self.couriers.propose(sender, entry, deadline).await {
+        match self.relays.propose(sender, entry, deadline).await {
             Ok(_) => Ok(()),
-            Err(failure) if matches!(failure.why, Why::Refused { .. }) => {
+            Err(failure) if matches!(failure.why, FailureKind::Refused { .. }) => {
                 Err(LinkError::InUse.of(name))
             }
             Err(failure) => Err(LinkError::MayBeClosed(error_at("sender", &failure)).of(name)),
@@ -122,15 +122,18 @@ impl LinkReader {
         group: GroupId,
         deadline: Instant,
     ) -> Result<usize, ApiError> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         if directory.fsm(fsm).is_none_or(|fsm| fsm.retiring) {
             return Ok(0);
         }
         // Check first, so that a refusal rarely leaves some links closed.
         self.check_no_backlog(fsm, group, deadline).await?;
         let incoming = BTreeSet::from_iter(directory.links_to(group));
-        let outgoing =
-            BTreeSet::from_iter(directory.links_of(group).map(|link| (group, link.0.as_str())));
+        let outgoing = BTreeSet::from_iter(
+            directory
+                .links_of(group)
+                .map(|link| (group, link.0.as_str())),
+        );
         // The symmetric difference excludes links from the fsm to itself.
         let (links, mut closed) = (Vec::from_iter(&incoming ^ &outgoing), 0);
         for (sender, link) in links {
@@ -141,7 +144,9 @@ impl LinkReader {
             };
             let (name, generation) = (LinkName::new(from, link), wanted.route.generation);
             let closing = self.close_if_empty(name, sender, generation, deadline);
-            closing.await.map_err(|error| after_closing(error, fsm, closed))?;
+            closing
+                .await
+                .map_err(|error| after_closing(error, fsm, closed))?;
             closed += 1;
         }
         Ok(closed)
@@ -154,8 +159,8 @@ impl LinkReader {
         group: GroupId,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        let directory = self.known.directory();
-        let own = self.ends(group, soon(deadline)).await;
+        let directory = self.cluster.directory();
+        let own = self.ends(group, short_deadline(deadline)).await;
         // An unrecoverable fsm can be removed once it has no routes.
         let routed = directory.links_of(group).map(|(link, _)| link);
         for link in routed.chain(own.iter().flat_map(Ends::names)) {
@@ -178,10 +183,11 @@ impl LinkReader {
         fsms: BTreeSet<(String, GroupId)>,
         deadline: Instant,
     ) -> BoxStream<'_, (String, GroupId, Result<Ends, Failure>)> {
-        let ask = move |(fsm, group)| async move { (fsm, group, self.ends(group, deadline).await) };
+        let request_ends =
+            move |(fsm, group)| async move { (fsm, group, self.ends(group, deadline).await) };
         stream::iter(fsms)
-            .map(ask)
-            .buffer_unordered(MAX_LOOKS)
+            .map(request_ends)
+            .buffer_unordered(MAX_CONCURRENT_READS)
             .boxed()
     }
 
@@ -192,7 +198,7 @@ impl LinkReader {
                 let local = self
                     .fsms
                     .links(group)
-                    .map(|view| self.couriers.ends(group, &view));
+                    .map(|view| self.relays.ends(group, &view));
                 (local.unwrap_or_default(), Some(failure))
             }
         }
@@ -210,21 +216,23 @@ impl LinkReader {
     }
 
     pub(super) async fn ends(&self, group: GroupId, deadline: Instant) -> Result<Ends, Failure> {
-        self.ask(request::LinkEnds::of(group), deadline).await
+        self.request_ends(request::LinkEnds::of(group), deadline)
+            .await
     }
 
-    /// Asks the leader of a group for its ends. This node's directory must be current, since it decides if there can be any.
-    pub(super) async fn ask(
+    /// Asks the leader of a group for its ends. This node's directory must be current, since it decides if there can be
+    /// any.
+    pub(super) async fn request_ends(
         &self,
         request: request::LinkEnds,
         deadline: Instant,
     ) -> Result<Ends, Failure> {
-        if !self.known.directory().uses(Feature::Messages) {
+        if !self.cluster.directory().uses(Feature::Messages) {
             return Ok(Ends::default());
         }
         let here = |request| self.ends_here(request, deadline);
-        let Observed(json) = Box::pin(self.router.at_leader(request, deadline, here)).await?;
-        serde_json::from_str(&json).map_err(|_| Why::Nonsense.into())
+        let JsonReply(json) = Box::pin(self.router.at_leader(request, deadline, here)).await?;
+        serde_json::from_str(&json).map_err(|_| FailureKind::Nonsense.into())
     }
 
     /// Returns a group's link ends as JSON. This node must be the leader.
@@ -236,13 +244,13 @@ impl LinkReader {
             compare,
         }: request::LinkEnds,
         deadline: Instant,
-    ) -> Result<Observed, Failure> {
+    ) -> Result<JsonReply, Failure> {
         self.replicas.confirm_lead(group, deadline).await?;
         self.replicas.check_serving(group)?;
         let view = self
             .fsms
             .links_for_inspection(group)
-            .ok_or(Why::NotHosted)?;
+            .ok_or(FailureKind::NotHosted)?;
         let ends = Ends {
             ended: window_of.as_deref().map(|link| EndedLinks {
                 outgoing: view.links.ended_outgoing(link),
@@ -254,9 +262,9 @@ impl LinkReader {
                     .incoming(&sender)
                     .is_some_and(|end| end.continues(&window))
             }),
-            ..self.couriers.ends(group, &view)
+            ..self.relays.ends(group, &view)
         };
-        let json = serde_json::to_string(&ends).map(Observed);
+        let json = serde_json::to_string(&ends).map(JsonReply);
         json.map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))
     }
 }
@@ -351,9 +359,9 @@ mod tests {
     use coracle_client::{IncomingLink, OutgoingLink};
 
     use super::*;
-    use crate::server::couriers::ends::tests::ends;
+    use crate::server::relays::ends::tests::ends;
 
-    /// The open links of `shop` to and from `bank`, once that has answered so.
+    /// The open links of `shop` to and from `bank`, given the response of `bank`.
     fn joined(bank: &Result<Ends, Failure>) -> FsmLinks {
         let (mut to, mut from) = (OutgoingLink::default(), IncomingLink::default());
         (to.name, to.to, to.state) = ("bank".into(), Some("acme/bank".into()), LinkState::Open);
@@ -378,7 +386,7 @@ mod tests {
 
     #[test]
     fn a_receiver_without_a_leader_is_a_last_error() {
-        let all = joined(&Err(Why::NoLeader.into()));
+        let all = joined(&Err(FailureKind::NoLeader.into()));
         assert!(
             all.outgoing[0]
                 .last_error
@@ -393,6 +401,6 @@ mod tests {
         let name = |link| LinkName::new("bank", link);
         assert!(check_empty(name("old"), &Ok(ends())).is_ok());
         assert!(check_empty(name("savings"), &Ok(ends())).is_err());
-        assert!(check_empty(name("old"), &Err(Why::NoLeader.into())).is_err());
+        assert!(check_empty(name("old"), &Err(FailureKind::NoLeader.into())).is_err());
     }
 }

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::server::couriers::ends::{ReceivingEnd, SendingEnd};
+use crate::server::relays::ends::{ReceivingEnd, SendingEnd};
 
 /// The difference, in messages, between two ends that do not form a consistent cut.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Risk {
+pub(super) enum ResumeRisk {
     /// The receiver is a hook, or does not know the link.
     Unknown { backlog: u64 },
     Counted {
@@ -22,7 +22,7 @@ pub(super) enum Risk {
     OtherHistory { settled: u64, applied: u64 },
 }
 
-impl Risk {
+impl ResumeRisk {
     pub(super) fn of(queue: &SendingEnd, end: Option<&ReceivingEnd>) -> Self {
         let Some(end) = end else {
             return Self::Unknown {
@@ -47,7 +47,7 @@ impl Risk {
     }
 }
 
-impl fmt::Display for Risk {
+impl fmt::Display for ResumeRisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Unknown { backlog } => {
@@ -89,21 +89,21 @@ pub(super) fn messages(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::couriers::ends::tests::ends;
+    use crate::server::relays::ends::tests::ends;
 
     /// The sender has sent 10 and settled 7.
-    fn risk(acknowledged: u64, applied: u64) -> Risk {
+    fn risk(acknowledged: u64, applied: u64) -> ResumeRisk {
         let mut ends = ends();
         let end = ReceivingEnd {
             acknowledged,
             applied,
             ..ends.incoming.remove(0)
         };
-        Risk::of(&ends.outgoing["savings"], Some(&end))
+        ResumeRisk::of(&ends.outgoing["savings"], Some(&end))
     }
 
-    fn counted(doubled: u64, lost: u64, forgotten: (u64, u64)) -> Risk {
-        Risk::Counted {
+    fn counted(doubled: u64, lost: u64, forgotten: (u64, u64)) -> ResumeRisk {
+        ResumeRisk::Counted {
             doubled,
             lost,
             forgotten,
@@ -126,7 +126,7 @@ mod tests {
     fn numbers_that_fit_do_not_read_as_if_nothing_were_at_stake() {
         assert_eq!(
             risk(7, 7),
-            Risk::OtherHistory {
+            ResumeRisk::OtherHistory {
                 settled: 7,
                 applied: 7
             }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::address::without_scheme;
 use crate::server::features::Features;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 /// How long the names of the nodes may take to resolve, while a new node waits.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ pub(crate) fn address(text: &str) -> Result<Address, Failure> {
     let address = without_scheme(text).parse().ok();
     address.filter(Address::can_be_dialled).ok_or_else(|| {
         let text = text.chars().take(80).collect();
-        Why::NoAddress { text }.into()
+        FailureKind::NoAddress { text }.into()
     })
 }
 
@@ -50,7 +50,8 @@ pub(crate) async fn allow_names(
     }
 }
 
-/// Refuses a new node that has no address family in common with a member. A name that does not resolve yet may have any.
+/// Refuses a new node that has no address family in common with a member. A name that does not resolve yet may have
+/// any.
 pub(super) async fn check_family(state: &DirectoryState, new: &Address) -> Result<(), Failure> {
     let mut members = Vec::new();
     for (id, node) in state.members.nodes.iter().filter(|(_, node)| !node.leaving) {

@@ -16,13 +16,13 @@ use tracing::{info, warn};
 use crate::address::{hosts, recorded};
 use crate::join::wire::{Admission, Fields, Refused, Request, encode_answer, key_digest};
 use crate::metrics::{Joined, Metrics};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
 use crate::server::membership::addresses::{address, allow_names, check_family, has_names};
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Done, Failure, Hidden, Why, request};
+use crate::server::rpc::{Done, Failure, FailureKind, Redacted, request};
 use crate::server::security::certificates::Certificates;
 use crate::server::settings::Settings;
 
@@ -32,7 +32,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// Admits new nodes to the cluster.
 #[derive(Debug)]
 pub(crate) struct Joins {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     settings: Arc<Settings>,
@@ -43,12 +43,12 @@ pub(crate) struct Joins {
 
 impl Joins {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         certificates: &Arc<Certificates>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
@@ -67,14 +67,19 @@ impl Joins {
                 again: false,
             }),
             // The features in the request take precedence over the release inferred from the connection.
-            Ok(request) if outdated && request.fields().is_ok_and(|fields| fields.features.is_none()) => {
+            Ok(request)
+                if outdated
+                    && request
+                        .fields()
+                        .is_ok_and(|fields| fields.features.is_none()) =>
+            {
                 Err(Refused {
                     message: format!("the new node runs version 0.1.0 (461fb13); {STOP_ALL}"),
                     again: false,
                 })
             }
             Ok(Request { proof, fields }) => {
-                let exporter = Hidden(exporter.to_vec());
+                let exporter = Redacted(exporter.to_vec());
                 let join = request::Join {
                     proof,
                     fields,
@@ -119,11 +124,11 @@ impl Joins {
         let exporter = exporter
             .try_into()
             .map_err(|_| bad("malformed join request".into()))?;
-        let state = self.known.directory();
+        let state = self.cluster.directory();
         if let Some(token) = state.members.tokens.get(&fields.token)
             && !request.is_proven(&token.verifier, exporter)
         {
-            return Err(Why::BadProof.into());
+            return Err(FailureKind::BadProof.into());
         }
         if let Some(name) = fields
             .name
@@ -131,7 +136,7 @@ impl Joins {
             .filter(|name| node_id(name).is_some())
         {
             let name = name.to_owned();
-            return Err(Why::NameLikeId { name }.into());
+            return Err(FailureKind::NameLikeId { name }.into());
         }
         check_features(&state, &fields)?;
         let authority = self.certificates.signing_authority()?;
@@ -140,7 +145,7 @@ impl Joins {
         // Only a valid ticket may trigger DNS lookups or enable a feature. The directory rejects others below.
         if state.members.tokens.contains_key(&fields.token) {
             check_family(&state, &quic).await?;
-            let (directory, named) = (self.known.directory(), [&*fields.quic, &*fields.http]);
+            let (directory, named) = (self.cluster.directory(), [&*fields.quic, &*fields.http]);
             allow_names(&self.features, &directory, named, deadline).await?;
         }
         let new = NewNode {
@@ -164,7 +169,7 @@ impl Joins {
             certificate,
             authority: self.certificates.trusted()?.concat(),
             cluster: self.settings.file.cluster.clone(),
-            members: members(&self.known.directory()),
+            members: members(&self.cluster.directory()),
         })
     }
 }
@@ -197,7 +202,7 @@ fn check_features(state: &DirectoryState, fields: &Fields) -> Result<(), Failure
 
 fn node_of(reply: &[u8]) -> Result<NodeId, Failure> {
     let id = reply.try_into().map(u64::from_le_bytes);
-    Ok(NodeId(id.map_err(|_| Why::Nonsense)?))
+    Ok(NodeId(id.map_err(|_| FailureKind::Nonsense)?))
 }
 
 fn members(state: &DirectoryState) -> Vec<(u64, String, String)> {

@@ -14,17 +14,17 @@ use tokio::time::Instant;
 
 use crate::address::recorded;
 use crate::api::ApiError;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::features::Features;
-use crate::server::known::Known;
 use crate::server::membership::addresses::{address, allow_names};
 use crate::server::membership::roster::{node_role, tolerance};
 use crate::server::membership::zones::check_zones;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::{Replicas, directory_refusal};
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, reply, request};
+use crate::server::rpc::{Failure, FailureKind, reply, request};
 
 /// How long a leader waits for voters that have not responded yet.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Fail
 /// Changes the cluster's members and the placement of fsms.
 #[derive(Debug)]
 pub(crate) struct Members {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
@@ -77,9 +77,9 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
@@ -96,16 +96,16 @@ impl Members {
     ) -> Result<MemberChanged, ApiError> {
         let command = command(NodeId(node), &change)?;
         if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             allow_names(&self.features, &directory, [quic, http], deadline).await?;
         }
         let change = request::Member {
             command: command.encode(),
             force: change.force,
         };
-        let changed = self
-            .router
-            .change(change, deadline, |request| self.change_here(request, deadline));
+        let changed = self.router.change(change, deadline, |request| {
+            self.change_here(request, deadline)
+        });
         let changed = changed.await.map_err(directory_refusal)?.reply();
         Ok(MemberChanged {
             index: changed.index,
@@ -132,7 +132,7 @@ impl Members {
             name: name.clone(),
             placement,
         };
-        check_zones(&self.inbox, &self.known, &command).await?;
+        check_zones(&self.inbox, &self.cluster, &command).await?;
         self.router.enact(command, deadline).await?;
         let nodes = place.nodes;
         Ok(Placed { name, nodes })
@@ -144,17 +144,17 @@ impl Members {
         request::Member { command, force }: request::Member,
         deadline: Instant,
     ) -> Result<reply::MemberChanged, Failure> {
-        let command = DirectoryCommand::decode(&command).map_err(Why::Directory)?;
+        let command = DirectoryCommand::decode(&command).map_err(FailureKind::Directory)?;
         self.led_system().await?;
-        self.know_members(deadline).await?;
-        let state = self.known.directory();
+        self.wait_for_members(deadline).await?;
+        let state = self.cluster.directory();
         let voters = voters_after(&state, &command);
         if let DirectoryCommand::SetNodeRole { node, .. } = &command {
             let staying = state.members.check_staying(*node);
-            staying.map_err(Why::Directory)?;
+            staying.map_err(FailureKind::Directory)?;
         }
-        check_zones(&self.inbox, &self.known, &command).await?;
-        let system = match takes_vote(&command) && !force {
+        check_zones(&self.inbox, &self.cluster, &command).await?;
+        let system = match removes_vote(&command) && !force {
             true => self.with_quorum(&voters).await?,
             false => self.led_system().await?,
         };
@@ -165,13 +165,13 @@ impl Members {
             && force
             && (!is_active(&system.raft, *node) || self.peers.is_down(*node).await)
         {
-            let placements = self.known.directory().placements_before(&command);
-            for placement in placements.map_err(Why::Directory)? {
+            let placements = self.cluster.directory().placements_before(&command);
+            for placement in placements.map_err(FailureKind::Directory)? {
                 self.replicas.directory_here(&placement, deadline).await?;
             }
         }
         self.replicas.directory_here(&command, deadline).await?;
-        let index = self.known.directory().members.index;
+        let index = self.cluster.directory().members.index;
         let alive = voters.iter().filter(|node| is_active(&system.raft, **node));
         let after = alive.count().saturating_sub(majority(voters.len())) as u64;
         Ok(reply::MemberChanged {
@@ -183,11 +183,19 @@ impl Members {
 
     /// Returns the status of group 0, or `NotLeader` if this node does not lead it.
     async fn led_system(&self) -> Result<GroupStatus, Failure> {
-        let system = self.inbox.system_status().await.ok_or(Why::Stopping)?;
+        let system = self
+            .inbox
+            .system_status()
+            .await
+            .ok_or(FailureKind::Stopping)?;
         let system = system.filter(|system| system.raft.role == Role::Leader);
         system.ok_or_else(|| Failure {
-            leader: self.known.leaders.get(GroupId::SYSTEM).map(|leader| leader.0),
-            ..Why::NotLeader.into()
+            leader: self
+                .cluster
+                .leaders
+                .get(GroupId::SYSTEM)
+                .map(|leader| leader.0),
+            ..FailureKind::NotLeader.into()
         })
     }
 
@@ -205,20 +213,20 @@ impl Members {
     }
 
     /// Waits until a new leader of group 0 has applied the member list, or the founders in a new cluster.
-    async fn know_members(&self, deadline: Instant) -> Result<(), Failure> {
+    async fn wait_for_members(&self, deadline: Instant) -> Result<(), Failure> {
         self.replicas
             .read_point(GroupId::SYSTEM, ReadMode::Index, deadline)
             .await?;
-        let known = || {
-            let directory = self.known.directory();
+        let has_members = || {
+            let directory = self.cluster.directory();
             (!directory.members.nodes.is_empty()).then_some(())
         };
-        let known = self.known.changes.wait_for(deadline, known).await;
-        Ok(known.ok_or(Why::NoMembers)?)
+        let has_members = self.cluster.changes.wait_for(deadline, has_members).await;
+        Ok(has_members.ok_or(FailureKind::NoMembers)?)
     }
 }
 
-fn takes_vote(command: &DirectoryCommand) -> bool {
+fn removes_vote(command: &DirectoryCommand) -> bool {
     match command {
         DirectoryCommand::RemoveNode { .. } => true,
         DirectoryCommand::SetNodeRole { role, .. } => *role != NodeRole::Voter,
@@ -259,7 +267,7 @@ fn check_quorum(system: &GroupStatus, voters: &BTreeSet<NodeId>) -> Result<(), F
     if voters.is_empty() || alive >= majority(voters.len()) {
         return Ok(());
     }
-    Err(Why::NoQuorum {
+    Err(FailureKind::NoQuorum {
         alive: alive as u64,
         voters: voters.len() as u64,
         majority: majority(voters.len()) as u64,

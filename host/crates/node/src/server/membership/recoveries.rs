@@ -1,4 +1,4 @@
-//! Plans and begins the recovery of one fsm on behalf of an operator. The steward of the source carries it out.
+//! Plans and begins the recovery of one fsm on behalf of an operator. The reconciler of the source carries it out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,15 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::api::ApiError;
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
-use crate::server::rpc::reply::Observed;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::JsonReply;
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// How long a node may take to describe its replica.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Recovers fsms that have lost their majority.
 #[derive(Debug)]
 pub(crate) struct Recoveries {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     log: Reader,
     peers: Arc<Peers>,
@@ -41,11 +41,11 @@ pub(crate) struct Recoveries {
 }
 
 impl Recoveries {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
-            log: parts.library.log.clone(),
+            log: parts.artifacts.log.clone(),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
@@ -58,7 +58,7 @@ impl Recoveries {
         deadline: Instant,
     ) -> Result<FsmRecovery, ApiError> {
         let (group, plan) = self.plan(&name, deadline).await?;
-        Ok(describe(&self.known.directory(), group, &plan))
+        Ok(describe(&self.cluster.directory(), group, &plan))
     }
 
     pub(crate) async fn recover(
@@ -67,7 +67,7 @@ impl Recoveries {
         deadline: Instant,
     ) -> Result<FsmRecovery, ApiError> {
         let (group, plan) = self.plan(&name, deadline).await?;
-        let mut description = describe(&self.known.directory(), group, &plan);
+        let mut description = describe(&self.cluster.directory(), group, &plan);
         let RecoveryPlan { recovery, lost, .. } = plan;
         self.features
             .use_feature_without(Feature::Operations, &lost, deadline)
@@ -81,20 +81,26 @@ impl Recoveries {
             .record(DirectoryCommand::Recovery(begin), deadline)
             .await?;
         let has_ended = || {
-            self.known
+            self.cluster
                 .directory()
                 .recovery_of(group)
                 .is_none()
                 .then_some(())
         };
-        if self.known.changes.wait_for(deadline, has_ended).await.is_none() {
+        if self
+            .cluster
+            .changes
+            .wait_for(deadline, has_ended)
+            .await
+            .is_none()
+        {
             let message = format!(
                 "the recovery of {name} was recorded and continues in the background: see `coracle health`"
             );
             return Err(Failure::unknown(message).into());
         }
         if self
-            .known
+            .cluster
             .directory()
             .fsm_of(group)
             .is_none_or(|(_, fsm)| fsm.retiring)
@@ -109,9 +115,9 @@ impl Recoveries {
 
     /// Describes this node's replica of a group.
     pub(crate) async fn survivor_here(&self, group: GroupId) -> Result<Option<Survivor>, Failure> {
-        let status = self.inbox.look(move |node| node.status(group)).await;
-        let worker = self.known.workers.get(group);
-        let Some(status) = status.ok_or(Why::Busy)? else {
+        let status = self.inbox.inspect(move |node| node.status(group)).await;
+        let worker = self.cluster.workers.get(group);
+        let Some(status) = status.ok_or(FailureKind::Busy)? else {
             return Ok(None);
         };
         let mut survivor = Survivor::of(&status, worker.as_deref());
@@ -122,7 +128,7 @@ impl Recoveries {
     /// Returns true if a replica has not received the creation of its fsm, and would repeat it as the leader.
     async fn would_start_empty(&self, status: &GroupStatus) -> Result<bool, Failure> {
         let (log, group) = (self.log.clone(), status.group);
-        if status.snapshot.is_some() || self.known.directory().is_for_restore(group) {
+        if status.snapshot.is_some() || self.cluster.directory().is_for_restore(group) {
             return Ok(false);
         }
         let indexes = status.floor.index + 1..=status.raft.last.index;
@@ -145,13 +151,13 @@ impl Recoveries {
             return Err(Failure::not_applied(Code::Conflict, message).into());
         }
         let survey = self.survey(group, deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let (_, fsm) = directory.fsm_of(group).ok_or_else(|| {
-            Failure::from(Why::NoFsm {
+            Failure::from(FailureKind::NoFsm {
                 name: name.to_owned(),
             })
         })?;
-        let plan = RecoveryPlan::make(&directory, fsm, &survey, self.known.time.now() / 1000);
+        let plan = RecoveryPlan::make(&directory, fsm, &survey, self.cluster.time.now() / 1000);
         Ok((
             group,
             plan.map_err(|error| refusal(&directory, name, &error))?,
@@ -162,9 +168,9 @@ impl Recoveries {
     async fn survey(&self, group: GroupId, deadline: Instant) -> Result<Survey, Failure> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let is_connected =
-            |node: &NodeId| *node == self.known.node || self.peers.introduction(*node).is_some();
+            |node: &NodeId| *node == self.cluster.node || self.peers.introduction(*node).is_some();
         let nodes = Vec::from_iter(
-            self.known
+            self.cluster
                 .directory()
                 .members
                 .nodes
@@ -172,14 +178,20 @@ impl Recoveries {
                 .copied()
                 .filter(is_connected),
         );
-        let answers = join_all(nodes.iter().map(|node| self.ask(*node, group, deadline))).await;
+        let answers = join_all(
+            nodes
+                .iter()
+                .map(|node| self.request_survivor(*node, group, deadline)),
+        )
+        .await;
         let mut survey = Survey::new();
         for (node, answer) in nodes.into_iter().zip(answers) {
             match answer {
                 Ok(replica) => drop(survey.insert(node, replica)),
                 Err(failure) if is_connected(&node) => {
-                    let message =
-                        format!("{node} did not report the state of its replica; retry the recovery: {failure}");
+                    let message = format!(
+                        "{node} did not report the state of its replica; retry the recovery: {failure}"
+                    );
                     return Err(Failure::not_applied(Code::Unavailable, message));
                 }
                 Err(_) => {}
@@ -188,18 +200,18 @@ impl Recoveries {
         Ok(survey)
     }
 
-    async fn ask(
+    async fn request_survivor(
         &self,
         node: NodeId,
         group: GroupId,
         deadline: Instant,
     ) -> Result<Option<Survivor>, Failure> {
-        if node == self.known.node {
+        if node == self.cluster.node {
             return self.survivor_here(group).await;
         }
-        let Observed(json) = self
+        let JsonReply(json) = self
             .peers
-            .ask(node, request::Survivor { group }, deadline)
+            .request(node, request::Survivor { group }, deadline)
             .await?;
         serde_json::from_str(&json)
             .map_err(|error| Failure::not_applied(Code::Unavailable, error.to_string()))

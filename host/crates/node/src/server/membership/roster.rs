@@ -9,11 +9,11 @@ use coracle_proto::quorum::majority;
 use coracle_proto::{Configuration, NodeId, ReplicaId, Role, Status};
 
 use crate::address::{of_member, url};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
 /// The maximum number of group names in [`MemberList::pending`].
@@ -23,17 +23,17 @@ const MAX_PENDING: usize = 32;
 #[derive(Debug)]
 pub(crate) struct Roster {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     settings: Arc<Settings>,
 }
 
 impl Roster {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             settings: Arc::clone(&parts.settings),
@@ -42,8 +42,12 @@ impl Roster {
 
     /// Returns this node's view of the members. Works without a leader.
     pub(crate) async fn members(&self) -> Result<MemberList, Failure> {
-        let system = self.inbox.system_status().await.ok_or(Why::Stopping)?;
-        let state = self.known.directory();
+        let system = self
+            .inbox
+            .system_status()
+            .await
+            .ok_or(FailureKind::Stopping)?;
+        let state = self.cluster.directory();
         let raft = system.as_ref().map(|status| &status.raft);
         let leader = raft.and_then(|raft| raft.leader.map(|leader| leader.node));
         let members = state.members.nodes.iter();

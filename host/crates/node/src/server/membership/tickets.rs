@@ -11,11 +11,11 @@ use coracle_transport::identity::spki_pin;
 use tokio::time::Instant;
 
 use crate::api::ApiError;
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::membership::roster::{node_role, role};
-use crate::server::parts::Parts;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::security::certificates::Certificates;
 use crate::server::settings::Settings;
 use crate::server::storage::fill_random;
@@ -25,23 +25,23 @@ use crate::ticket::{MAX_ADDRESSES, Secret, Ticket};
 pub const MAX_TOKEN_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Nanoseconds in a second.
-const NANOS: u64 = 1_000_000_000;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Makes, lists and revokes tickets.
 #[derive(Debug)]
 pub(crate) struct Tickets {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     settings: Arc<Settings>,
     certificates: Arc<Certificates>,
 }
 
 impl Tickets {
-    pub(crate) fn new(parts: &Parts, certificates: &Arc<Certificates>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, certificates: &Arc<Certificates>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             certificates: Arc::clone(certificates),
@@ -56,15 +56,15 @@ impl Tickets {
         let ttl = Duration::from_secs(wanted.ttl_seconds);
         if ttl.is_zero() || ttl > MAX_TOKEN_TTL {
             let most = MAX_TOKEN_TTL.as_secs();
-            return Err(Why::BadTtl { most }.into());
+            return Err(FailureKind::BadTtl { most }.into());
         }
         let mut random = [0; 24];
         fill_random(&mut random).map_err(internal)?;
         let (secret, id) = random.split_at(16);
         let secret = Secret(secret.try_into().expect("invariant: 16 of 24 bytes"));
         let id = u64::from_le_bytes(id.try_into().expect("invariant: 8 of 24 bytes"));
-        let expires = Duration::from_nanos(self.known.time.now()) + ttl;
-        let directory = self.known.workers.get(GroupId::SYSTEM);
+        let expires = Duration::from_nanos(self.cluster.time.now()) + ttl;
+        let directory = self.cluster.workers.get(GroupId::SYSTEM);
         if directory.is_some_and(|status| Duration::from_nanos(status.totals.time) >= expires) {
             let words = "the ticket would already be expired, because the cluster directory's time is ahead of \
                  the system clocks: see `coracle time rewind`";
@@ -101,7 +101,7 @@ impl Tickets {
 
     /// Returns the addresses to put in a ticket: this node's and those of some other voters.
     fn addresses(&self) -> Vec<Address> {
-        let state = self.known.directory();
+        let state = self.cluster.directory();
         let nodes = state.members.nodes.iter();
         let stay =
             nodes.filter(|(id, node)| !node.leaving && node.role.votes() && **id != self.node);
@@ -112,11 +112,11 @@ impl Tickets {
 
     pub(crate) async fn list(&self, deadline: Instant) -> Result<TokenList, ApiError> {
         self.router.catch_up(deadline).await?;
-        let state = self.known.directory();
+        let state = self.cluster.directory();
         let tokens = state.members.tokens.iter().map(|(id, token)| TicketInfo {
             id: format!("{id:016x}"),
             role: role(token.role),
-            expires: token.expires / NANOS,
+            expires: token.expires / NANOS_PER_SECOND,
             uses_left: token.uses_left,
         });
         Ok(TokenList {
@@ -131,7 +131,7 @@ impl Tickets {
     ) -> Result<TicketRevoked, ApiError> {
         self.router.catch_up(deadline).await?;
         let token = format!("{id:016x}");
-        if !self.known.directory().members.tokens.contains_key(&id) {
+        if !self.cluster.directory().members.tokens.contains_key(&id) {
             let detail = format!("ticket {token} does not exist; see `coracle ticket list`");
             return Err(ApiError::new(Code::NotFound, detail));
         }

@@ -7,19 +7,19 @@ use coracle_driver::GroupStatus;
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, NodeRole, Placement};
 use coracle_proto::{Configuration, GroupId, NodeId, Zones};
 
+use crate::server::cluster::ClusterView;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
 use crate::server::peers::Peers;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 /// Returns the zone status, or `None` if the cluster does not use zones.
 pub(crate) async fn zone_status(
     inbox: &Inbox,
-    known: &Known,
+    cluster: &ClusterView,
     peers: &Peers,
     groups: &[GroupStatus],
 ) -> Option<ZoneStatus> {
-    let (zones, directory) = (zones(inbox).await.ok()?, known.directory());
+    let (zones, directory) = (zones(inbox).await.ok()?, cluster.directory());
     let system = groups.iter().find(|status| status.group == GroupId::SYSTEM);
     let zone_of = |node| zones.of(node).map(str::to_owned);
     let voters = system.map(|status| full_voters(&status.raft.configuration));
@@ -31,9 +31,11 @@ pub(crate) async fn zone_status(
     let stalled = stalled.filter_map(|status| Some(directory.fsm_of(status.group)?.0.to_owned()));
 
     let mut status = ZoneStatus::default();
-    status.zone = zone_of(known.node);
+    status.zone = zone_of(cluster.node);
     status.commit_zones = zones.needed() as u64;
-    status.voters = voters.map(|node| VoterZone::new(node.0, zone_of(node))).collect();
+    status.voters = voters
+        .map(|node| VoterZone::new(node.0, zone_of(node)))
+        .collect();
     status.directory_stalled = system.is_some_and(is_stalled);
     status.stalled_fsms = stalled.collect();
     status.stalled_fsms.sort_unstable();
@@ -45,14 +47,14 @@ pub(crate) async fn zone_status(
 /// make that change, so the command would stay half done.
 pub(super) async fn check_zones(
     inbox: &Inbox,
-    known: &Known,
+    cluster: &ClusterView,
     command: &DirectoryCommand,
 ) -> Result<(), Failure> {
     let zones = zones(inbox).await?;
     if !zones.are_awaited() {
         return Ok(());
     }
-    let Some(voters) = voters_after(&known.directory(), command) else {
+    let Some(voters) = voters_after(&cluster.directory(), command) else {
         return Ok(());
     };
     if zones.are_spanned(&Configuration::initial(voters), |_| true) {
@@ -67,8 +69,8 @@ pub(super) async fn check_zones(
 }
 
 async fn zones(inbox: &Inbox) -> Result<Zones, Failure> {
-    let zones = inbox.look(|node| node.zones().clone()).await;
-    Ok(zones.ok_or(Why::Stopping)?)
+    let zones = inbox.inspect(|node| node.zones().clone()).await;
+    Ok(zones.ok_or(FailureKind::Stopping)?)
 }
 
 fn full_voters(configuration: &Configuration) -> BTreeSet<NodeId> {

@@ -17,36 +17,36 @@ use tokio::time::{Instant, timeout};
 use super::survey::Survey;
 use crate::api::observe::{DiskUse, NodeList, NodeRow, Resources};
 use crate::metrics::StoreScene;
-use crate::server::consensus::fitness::Fitness;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::peers::Peers;
 use crate::server::rpc::{Failure, request};
 use crate::server::settings::Settings;
 
 /// How long directory sizes are cached. Measuring them visits every file.
-const DISK_KEPT_FOR: Duration = Duration::from_secs(10);
+const DISK_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// The timeout after which a report omits disk usage, so that the rest arrives in time.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(crate) struct Gauges {
-    known: Arc<Known>,
+pub(crate) struct ResourceMonitor {
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
-    fitness: Arc<Fitness>,
+    eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
     survey: Survey,
     started: Instant,
     disk: Arc<Mutex<Option<(Instant, DiskUse)>>>,
 }
 
-impl Gauges {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+impl ResourceMonitor {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
-            fitness: Arc::clone(&parts.fitness),
+            eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
             survey: Survey::new(parts),
             started: Instant::now(),
@@ -56,13 +56,13 @@ impl Gauges {
 
     /// Returns the resources of all nodes. Works without a leader.
     pub(crate) async fn nodes(&self, deadline: Instant) -> Result<NodeList, Failure> {
-        let others = self.survey.ask(&request::Resources, deadline);
+        let others = self.survey.broadcast(&request::Resources, deadline);
         let (mut all, own): (BTreeMap<_, Option<Resources>>, _) =
             tokio::join!(others.collect(), self.read_here());
-        all.insert(self.known.node, Some(own));
+        all.insert(self.cluster.node, Some(own));
         let nodes = all.into_iter().map(|(node, resources)| NodeRow {
             node: node.0,
-            zone: match node == self.known.node {
+            zone: match node == self.cluster.node {
                 true => self.settings.file.zone.clone(),
                 false => self.peers.introduction(node).and_then(|peer| peer.zone),
             },
@@ -75,10 +75,11 @@ impl Gauges {
 
     pub(crate) async fn read_here(&self) -> Resources {
         let disk = timeout(DISK_TIMEOUT, self.disk()).await.ok().flatten();
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let groups = || directory.fsms.values().map(|fsm| fsm.group);
-        let workers = groups().filter_map(|group| self.known.workers.get(group));
-        let led = groups().filter(|group| self.known.leaders.get(*group) == Some(self.known.node));
+        let workers = groups().filter_map(|group| self.cluster.workers.get(group));
+        let led =
+            groups().filter(|group| self.cluster.leaders.get(*group) == Some(self.cluster.node));
         let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
         Resources {
             disk,
@@ -90,11 +91,12 @@ impl Gauges {
             uptime_seconds: self.started.elapsed().as_secs_f64(),
             leads: led.count(),
             directory_index: self
-                .known
-                .workers.get(GroupId::SYSTEM)
+                .cluster
+                .workers
+                .get(GroupId::SYSTEM)
                 .map_or(0, |status| status.applied),
-            draining: self.fitness.is_draining(),
-            unfit: self.fitness.reasons(),
+            draining: self.eligibility.is_draining(),
+            unfit: self.eligibility.reasons(),
         }
     }
 
@@ -103,7 +105,7 @@ impl Gauges {
         let mut last = Arc::clone(&self.disk).lock_owned().await;
         let folder = self.settings.file.data_dir.clone();
         let measured = spawn_blocking(move || {
-            last.take_if(|(at, _)| at.elapsed() > DISK_KEPT_FOR);
+            last.take_if(|(at, _)| at.elapsed() > DISK_CACHE_TTL);
             let kept = last.get_or_insert_with(|| (Instant::now(), measure(&folder)));
             kept.1
         });

@@ -13,12 +13,12 @@ use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tokio::time::{Instant, interval, sleep};
 use tracing::warn;
 
-use super::survey::{SURVEY_TIMEOUT, Survey, within};
+use super::survey::{SURVEY_TIMEOUT, Survey, fsms_in_scope};
 use crate::metrics::Metrics;
-use crate::server::data::meter::{MAX_UNRECORDED, Slow};
-use crate::server::known::Known;
-use crate::server::known::recent::Recent;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::recent::Recent;
+use crate::server::components::Components;
+use crate::server::data::meter::{MAX_UNRECORDED, SlowRequest};
 use crate::server::rpc::{Failure, request};
 use crate::server::settings::Settings;
 
@@ -28,33 +28,33 @@ const NODE_SLOW_RECORDS: usize = 8192;
 
 /// The maximum number of records logged per period. When the disk stalls, every command is slow.
 const MAX_LOGGED: usize = 100;
-const PERIOD: Duration = Duration::from_secs(10);
+const LOG_PERIOD: Duration = Duration::from_secs(10);
 
 /// The delay between rounds of timing requests.
-const PAUSE: Duration = Duration::from_millis(20);
+const TIMING_INTERVAL: Duration = Duration::from_millis(20);
 
 type Records = Recent<SlowCommand, FSM_SLOW_RECORDS, NODE_SLOW_RECORDS>;
-type Place = (GroupId, Index);
-pub(crate) type Timings = Vec<(Place, SlowEntry)>;
+type EntryKey = (GroupId, Index);
+pub(crate) type Timings = Vec<(EntryKey, SlowEntry)>;
 
 #[derive(Debug)]
 pub(crate) struct SlowLog {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
     survey: Survey,
-    noticed: AsyncMutex<mpsc::Receiver<Slow>>,
+    incoming: AsyncMutex<mpsc::Receiver<SlowRequest>>,
     records: Mutex<Records>,
 }
 
 impl SlowLog {
-    pub(crate) fn new(parts: &Parts, noticed: mpsc::Receiver<Slow>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, incoming: mpsc::Receiver<SlowRequest>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             settings: Arc::clone(&parts.settings),
             metrics: Arc::clone(&parts.metrics),
             survey: Survey::new(parts),
-            noticed: AsyncMutex::new(noticed),
+            incoming: AsyncMutex::new(incoming),
             records: Mutex::new(Records::new()),
         })
     }
@@ -86,19 +86,20 @@ impl SlowLog {
     }
 
     pub(crate) fn list_here(&self, wanted: &request::SlowRecords) -> Vec<SlowCommand> {
-        let (directory, records) = (self.known.directory(), self.records());
-        let found = within(&directory, &wanted.scope).flat_map(|(_, fsm)| records.of(fsm.group));
+        let (directory, records) = (self.cluster.directory(), self.records());
+        let found =
+            fsms_in_scope(&directory, &wanted.scope).flat_map(|(_, fsm)| records.of(fsm.group));
         let mut found: Vec<_> = found.collect();
         found.sort_by_key(|command| Reverse((command.time_ms, command.index)));
         found.into_iter().take(wanted.limit).cloned().collect()
     }
 
     /// Returns the timings that this node measured for `entries` as their leader.
-    pub(crate) fn timings_here(&self, entries: &BTreeSet<Place>) -> Timings {
+    pub(crate) fn timings_here(&self, entries: &BTreeSet<EntryKey>) -> Timings {
         let found = self.metrics.timeline.find(entries).into_iter();
         let found = found.map(|timed| {
             let mut entry = SlowEntry::default();
-            entry.leader = self.known.node.0;
+            entry.leader = self.cluster.node.0;
             (entry.commands, entry.fuel) = (timed.guest.commands, timed.guest.fuel);
             [entry.log_ms, entry.quorum_ms, entry.guest_ms] =
                 [timed.log, timed.quorum, timed.guest.time].map(millis);
@@ -108,13 +109,13 @@ impl SlowLog {
     }
 
     /// Records slow commands until the node stops.
-    pub(crate) async fn keep(self: Arc<Self>) {
-        let mut noticed = self.noticed.lock().await;
-        let (mut periods, mut lately) = (interval(PERIOD), 0);
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut incoming = self.incoming.lock().await;
+        let (mut periods, mut lately) = (interval(LOG_PERIOD), 0);
         loop {
             let mut round = Vec::new();
             tokio::select! {
-                1.. = noticed.recv_many(&mut round, MAX_UNRECORDED) => {}
+                1.. = incoming.recv_many(&mut round, MAX_UNRECORDED) => {}
                 _ = periods.tick() => {
                     if lately > MAX_LOGGED {
                         warn!(count = lately - MAX_LOGGED, "further slow commands were not logged: see `coracle \
@@ -137,12 +138,12 @@ impl SlowLog {
                 }
                 self.records().push(group, record, 1);
             }
-            sleep(PAUSE).await;
+            sleep(TIMING_INTERVAL).await;
         }
     }
 
     /// Collects timings from all nodes, because the leader may have changed and this node may have no replica.
-    async fn timings(&self, mut entries: BTreeSet<Place>) -> BTreeMap<Place, SlowEntry> {
+    async fn timings(&self, mut entries: BTreeSet<EntryKey>) -> BTreeMap<EntryKey, SlowEntry> {
         let (wanted, mut found) = (
             entries.len(),
             BTreeMap::from_iter(self.timings_here(&entries)),
@@ -161,10 +162,10 @@ impl SlowLog {
     }
 
     /// Builds a record, or returns `None` if the fsm was removed.
-    fn record(&self, slow: Slow, entry: Option<&SlowEntry>) -> Option<SlowCommand> {
+    fn record(&self, slow: SlowRequest, entry: Option<&SlowEntry>) -> Option<SlowCommand> {
         let mut record = SlowCommand::default();
-        record.fsm = self.known.directory().fsm_of(slow.group)?.0.into();
-        (record.time_ms, record.node) = (slow.time / 1_000_000, self.known.node.0);
+        record.fsm = self.cluster.directory().fsm_of(slow.group)?.0.into();
+        (record.time_ms, record.node) = (slow.time / 1_000_000, self.cluster.node.0);
         (record.method, record.principal) = (slow.method, slow.principal);
         (record.count, record.index) = (slow.count, slow.ending.index);
         record.outcome = match slow.ending.problem {
@@ -183,7 +184,7 @@ impl SlowLog {
     /// Drops the data of removed fsms. Every fsm with a record also has call counters, so scanning those suffices.
     fn forget_removed(&self) {
         let groups: Vec<_> = self.metrics.methods.groups().keys().copied().collect();
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         for group in groups
             .into_iter()
             .filter(|group| directory.fsm_of(*group).is_none())
@@ -199,7 +200,7 @@ impl SlowLog {
 }
 
 /// Returns the entry that a command waited for, or `None` for a replayed outcome, which names an earlier entry.
-fn place(slow: &Slow) -> Option<Place> {
+fn place(slow: &SlowRequest) -> Option<EntryKey> {
     Some((
         slow.group,
         slow.ending.index.filter(|_| !slow.ending.replayed)?,

@@ -11,20 +11,20 @@ use futures_util::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::survey::{Survey, within};
+use super::survey::{Survey, fsms_in_scope};
 use crate::api::observe::{
     Counters, FsmStats, MAX_ROWS, Replica, ReplicaRow, Selection, Stats, Traffic, Work,
 };
 use crate::metrics::{BOUNDS_MS, ByMethod, CallKind, Metrics};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::health::{Monitor, availability};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::replicas::{halfway, state_of};
 use crate::server::rpc::{Failure, request};
 
 #[derive(Debug)]
 pub(crate) struct Statistics {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     metrics: Arc<Metrics>,
     monitor: Arc<Monitor>,
     survey: Survey,
@@ -55,9 +55,9 @@ struct Row {
 }
 
 impl Statistics {
-    pub(crate) fn new(parts: &Parts, monitor: &Arc<Monitor>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, monitor: &Arc<Monitor>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             metrics: Arc::clone(&parts.metrics),
             monitor: Arc::clone(monitor),
             survey: Survey::new(parts),
@@ -71,8 +71,11 @@ impl Statistics {
     ) -> Result<AvailabilityList, Failure> {
         self.survey.check(scope)?;
         let reports = self.monitor.survey(halfway(deadline)).await;
-        let directory = self.known.directory();
-        Ok(availability::list(within(&directory, scope), &reports))
+        let directory = self.cluster.directory();
+        Ok(availability::list(
+            fsms_in_scope(&directory, scope),
+            &reports,
+        ))
     }
 
     pub(crate) async fn stats(
@@ -84,12 +87,15 @@ impl Statistics {
         available
             .fsms
             .retain(|fsm| fsm.name.contains(&wanted.contains));
-        let (directory, time_ms) = (self.known.directory(), self.known.time.now() / 1_000_000);
-        let mut matching: Vec<_> = within(&directory, &wanted.scope).collect();
+        let (directory, time_ms) = (
+            self.cluster.directory(),
+            self.cluster.time.now() / 1_000_000,
+        );
+        let mut matching: Vec<_> = fsms_in_scope(&directory, &wanted.scope).collect();
         matching.retain(|(name, _)| name.contains(&wanted.contains));
         let (mut work, mut states) = (Work::default(), BTreeMap::new());
         matching.retain(|(name, fsm)| {
-            let status = self.known.workers.get(fsm.group);
+            let status = self.cluster.workers.get(fsm.group);
             let state = self.state(&directory, fsm, status.as_deref());
             *states.entry(state.to_string()).or_default() += 1;
             add_work(&mut work, status.as_deref());
@@ -116,7 +122,7 @@ impl Statistics {
             _ => Vec::new(),
         };
         let mut tables = newest_tables(&answers);
-        add_remote_work(&mut work, self.known.node, &answers);
+        add_remote_work(&mut work, self.cluster.node, &answers);
         let counted = self.sum(answers);
         let fsms = page
             .into_iter()
@@ -133,7 +139,7 @@ impl Statistics {
                 tables: std::mem::take(&mut tables),
             });
         Ok(Stats {
-            node: self.known.node.0,
+            node: self.cluster.node.0,
             time_ms,
             nodes,
             matching: matching.len(),
@@ -154,7 +160,7 @@ impl Statistics {
         request: &request::Counters,
         deadline: Instant,
     ) -> BTreeMap<NodeId, Counted> {
-        let mut all = BTreeMap::from([(self.known.node, self.count_here(request))]);
+        let mut all = BTreeMap::from([(self.cluster.node, self.count_here(request))]);
         let mut answers = self.survey.ask::<Counted, _>(request, deadline);
         while let Some((node, answer)) = answers.next().await {
             all.extend(answer.map(|counters| (node, counters)));
@@ -163,7 +169,7 @@ impl Statistics {
     }
 
     fn sum(&self, mut answers: BTreeMap<NodeId, Counted>) -> Counted {
-        let mut sum = answers.remove(&self.known.node).unwrap_or_default();
+        let mut sum = answers.remove(&self.cluster.node).unwrap_or_default();
         // Iterate by node id, so that the same remote replica always represents an fsm without a local one.
         for counted in answers.into_values() {
             merge(&mut sum.total, &counted.total);
@@ -171,7 +177,9 @@ impl Statistics {
                 sum.replica = sum.replica.take().or(row.replica);
                 merge(&mut sum.traffic, &row.traffic);
                 for method_stats in row.methods.0 {
-                    sum.methods.of(&method_stats.method, method_stats.kind).merge(&method_stats.calls);
+                    sum.methods
+                        .of(&method_stats.method, method_stats.kind)
+                        .merge(&method_stats.calls);
                 }
             }
         }
@@ -179,13 +187,13 @@ impl Statistics {
     }
 
     pub(crate) fn count_here(&self, wanted: &request::Counters) -> Counted {
-        let (directory, mut counted) = (self.known.directory(), Counted::default());
+        let (directory, mut counted) = (self.cluster.directory(), Counted::default());
         let mut placed = BTreeMap::<Vec<u64>, Work>::new();
-        for (name, fsm) in within(&directory, &wanted.scope) {
+        for (name, fsm) in fsms_in_scope(&directory, &wanted.scope) {
             if name.contains(&wanted.contains) {
                 self.add_traffic(&mut counted.total, fsm.group);
                 if fsm.placement != Placement::All
-                    && let Some(status) = self.known.workers.get(fsm.group)
+                    && let Some(status) = self.cluster.workers.get(fsm.group)
                 {
                     let present = fsm.present();
                     let nodes = present.voters.union(&present.learners).map(|node| node.0);
@@ -195,7 +203,7 @@ impl Statistics {
         }
         counted.placed = placed.into_iter().collect();
         for &group in wanted.page.iter().take(MAX_ROWS) {
-            let hosted = directory.fsm_of(group).zip(self.known.workers.get(group));
+            let hosted = directory.fsm_of(group).zip(self.cluster.workers.get(group));
             let replica = hosted
                 .as_ref()
                 .map(|((_, fsm), status)| self.replica(&directory, fsm, Some(status)));
@@ -224,7 +232,11 @@ impl Statistics {
     /// Adds an fsm's traffic to `sum`. Locks once per fsm, because commands need the same lock.
     fn add_traffic(&self, sum: &mut Traffic, group: GroupId) {
         let groups = self.metrics.methods.groups();
-        for method_stats in groups.get(&group).into_iter().flat_map(|traffic| &traffic.0) {
+        for method_stats in groups
+            .get(&group)
+            .into_iter()
+            .flat_map(|traffic| &traffic.0)
+        {
             match method_stats.kind {
                 CallKind::Command => sum.commands.merge(&method_stats.calls),
                 CallKind::Query => sum.queries.merge(&method_stats.calls),
@@ -240,8 +252,8 @@ impl Statistics {
     ) -> FsmState {
         match status {
             _ if fsm.retiring => FsmState::Retired,
-            Some(status) => state_of(&self.known, status),
-            None if self.known.is_elsewhere(directory, fsm) => FsmState::Elsewhere,
+            Some(status) => state_of(&self.cluster, status),
+            None if self.cluster.is_elsewhere(directory, fsm) => FsmState::Elsewhere,
             None => FsmState::Starting,
         }
     }
@@ -259,10 +271,12 @@ impl Statistics {
         add_work(&mut work, status);
         Replica {
             state: self.state(directory, fsm, status).to_string(),
-            leader: self.known.leaders.get(fsm.group).map(|node| node.0),
+            leader: self.cluster.leaders.get(fsm.group).map(|node| node.0),
             plugin: digest.to_string(),
             plugin_name: plugin.map(|plugin| plugin.name.clone()).unwrap_or_default(),
-            plugin_version: plugin.map(|plugin| plugin.version.clone()).unwrap_or_default(),
+            plugin_version: plugin
+                .map(|plugin| plugin.version.clone())
+                .unwrap_or_default(),
             applied_index: status.map_or(0, |status| status.applied),
             timers: status.and_then(|status| Some(status.tables.as_ref()?.timers.pending)),
             work,
@@ -302,16 +316,23 @@ fn replicas(
 }
 
 fn tables_of(status: &WorkerStatus) -> impl Iterator<Item = FsmTable> {
-    status.rows.iter().flat_map(|rows| rows.visible()).map(|stored| {
-        let mut table = FsmTable::default();
-        (table.name, table.rows, table.bytes) = (stored.name.clone(), stored.rows(), stored.bytes);
-        table
-    })
+    status
+        .rows
+        .iter()
+        .flat_map(|rows| rows.visible())
+        .map(|stored| {
+            let mut table = FsmTable::default();
+            (table.name, table.rows, table.bytes) =
+                (stored.name.clone(), stored.rows(), stored.bytes);
+            table
+        })
 }
 
 /// The tables of the first fsm in the answers. A replica that has not opened its snapshot yet knows of none.
 fn newest_tables(answers: &BTreeMap<NodeId, Counted>) -> Vec<FsmTable> {
-    let rows = answers.values().filter_map(|counters| counters.page.first());
+    let rows = answers
+        .values()
+        .filter_map(|counters| counters.page.first());
     let newest = rows.max_by_key(|row| {
         let applied = row.replica.as_ref().map(|replica| replica.applied_index);
         (applied, row.tables.len())

@@ -12,31 +12,31 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
-use crate::server::rpc::reply::Observed;
-use crate::server::rpc::{Failure, Request, Why};
+use crate::server::rpc::reply::JsonReply;
+use crate::server::rpc::{Failure, FailureKind, Request};
 
 /// How long a node may take to answer.
 pub(super) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Survey {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
 }
 
 impl Survey {
-    pub(super) fn new(parts: &Parts) -> Self {
+    pub(super) fn new(parts: &Components) -> Self {
         Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
         }
     }
 
     /// Sends `request` to all other nodes. Yields their answers in completion order, with `None` for a failure.
-    pub(super) fn ask<T: DeserializeOwned, R: Request<Reply = Observed>>(
+    pub(super) fn broadcast<T: DeserializeOwned, R: Request<Reply = JsonReply>>(
         &self,
         request: &R,
         deadline: Instant,
@@ -45,10 +45,12 @@ impl Survey {
         let now = Instant::now();
         let deadline = now + SURVEY_TIMEOUT.min((deadline - now) / 2);
         let asked = FuturesUnordered::new();
-        for node in self.known.nodes.serving() {
-            if node != self.known.node {
+        for node in self.cluster.nodes.serving() {
+            if node != self.cluster.node {
                 let (peers, request) = (Arc::clone(&self.peers), request.clone());
-                asked.push(async move { (node, ask_one(&peers, node, request, deadline).await) });
+                asked.push(
+                    async move { (node, request_one(&peers, node, request, deadline).await) },
+                );
             }
         }
         asked
@@ -57,34 +59,34 @@ impl Survey {
     /// Refuses the name of an fsm that this node does not know.
     pub(super) fn check(&self, scope: &Scope) -> Result<(), Failure> {
         match scope {
-            Scope::Fsm(name) if !self.known.directory().fsms.contains_key(name) => {
-                Err(Why::NoFsm { name: name.clone() }.into())
+            Scope::Fsm(name) if !self.cluster.directory().fsms.contains_key(name) => {
+                Err(FailureKind::NoFsm { name: name.clone() }.into())
             }
             _ => Ok(()),
         }
     }
 }
 
-async fn ask_one<T: DeserializeOwned>(
+async fn request_one<T: DeserializeOwned>(
     peers: &Peers,
     node: NodeId,
-    request: impl Request<Reply = Observed>,
+    request: impl Request<Reply = JsonReply>,
     deadline: Instant,
 ) -> Option<T> {
     peers
         .introduction(node)
         .filter(|peer| peer.features.contains(Feature::Observe.name()))?;
-    let Observed(json) = peers.ask(node, request, deadline).await.ok()?;
+    let JsonReply(json) = peers.request(node, request, deadline).await.ok()?;
     serde_json::from_str(&json).ok()
 }
 
 /// Encodes this node's answer to a survey.
-pub(crate) fn tell(seen: &impl Serialize) -> Observed {
-    Observed(serde_json::to_string(seen).expect("invariant: plain data encodes"))
+pub(crate) fn json_reply(seen: &impl Serialize) -> JsonReply {
+    JsonReply(serde_json::to_string(seen).expect("invariant: plain data encodes"))
 }
 
 /// The fsms in a scope, by name.
-pub(super) fn within<'a>(
+pub(super) fn fsms_in_scope<'a>(
     directory: &'a DirectoryState,
     scope: &'a Scope,
 ) -> impl Iterator<Item = (&'a String, &'a Fsm)> {

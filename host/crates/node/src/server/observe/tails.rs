@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use crate::api::observe::{FsmOutput, LogPage, LoggedCommand, LoggedEntry};
 use crate::entries::{Content, content};
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 /// The number of log bytes after which a page ends early.
 const READ_BYTES: usize = 4 << 20;
@@ -27,7 +27,7 @@ const SHOWN_BYTES: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct Tails {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
@@ -35,13 +35,13 @@ pub(crate) struct Tails {
 }
 
 impl Tails {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            log: parts.library.log.clone(),
+            log: parts.artifacts.log.clone(),
         })
     }
 
@@ -53,8 +53,8 @@ impl Tails {
     ) -> Result<FsmOutput, Failure> {
         let group = self.hosted(fsm, deadline).await?;
         Ok(FsmOutput {
-            node: self.known.node.0,
-            lines: self.known.output.after(group, after),
+            node: self.cluster.node.0,
+            lines: self.cluster.output.after(group, after),
         })
     }
 
@@ -66,7 +66,11 @@ impl Tails {
         deadline: Instant,
     ) -> Result<LogPage, Failure> {
         let group = self.hosted(fsm, deadline).await?;
-        let status = self.inbox.status(group).await.ok_or(Why::NotHosted)?;
+        let status = self
+            .inbox
+            .status(group)
+            .await
+            .ok_or(FailureKind::NotHosted)?;
         let (first, last, log) = (status.floor.index + 1, status.raft.commit, self.log.clone());
         let indexes = (first..before.min(last + 1)).rev().take(limit);
         let entries = blocking(move || read_back(&log, group, indexes)).await;
@@ -80,8 +84,9 @@ impl Tails {
 
     async fn hosted(&self, fsm: &str, deadline: Instant) -> Result<GroupId, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
-        self.known
-            .workers.get(group)
+        self.cluster
+            .workers
+            .get(group)
             .map(|_| group)
             .ok_or_else(|| self.replicas.not_hosted(group))
     }
@@ -99,7 +104,7 @@ fn read_back(
             Err(LogError::Compacted { .. }) => continue,
             read => read?,
         };
-        entries.extend(read.iter().map(in_words));
+        entries.extend(read.iter().map(describe_entry));
         bytes += read.iter().map(|entry| entry.payload.len()).sum::<usize>();
         if bytes >= READ_BYTES {
             break;
@@ -109,8 +114,9 @@ fn read_back(
     Ok(entries)
 }
 
-fn in_words(entry: &Entry) -> LoggedEntry {
-    let shown = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]).into_owned();
+fn describe_entry(entry: &Entry) -> LoggedEntry {
+    let shown =
+        |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]).into_owned();
     let (time, content) = content(entry);
     let (text, count, commands) = match content {
         Content::Other(text) => (Some(text), 0, Vec::new()),

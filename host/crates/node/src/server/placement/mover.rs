@@ -15,11 +15,11 @@ use tracing::{debug, info};
 
 use super::report::LoadReporter;
 use crate::server::clock::Clock;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
-use crate::server::rpc::reply::Observed;
+use crate::server::rpc::reply::JsonReply;
 use crate::server::rpc::{Failure, request};
 
 /// The interval between rounds of load reports.
@@ -37,7 +37,7 @@ const TURN_PAUSE: Duration = Duration::from_millis(20);
 /// Chooses the nodes of new fsms, and proposes replica moves.
 #[derive(Debug)]
 pub(crate) struct Mover {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     reporter: Arc<LoadReporter>,
@@ -48,13 +48,13 @@ pub(crate) struct Mover {
 }
 
 impl Mover {
-    pub(crate) fn new(parts: &Parts, reporter: &Arc<LoadReporter>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, reporter: &Arc<LoadReporter>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             reporter: Arc::clone(reporter),
-            clock: parts.library.uses.clock,
+            clock: parts.artifacts.uses.clock,
             placer: Mutex::default(),
             surveyed: Notify::new(),
         })
@@ -82,14 +82,14 @@ impl Mover {
             loop {
                 sleep(SURVEY_INTERVAL).await;
                 self.reporter.measure();
-                if self.known.directory().uses(Feature::Placement) {
+                if self.cluster.directory().uses(Feature::Placement) {
                     let _not_the_leader = self.survey().await;
                 }
             }
         };
         let turns = async {
             loop {
-                let directory = self.known.workers.watch(GroupId::SYSTEM);
+                let directory = self.cluster.workers.watch(GroupId::SYSTEM);
                 let moves = self.with(|placer, directory| placer.turn(self.clock.now(), directory));
                 let directory = directory.filter(|_| moves.is_some());
                 join_all(moves.iter().flatten().map(|command| self.propose(command))).await;
@@ -116,8 +116,9 @@ impl Mover {
     /// The reports of the nodes that are connected and answer by the deadline. Any node may ask.
     pub(crate) async fn reports(&self, deadline: Instant) -> BTreeMap<NodeId, NodeReport> {
         let asked = self
-            .known
-            .nodes.serving()
+            .cluster
+            .nodes
+            .serving()
             .into_iter()
             .map(|node| async move {
                 self.peers
@@ -139,8 +140,10 @@ impl Mover {
         let deadline = Instant::now() + DIRECTORY_TIMEOUT;
         match self.replicas.directory_here(command, deadline).await {
             Ok(_) => info!(?command, "scheduled a replica move"),
-            Err(failure) => debug!(?command, %failure, "cannot record a replica move; the move will be planned \
-                 again"),
+            Err(failure) => {
+                debug!(?command, %failure, "cannot record a replica move; the move will be planned \
+                 again")
+            }
         }
     }
 
@@ -154,7 +157,7 @@ impl Mover {
                 .read_point(system, ReadMode::Index, deadline)
                 .await?;
         }
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let asked = directory
             .members
             .nodes
@@ -165,35 +168,35 @@ impl Mover {
         let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
         let (_, placer) = placer.get_or_insert_with(|| (term, Placer::default()));
         // Moves may have begun while the nodes were being asked.
-        placer.observe(self.clock.now(), &self.known.directory(), &reports);
+        placer.observe(self.clock.now(), &self.cluster.directory(), &reports);
         self.surveyed.notify_one();
         Ok(())
     }
 
     async fn report_of(&self, node: NodeId) -> Option<NodeReport> {
-        if node == self.known.node {
+        if node == self.cluster.node {
             return Some(self.reporter.report());
         }
-        ask_for_report(&self.peers, node).await
+        request_report(&self.peers, node).await
     }
 
     /// The term in which this node leads group 0.
     fn term(&self) -> Result<u64, Failure> {
         self.replicas.check_leads(GroupId::SYSTEM)?;
-        Ok(self.known.leaders.term(GroupId::SYSTEM).unwrap_or(0))
+        Ok(self.cluster.leaders.term(GroupId::SYSTEM).unwrap_or(0))
     }
 
     /// Calls this term's placer, if any. A placer from an earlier term has missed reports and is dropped.
     fn with<T>(&self, decide: impl FnOnce(&mut Placer, &DirectoryState) -> T) -> Option<T> {
         let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
         placer.take_if(|(term, _)| self.term().ok() != Some(*term));
-        Some(decide(&mut placer.as_mut()?.1, &self.known.directory()))
+        Some(decide(&mut placer.as_mut()?.1, &self.cluster.directory()))
     }
 }
 
 /// Requests a peer's load report. The peer must support the feature `placement`.
-pub(in crate::server) async fn ask_for_report(peers: &Peers, node: NodeId) -> Option<NodeReport> {
-    let asked = peers.ask(node, request::Load, Instant::now() + SURVEY_TIMEOUT);
-    let Observed(json) = asked.await.ok()?;
+pub(in crate::server) async fn request_report(peers: &Peers, node: NodeId) -> Option<NodeReport> {
+    let asked = peers.request(node, request::Load, Instant::now() + SURVEY_TIMEOUT);
+    let JsonReply(json) = asked.await.ok()?;
     serde_json::from_str(&json).ok()
 }

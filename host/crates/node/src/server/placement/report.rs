@@ -12,12 +12,12 @@ use coracle_proto::GroupId;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::server::consensus::fitness::Fitness;
-use crate::server::known::Known;
-use crate::server::known::workers::Subscriber;
-use crate::server::library::Library;
-use crate::server::library::transfers::Transfers;
-use crate::server::parts::Parts;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::transfers::Transfers;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::workers::Subscriber;
+use crate::server::components::Components;
+use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::settings::Settings;
 
 /// The number of row bytes that count as one byte of memory load, since disk space is more plentiful.
@@ -30,12 +30,12 @@ const DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct LoadReporter {
-    known: Arc<Known>,
-    fitness: Arc<Fitness>,
+    cluster: Arc<ClusterView>,
+    eligibility: Arc<LeaderEligibility>,
     settings: Arc<Settings>,
     /// Whether an operator drained the node. A stopping node also drains, but keeps its replicas.
     is_drained: AtomicBool,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     transfers: Arc<Transfers>,
     /// Measured in the background, so that a disk that hangs does not delay a report.
     free_disk: AtomicU64,
@@ -46,15 +46,15 @@ pub(crate) struct LoadReporter {
 }
 
 impl LoadReporter {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
-            fitness: Arc::clone(&parts.fitness),
+            cluster: Arc::clone(&parts.cluster),
+            eligibility: Arc::clone(&parts.eligibility),
             settings: Arc::clone(&parts.settings),
             is_drained: AtomicBool::new(false),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             transfers: Arc::clone(&parts.transfers),
-            free_disk: AtomicU64::new(free_disk(&parts.library)),
+            free_disk: AtomicU64::new(free_disk(&parts.artifacts)),
             needs: Mutex::default(),
             moving: Mutex::default(),
         })
@@ -65,7 +65,7 @@ impl LoadReporter {
     }
 
     pub(crate) fn report(&self) -> NodeReport {
-        let stuck = self.known.workers.stuck();
+        let stuck = self.cluster.workers.stuck();
         let starved = stuck
             .iter()
             .filter(|status| matches!(status.state, WorkerState::WaitingForRoom { .. }));
@@ -82,8 +82,8 @@ impl LoadReporter {
             commit_zones: self.settings.get().raft.commit_zones as usize,
             is_drained: self.is_drained.load(Ordering::Relaxed),
             is_unfit: !starved.is_empty()
-                || self.fitness.is_unwilling()
-                || !self.known.contact.is_recent(),
+                || self.eligibility.is_unwilling()
+                || !self.cluster.contact.is_recent(),
             sizes: sizes.filter(|(_, bytes)| *bytes >= LOAD_BYTES).collect(),
             stuck: stuck.iter().map(|status| status.group).collect(),
             capacity: Some(self.capacity()),
@@ -94,14 +94,14 @@ impl LoadReporter {
     }
 
     fn capacity(&self) -> Capacity {
-        let (used, limit) = self.library.plugins.engine.memory();
+        let (used, limit) = self.artifacts.plugins.engine.memory();
         Capacity {
             free: Space {
                 disk: self.free_disk.load(Ordering::Relaxed),
                 memory: limit.saturating_sub(used),
             },
             reserve: Space {
-                disk: self.library.room.low_water_bytes,
+                disk: self.artifacts.room.low_water_bytes,
                 memory: limit / MEMORY_RESERVE_PARTS,
             },
         }
@@ -109,7 +109,7 @@ impl LoadReporter {
 
     fn progress(&self) -> Vec<(GroupId, u64)> {
         let mut guard = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
-        let ((before, moving), directory) = (&mut *guard, self.known.directory());
+        let ((before, moving), directory) = (&mut *guard, self.cluster.directory());
         moving.extend(directory.fsms.changed(before));
         moving.retain(|group| {
             directory
@@ -119,16 +119,20 @@ impl LoadReporter {
         before.clone_from(&directory.fsms);
         let counters = moving.iter().filter_map(|group| {
             let (_, fsm) = directory.fsm_of(*group)?;
-            let applied = self.known.workers.get(*group).map_or(0, |status| status.applied);
+            let applied = self
+                .cluster
+                .workers
+                .get(*group)
+                .map_or(0, |status| status.applied);
             // Commands that a voter applies do not advance the move, once the voter has caught up.
-            let applied = match fsm.coming().contains(&self.known.node) {
+            let applied = match fsm.coming().contains(&self.cluster.node) {
                 true => applied,
                 false if applied < fsm.members.as_ref()?.index => applied,
                 false => 0,
             };
             Some((
                 *group,
-                applied.saturating_add(self.transfers.arrivals.bytes(*group)),
+                applied.saturating_add(self.transfers.inbound.bytes(*group)),
             ))
         });
         counters.collect()
@@ -138,8 +142,8 @@ impl LoadReporter {
     pub(super) async fn watch_disk(&self) {
         loop {
             sleep(DISK_INTERVAL).await;
-            let library = Arc::clone(&self.library);
-            if let Ok(bytes) = spawn_blocking(move || free_disk(&library)).await {
+            let artifacts = Arc::clone(&self.artifacts);
+            if let Ok(bytes) = spawn_blocking(move || free_disk(&artifacts)).await {
                 self.free_disk.store(bytes, Ordering::Relaxed);
             }
         }
@@ -148,8 +152,13 @@ impl LoadReporter {
     /// Consumes worker status updates, which would otherwise accumulate between reports.
     pub(super) fn measure(&self) {
         let mut needs = self.needs();
-        for group in self.known.workers.take_news(Subscriber::Load) {
-            match self.known.workers.get(group).map(|status| need_of(&status)) {
+        for group in self.cluster.workers.take_changed(Subscriber::Load) {
+            match self
+                .cluster
+                .workers
+                .get(group)
+                .map(|status| need_of(&status))
+            {
                 // A replica that has lost its instance still needs what it had.
                 Some(need) if need.memory == 0 && needs.contains_key(&group) => None,
                 Some(need) if !Space::SMALL_REPLICA.covers(need) => needs.insert(group, need),
@@ -176,8 +185,8 @@ pub(in crate::server) fn need_of(status: &WorkerStatus) -> Space {
 }
 
 /// Returns the free disk space. An error counts as a full disk, as it does for the log.
-fn free_disk(library: &Library) -> u64 {
-    library
+fn free_disk(artifacts: &ArtifactStore) -> u64 {
+    artifacts
         .room
         .disk
         .free_bytes()

@@ -16,12 +16,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::segments::Segment;
+use crate::server::artifacts::transfers::{SnapshotSource, Transfers};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
-use crate::server::known::Known;
-use crate::server::library::Library;
-use crate::server::library::segments::Segment;
-use crate::server::library::transfers::{SnapshotSource, Transfers};
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::request;
@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 
 /// How long a node may take to say whether it has the data.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum payload bytes and entries per segment. A single entry may exceed the byte limit.
 const SEGMENT_BYTES: usize = 1 << 20;
@@ -46,19 +46,19 @@ const MAX_SEGMENT_BYTES: usize = 128 << 20;
 /// Fetches the rollback data that this node's replicas lack, for one fsm at a time.
 #[derive(Debug)]
 pub(crate) struct RollbackCopier {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     transfers: Arc<Transfers>,
     inbox: Inbox,
 }
 
 impl RollbackCopier {
-    pub(crate) fn new(parts: &Parts) -> Self {
+    pub(crate) fn new(parts: &Components) -> Self {
         Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             transfers: Arc::clone(&parts.transfers),
             inbox: parts.inbox.clone(),
         }
@@ -68,7 +68,7 @@ impl RollbackCopier {
         let mut retries = BTreeMap::<GroupId, (Instant, Duration)>::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            let directory = self.known.directory();
+            let directory = self.cluster.directory();
             let upgrades = directory
                 .histories
                 .iter()
@@ -93,20 +93,20 @@ impl RollbackCopier {
 
     /// Whether to fetch the rollback data. A replica that has yet to apply the upgrade may produce it itself.
     fn lacks(&self, group: GroupId, upgrade: Index) -> bool {
-        applied(&self.known, group) >= upgrade
-            && self.library.kept.get(group, upgrade).is_none()
-            && !self.library.log.low_on_space()
+        applied(&self.cluster, group) >= upgrade
+            && self.artifacts.kept.get(group, upgrade).is_none()
+            && !self.artifacts.log.low_on_space()
     }
 
     async fn copy_from_any(&self, group: GroupId, upgrade: &Revision) {
         let members = self
-            .known
+            .cluster
             .directory()
             .fsm_of(group)
             .map(|(_, fsm)| fsm.present())
             .unwrap_or_default();
         for peer in &members.voters | &members.learners {
-            if peer != self.known.node
+            if peer != self.cluster.node
                 && has_rollback_data(&self.peers, peer, group, upgrade.index).await == Some(true)
             {
                 match self.copy(peer, group, upgrade).await {
@@ -122,12 +122,12 @@ impl RollbackCopier {
     async fn copy(&self, peer: NodeId, group: GroupId, revision: &Revision) -> anyhow::Result<()> {
         for plugin in [revision.from, revision.to] {
             // The peer may be leaving the cluster with the last copy.
-            self.library
+            self.artifacts
                 .plugin_file(plugin)
                 .await
                 .map_err(anyhow::Error::msg)?;
         }
-        let (kept, upgrade) = (Arc::clone(&self.library.kept), revision.index);
+        let (kept, upgrade) = (Arc::clone(&self.artifacts.kept), revision.index);
         let (files, folder) = spawn_blocking(move || kept.scratch()).await??;
         let snapshot = self
             .transfers
@@ -135,9 +135,12 @@ impl RollbackCopier {
             .await?;
         let (mut segments, mut first) = (Vec::new(), upgrade);
         // Entries that the local log still has are copied too, so that a compaction in the meantime leaves no gap.
-        let mut goal = applied(&self.known, group);
+        let mut goal = applied(&self.cluster, group);
         while first <= goal {
-            ensure!(!self.library.log.low_on_space(), "the disk is almost full");
+            ensure!(
+                !self.artifacts.log.low_on_space(),
+                "the disk is almost full"
+            );
             let wanted = Bulk::RollbackEntries {
                 group: group.0,
                 upgrade,
@@ -149,7 +152,7 @@ impl RollbackCopier {
                 .await?
                 .read_all(MAX_SEGMENT_BYTES)
                 .await?;
-            self.transfers.arrivals.of(group).add(recorded.len());
+            self.transfers.inbound.of(group).add(recorded.len());
             let path = folder.path().to_owned();
             let segment = spawn_blocking(move || {
                 let entries = recording::decode(&recorded)?;
@@ -173,12 +176,13 @@ impl RollbackCopier {
             first = segment.last + 1;
             segments.push(segment);
             let replica = self
-                .known
-                .workers.get(group)
+                .cluster
+                .workers
+                .get(group)
                 .context("the replica was removed")?;
             goal = goal.max(replica.snapshot_index);
         }
-        let (kept, inbox) = (Arc::clone(&self.library.kept), self.inbox.clone());
+        let (kept, inbox) = (Arc::clone(&self.artifacts.kept), self.inbox.clone());
         spawn_blocking(move || {
             kept.adopt(group, snapshot, segments, (&files, folder.path()), &inbox)
         })
@@ -214,22 +218,22 @@ pub(in crate::server) async fn has_rollback_data(
         return Some(false);
     }
     let answer = peers
-        .ask(
+        .request(
             node,
             request::Keeps { group, upgrade },
-            Instant::now() + ASK_TIMEOUT,
+            Instant::now() + REQUEST_TIMEOUT,
         )
         .await;
     Some(answer.ok()?.is_some())
 }
 
 /// Serves [`Bulk::RollbackState`]. Blocks on the disk.
-pub(in crate::server) fn give_state(
-    parts: &Parts,
+pub(in crate::server) fn serve_state(
+    parts: &Components,
     group: GroupId,
     upgrade: Index,
 ) -> anyhow::Result<Box<dyn BulkSource>> {
-    let kept = &parts.library.kept;
+    let kept = &parts.artifacts.kept;
     let snapshot = kept
         .get(group, upgrade)
         .context("this node has no rollback data")?;
@@ -245,16 +249,16 @@ pub(in crate::server) fn give_state(
 }
 
 /// Serves [`Bulk::RollbackEntries`] with applied entries only, because later ones may be overwritten. Blocks.
-pub(in crate::server) fn give_entries(
-    parts: &Parts,
+pub(in crate::server) fn serve_entries(
+    parts: &Components,
     group: GroupId,
     upgrade: Index,
     first: Index,
 ) -> anyhow::Result<Box<dyn BulkSource>> {
-    let kept = &parts.library.kept;
+    let kept = &parts.artifacts.kept;
     kept.get(group, upgrade)
         .context("this node has no rollback data")?;
-    let through = applied(&parts.known, group).min(first.saturating_add(SEGMENT_ENTRIES));
+    let through = applied(&parts.cluster, group).min(first.saturating_add(SEGMENT_ENTRIES));
     let entries = match first <= through {
         true => kept.entries(group, first, through, SEGMENT_BYTES)?,
         false => Vec::new(),
@@ -264,6 +268,9 @@ pub(in crate::server) fn give_entries(
     )))
 }
 
-fn applied(known: &Known, group: GroupId) -> Index {
-    known.workers.get(group).map_or(0, |status| status.applied)
+fn applied(cluster: &ClusterView, group: GroupId) -> Index {
+    cluster
+        .workers
+        .get(group)
+        .map_or(0, |status| status.applied)
 }

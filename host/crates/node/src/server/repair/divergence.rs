@@ -10,7 +10,7 @@ use std::time::Duration;
 use coracle_client::{Code, Trust, Trusted};
 use coracle_driver::Event;
 use coracle_driver::divergence::{
-    self, Comparisons, Finding, ChainVerdict, ChainReports, ChainReport, compared_nodes,
+    self, ChainReport, ChainReports, ChainVerdict, Comparisons, Finding, compared_nodes,
 };
 use coracle_driver::payload::Body;
 use coracle_driver::task::Task;
@@ -22,29 +22,29 @@ use tracing::warn;
 use self::rounds::Rounds;
 use crate::api::ApiError;
 use crate::server::clock::Clock;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::workers::Subscriber;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::known::workers::Subscriber;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The maximum number of groups per request.
-const MAX_QUESTIONS: usize = 1024;
+const MAX_CHAIN_REQUESTS: usize = 1024;
 /// How long a node may take to answer. The next round asks again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The groups and indexes to request from each node.
-type Questions = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
+type ChainRequests = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
 
 /// Detects diverged replicas and enforces the verdicts.
 #[derive(Debug)]
 pub(crate) struct Divergence {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
@@ -53,10 +53,10 @@ pub(crate) struct Divergence {
 }
 
 impl Divergence {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
@@ -76,21 +76,21 @@ impl Divergence {
             reaches.retain(|node| self.peers.reaches(*node));
             if std::mem::replace(&mut reached, reaches) != reached {
                 comparisons.peers_changed();
-                rounds.stir_all();
+                rounds.mark_all_active();
             }
-            for group in self.known.workers.take_news(Subscriber::Divergence) {
-                if self.known.leaders.is_local(group) {
-                    rounds.stir(group);
+            for group in self.cluster.workers.take_changed(Subscriber::Divergence) {
+                if self.cluster.leaders.is_local(group) {
+                    rounds.mark_active(group);
                 } else {
                     rounds.forget(group);
                     comparisons.forget(group);
                 }
             }
-            let due = rounds.hold(|group| {
-                let own = self.known.workers.get(group)?;
+            let due = rounds.next_round(|group| {
+                let own = self.cluster.workers.get(group)?;
                 comparisons.due_of(clock.now(), &own)
             });
-            for due in due.chunks(MAX_QUESTIONS) {
+            for due in due.chunks(MAX_CHAIN_REQUESTS) {
                 self.compare(&mut comparisons, clock, due.to_vec()).await;
             }
         }
@@ -102,20 +102,21 @@ impl Divergence {
         clock: Clock,
         due: Vec<(GroupId, Index)>,
     ) {
-        let with_members = self.inbox.look(|node| {
+        let with_members = self.inbox.inspect(|node| {
             let add = |(group, index)| Some((group, index, node.status(group)?.raft.configuration));
             due.into_iter().filter_map(add).collect::<Vec<_>>()
         });
         let due = with_members.await.unwrap_or_default();
-        let mut questions = Questions::new();
+        let mut requests = ChainRequests::new();
         for (group, index, configuration) in &due {
             for node in compared_nodes(configuration) {
-                questions.entry(node).or_default().push((*group, *index));
+                requests.entry(node).or_default().push((*group, *index));
             }
         }
-        let (mut answers, mut told) = (self.hear(questions).await, Vec::new());
+        let (mut answers, mut told) = (self.collect_reports(requests).await, Vec::new());
         for (group, index, configuration) in due {
-            let (Some(own), Some(said)) = (self.known.workers.get(group), answers.remove(&group)) else {
+            let (Some(own), Some(said)) = (self.cluster.workers.get(group), answers.remove(&group))
+            else {
                 continue;
             };
             if comparisons.heard(clock.now(), &own, index, &said) {
@@ -127,21 +128,21 @@ impl Divergence {
             }
             let rulings = divergence::judge(index, &configuration, &said).into_iter();
             told.extend(rulings.map(|(node, ruling)| {
-                self.bring(node, group, ruling, Instant::now() + ANSWER_TIMEOUT)
+                self.send_verdict(node, group, ruling, Instant::now() + ANSWER_TIMEOUT)
             }));
         }
         // The next round detects any undelivered verdicts.
         join_all(told).await;
     }
 
-    async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, ChainReports> {
+    async fn collect_reports(&self, requests: ChainRequests) -> BTreeMap<GroupId, ChainReports> {
         let ask = |(node, at): (NodeId, Vec<_>)| async move {
             if node == self.node {
-                return (node, self.testify(&at));
+                return (node, self.report_chains(&at));
             }
             match self
                 .peers
-                .ask(
+                .request(
                     node,
                     request::Testify { at },
                     Instant::now() + ANSWER_TIMEOUT,
@@ -153,7 +154,7 @@ impl Divergence {
                 Err(_) => (node, Vec::new()),
             }
         };
-        let reached = questions
+        let reached = requests
             .into_iter()
             .filter(|(node, _)| self.peers.reaches(*node));
         let mut answers = BTreeMap::<_, ChainReports>::new();
@@ -165,12 +166,12 @@ impl Divergence {
         answers
     }
 
-    pub(crate) fn testify(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, ChainReport)> {
+    pub(crate) fn report_chains(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, ChainReport)> {
         let say = |&(group, index)| Some((group, self.fsms.testimony(group, index)?));
-        at.iter().take(MAX_QUESTIONS).filter_map(say).collect()
+        at.iter().take(MAX_CHAIN_REQUESTS).filter_map(say).collect()
     }
 
-    async fn bring(
+    async fn send_verdict(
         &self,
         node: NodeId,
         group: GroupId,
@@ -184,24 +185,24 @@ impl Divergence {
         };
         warn!(%group, index = ruling.index, "the replicas of an fsm have diverged, and {node} {follows}");
         match node == self.node {
-            true => self.rule_here(group, ruling, deadline).await,
+            true => self.apply_verdict_here(group, ruling, deadline).await,
             false => {
                 self.peers
-                    .ask(node, request::Rule { group, ruling }, deadline)
+                    .request(node, request::Rule { group, ruling }, deadline)
                     .await
             }
         }
     }
 
     /// Passes a verdict to the local worker and waits for it to take effect.
-    pub(crate) async fn rule_here(
+    pub(crate) async fn apply_verdict_here(
         &self,
         group: GroupId,
         ruling: ChainVerdict,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        if group == GroupId::SYSTEM || self.fsms.tell(group, Task::Rule(ruling)).is_some() {
-            return Err(Why::NotHosted.into());
+        if group == GroupId::SYSTEM || self.fsms.send(group, Task::Rule(ruling)).is_some() {
+            return Err(FailureKind::NotHosted.into());
         }
         let overruled = || {
             Failure::not_applied(
@@ -211,7 +212,10 @@ impl Divergence {
         };
         let ended = || match (
             ruling.finding,
-            self.known.workers.quarantine(group).map(|quarantine| quarantine.is_outvoted()),
+            self.cluster
+                .workers
+                .quarantine(group)
+                .map(|quarantine| quarantine.is_outvoted()),
         ) {
             (Finding::Right | Finding::Reinstated, None)
             | (Finding::Outvoted(_), Some(true))
@@ -220,7 +224,11 @@ impl Divergence {
             (Finding::Outvoted(_), None) if ruling.own.is_none() => Some(Err(overruled())),
             _ => None,
         };
-        self.known.changes.wait_for(deadline, ended).await.ok_or(Why::Late)?
+        self.cluster
+            .changes
+            .wait_for(deadline, ended)
+            .await
+            .ok_or(FailureKind::Late)?
     }
 
     pub(crate) async fn trust(
@@ -250,15 +258,21 @@ impl Divergence {
             .configuration;
         let nodes = compared_nodes(&configuration).into_iter();
         let mut answers = self
-            .hear(nodes.map(|node| (node, vec![(group, 0)])).collect())
+            .collect_reports(nodes.map(|node| (node, vec![(group, 0)])).collect())
             .await;
         let said = answers.remove(&group).unwrap_or_default();
         let rulings = divergence::trust(chosen, &configuration, &said);
         let rulings =
             rulings.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
         for (before, (node, ruling)) in rulings.iter().enumerate() {
-            let brought = self.bring(*node, group, *ruling, deadline).await;
-            brought.map_err(|failure| if before > 0 { failure.in_doubt() } else { failure })?;
+            let brought = self.send_verdict(*node, group, *ruling, deadline).await;
+            brought.map_err(|failure| {
+                if before > 0 {
+                    failure.in_doubt()
+                } else {
+                    failure
+                }
+            })?;
         }
         Ok(rulings
             .iter()

@@ -12,16 +12,16 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::api::ApiError;
+use crate::server::artifacts::skip_holds::{RESUMED_HOLD, SkipHolds};
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::fsms::Fsms;
-use crate::server::known::Known;
-use crate::server::library::skip_holds::{RESUMED_HOLD, SkipHolds};
-use crate::server::library::transfers::blocking;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The timeout for a peer to confirm that it is also stalled.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Skips {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     inbox: Inbox,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
@@ -45,16 +45,16 @@ pub(crate) struct Skips {
 }
 
 impl Skips {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             fsms: Arc::clone(&parts.fsms),
-            holds: Arc::clone(&parts.library.skip_holds),
+            holds: Arc::clone(&parts.artifacts.skip_holds),
         })
     }
 
@@ -100,18 +100,18 @@ impl Skips {
         self.check_all(group, index, force, deadline).await?;
         // The local replica may have resumed while the peers were being asked.
         self.check_stands(group, index)?;
-        let skipped = self.inbox.ask(deadline, |waiter| Event::Skip {
+        let skipped = self.inbox.request(deadline, |waiter| Event::Skip {
             group,
             index,
             waiter,
         });
         let skipped = skipped.await?;
         let goes_on = || {
-            let status = self.known.workers.get(group)?;
+            let status = self.cluster.workers.get(group)?;
             (status.applied >= index).then_some(())
         };
-        let went_on = self.known.changes.wait_for(deadline, goes_on).await;
-        went_on.ok_or(Why::Unfinished)?;
+        let went_on = self.cluster.changes.wait_for(deadline, goes_on).await;
+        went_on.ok_or(FailureKind::Unfinished)?;
         Ok(skipped)
     }
 
@@ -119,10 +119,10 @@ impl Skips {
     /// replica reapplies the entries after its snapshot, and may stall on one that succeeded before.
     async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
         self.check_stands(group, index)?;
-        let inherited = self.inbox.look(move |node| node.inherited(group)).await;
-        if index <= inherited.flatten().ok_or(Why::NotHosted)? {
+        let inherited = self.inbox.inspect(move |node| node.inherited(group)).await;
+        if index <= inherited.flatten().ok_or(FailureKind::NotHosted)? {
             let nodes = vec![self.node.0];
-            return Err(Why::MayPass { index, nodes }.into());
+            return Err(FailureKind::MayPass { index, nodes }.into());
         }
         Ok(())
     }
@@ -167,13 +167,13 @@ impl Skips {
                     continue;
                 }
                 info!(%group, "the hold for a skip has ended");
-                let refused = self.fsms.tell(
+                let refused = self.fsms.send(
                     group,
                     Task::Release {
                         waiter: RESUMED_HOLD,
                     },
                 );
-                if refused.is_some() && self.known.workers.get(group).is_some() {
+                if refused.is_some() && self.cluster.workers.get(group).is_some() {
                     continue;
                 }
                 let holds = Arc::clone(&self.holds);
@@ -193,7 +193,7 @@ impl Skips {
                     && raft.last.term == raft.hard_state.term
                     && self.has_committed(group, raft.last).await
             }
-            None => self.known.workers.get(group).is_none(),
+            None => self.cluster.workers.get(group).is_none(),
         }
     }
 
@@ -205,11 +205,15 @@ impl Skips {
     }
 
     fn check_stands(&self, group: GroupId, index: Index) -> Result<(), Failure> {
-        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let status = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         let (applied, stuck) = (status.applied, status.stuck);
         match stuck == Some(index) {
             true => Ok(()),
-            false => Err(Why::NotStuck {
+            false => Err(FailureKind::NotStuck {
                 index,
                 applied,
                 stuck,
@@ -227,7 +231,9 @@ impl Skips {
     ) -> Result<(), Failure> {
         let (mut passed, mut unsure) = (Vec::new(), Vec::new());
         match self.check_stuck(group, index).await {
-            Err(failure) if matches!(failure.why, Why::MayPass { .. }) => unsure.push(self.node.0),
+            Err(failure) if matches!(failure.why, FailureKind::MayPass { .. }) => {
+                unsure.push(self.node.0)
+            }
             own => own?,
         }
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
@@ -235,12 +241,12 @@ impl Skips {
         for node in self.other_replicas(group).await? {
             let peers = Arc::clone(&self.peers);
             let is_stuck = request::IsStuck { group, index };
-            asked.spawn(async move { (node.0, peers.ask(node, is_stuck, deadline).await) });
+            asked.spawn(async move { (node.0, peers.request(node, is_stuck, deadline).await) });
         }
         for (node, answer) in asked.join_all().await {
             match answer.map_err(|failure| failure.why) {
                 Ok(()) => {}
-                Err(Why::NotStuck { applied, .. }) if applied >= index => passed.push(node),
+                Err(FailureKind::NotStuck { applied, .. }) if applied >= index => passed.push(node),
                 Err(_) => unsure.push(node),
             }
         }
@@ -248,11 +254,11 @@ impl Skips {
         unsure.sort_unstable();
         if !passed.is_empty() {
             let nodes = passed;
-            return Err(Why::Passed { index, nodes }.into());
+            return Err(FailureKind::Passed { index, nodes }.into());
         }
         if !unsure.is_empty() && !force {
             let nodes = unsure;
-            return Err(Why::MayPass { index, nodes }.into());
+            return Err(FailureKind::MayPass { index, nodes }.into());
         }
         Ok(())
     }
@@ -263,7 +269,7 @@ impl Skips {
             .inbox
             .status(group)
             .await
-            .ok_or(Why::NotHosted)?
+            .ok_or(FailureKind::NotHosted)?
             .raft
             .configuration;
         let members = configuration.members();

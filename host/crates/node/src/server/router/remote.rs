@@ -35,7 +35,7 @@ impl RemoteLeaders {
 }
 
 /// Whether the request was not applied, and another node might accept it.
-pub(super) fn is_turned_away(failure: &Failure) -> bool {
+pub(super) fn is_rejected(failure: &Failure) -> bool {
     matches!(failure.code(), Code::Unavailable | Code::NotLeader)
         && failure.outcome() == Outcome::NotApplied
         && failure.index.is_none()
@@ -56,7 +56,7 @@ pub(super) async fn search<T, F: Future<Output = Result<T, Failure>>>(
             continue;
         }
         match ask(node).await {
-            Err(failure) if is_turned_away(&failure) => {
+            Err(failure) if is_rejected(&failure) => {
                 named = failure.leader();
                 refusals.insert(node, failure);
             }
@@ -69,11 +69,16 @@ pub(super) async fn search<T, F: Future<Output = Result<T, Failure>>>(
     // A stalled follower also returns a permanent error. While an election is possible, only the leader's error may end
     // the retries.
     let leaders: Vec<_> = refusals.values().filter_map(Failure::leader).collect();
-    let leads =
-        |node: &NodeId, failure: &Failure| leaders.contains(node) && failure.code() != Code::NotLeader;
-    let (node, failure) = refusals
-        .into_iter()
-        .max_by_key(|(node, failure)| (leads(node, failure), failure.code() == Code::NotLeader, failure.is_final()))?;
+    let leads = |node: &NodeId, failure: &Failure| {
+        leaders.contains(node) && failure.code() != Code::NotLeader
+    };
+    let (node, failure) = refusals.into_iter().max_by_key(|(node, failure)| {
+        (
+            leads(node, failure),
+            failure.code() == Code::NotLeader,
+            failure.is_final(),
+        )
+    })?;
     Some((leads(&node, &failure).then_some(node), Err(failure)))
 }
 
@@ -82,20 +87,20 @@ mod tests {
     use std::future::ready;
 
     use super::*;
-    use crate::server::rpc::Why;
+    use crate::server::rpc::FailureKind;
 
     type Answer = Result<(), Failure>;
 
     fn follows(leader: Option<u64>) -> Answer {
         Err(Failure {
             leader,
-            ..Why::NotLeader.into()
+            ..FailureKind::NotLeader.into()
         })
     }
 
     fn halted() -> Answer {
         let cause = "it is halted".into();
-        Err(Why::Ended { cause }.into())
+        Err(FailureKind::Ended { cause }.into())
     }
 
     /// The directory names the nodes 0 to 2.
@@ -107,14 +112,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_leader_is_found_that_only_the_last_member_knows() {
-        let gone = Err(Why::NotHosted.into());
+        let gone = Err(FailureKind::NotHosted.into());
         let answers = [gone, follows(None), follows(Some(3)), Ok(())];
         assert_eq!(among(&answers).await, (Some(3), Ok(())));
     }
 
     #[tokio::test]
     async fn what_may_have_happened_goes_to_nobody_else() {
-        let lost: Answer = Err(Why::Stopped.into());
+        let lost: Answer = Err(FailureKind::Stopped.into());
         assert_eq!(among(&[lost.clone(), Ok(())]).await, (None, lost));
     }
 

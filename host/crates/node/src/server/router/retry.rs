@@ -2,7 +2,7 @@
 
 use coracle_client::{Code, Outcome};
 
-use crate::server::rpc::{Call, Failure, Why};
+use crate::server::rpc::{Call, Failure, FailureKind};
 
 /// Whether to retry: the failure is transient and nothing was applied, or the outcome is unknown and the call is
 /// idempotent.
@@ -24,7 +24,7 @@ pub(super) fn may_retry(call: &Call, failure: &Failure) -> bool {
 pub(super) fn no_leader(last: Option<Failure>) -> Failure {
     match last {
         Some(failure) if failure.code() != Code::NotLeader => failure,
-        _ => Why::NoLeader.into(),
+        _ => FailureKind::NoLeader.into(),
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
             group: GroupId(1),
             lease: false,
         });
-        for why in [Why::NotLeader, Why::NoLeader] {
+        for why in [FailureKind::NotLeader, FailureKind::NoLeader] {
             let failure = received(postcard::to_allocvec(&why).unwrap(), why.code());
 
             assert_eq!((&failure.why, failure.leader), (&why, Some(2)));
@@ -86,9 +86,9 @@ mod tests {
 
     #[test]
     fn reasons_within_reasons_without_end_are_no_danger() {
-        let call = Why::CannotStage {
+        let call = FailureKind::CannotStage {
             node: 0,
-            why: Box::new(Why::Busy),
+            why: Box::new(FailureKind::Busy),
         };
         let variant = postcard::to_allocvec(&call).unwrap()[0];
         let nested: Vec<u8> = [variant, 0].repeat(4 << 20);

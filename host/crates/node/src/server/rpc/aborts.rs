@@ -5,7 +5,7 @@ use coracle_contract::Explanation;
 use coracle_driver::operations::{AbortReason, Obstacle};
 use coracle_driver::task::Step;
 
-use super::{Failure, Why};
+use super::{Failure, FailureKind};
 
 /// The maximum encoded size of a failure stored in the directory.
 const MAX_DETAIL_BYTES: usize = 16 << 10;
@@ -41,7 +41,9 @@ impl From<&Failure> for Obstacle {
 impl From<&AbortReason> for Failure {
     fn from(reason: &AbortReason) -> Self {
         let code = match reason {
-            AbortReason::Directory(refusal) => return Why::Directory(refusal.clone()).into(),
+            AbortReason::Directory(refusal) => {
+                return FailureKind::Directory(refusal.clone()).into();
+            }
             AbortReason::Cancelled | AbortReason::Overridden { .. } => Code::Conflict,
             AbortReason::Expired { .. } => Code::Unavailable,
             AbortReason::Refused { obstacle, .. } => match obstacle {
@@ -50,7 +52,7 @@ impl From<&AbortReason> for Failure {
                     Err(_) => Code::RestoreFailed,
                 },
                 Obstacle::NotFresh => {
-                    return Why::HostEntry {
+                    return FailureKind::HostEntry {
                         step: Step::Begin,
                         class: None,
                         message: Vec::new(),

@@ -84,12 +84,12 @@ impl LinkedLengths {
 
 /// Identifies a fetched snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Given {
+pub(crate) struct FetchedSnapshot {
     last: (u64, u64),
     pub(crate) digest: Digest,
 }
 
-impl Given {
+impl FetchedSnapshot {
     pub(crate) fn new(last: LogId, digest: Digest) -> Self {
         Self {
             last: (last.term, last.index),
@@ -232,22 +232,22 @@ mod tests {
         };
         coracle_golden::check(
             "../../golden/bulk-description.v1.hex",
-            &[("snapshot", Given::new(last, digest))],
+            &[("snapshot", FetchedSnapshot::new(last, digest))],
             |given| given.encode().into(),
-            |bytes| Given::decode(bytes).expect("decodes"),
+            |bytes| FetchedSnapshot::decode(bytes).expect("decodes"),
         );
     }
 
     #[test]
     fn lengths_follow_a_description_without_changing_how_it_is_read() {
-        let given = Given::new(LogId { term: 2, index: 9 }, Digest([7; 32]));
+        let given = FetchedSnapshot::new(LogId { term: 2, index: 9 }, Digest([7; 32]));
         let (plain, lengths) = (given.encode(), LinkedLengths(vec![5, 300]));
         let longer = lengths.append_to(plain.clone());
         assert_eq!(longer, [&plain[..], &[1, 2, 5, 0xac, 2]].concat());
-        assert_eq!(Given::decode(&longer), Ok(given));
-        assert_eq!(LinkedLengths::behind::<Given>(&longer), lengths);
+        assert_eq!(FetchedSnapshot::decode(&longer), Ok(given));
+        assert_eq!(LinkedLengths::behind::<FetchedSnapshot>(&longer), lengths);
         for tail in [&[][..], &[1, 2, 5], &[2, 1, 5]] {
-            let read = LinkedLengths::behind::<Given>(&[&plain[..], tail].concat());
+            let read = LinkedLengths::behind::<FetchedSnapshot>(&[&plain[..], tail].concat());
             assert_eq!(read, LinkedLengths::default());
         }
         let most = LinkedLengths(vec![u64::MAX; MAX_LINKED_LENGTHS]).append_to(plain);

@@ -4,7 +4,7 @@
 use coracle_client::{Code, Outcome};
 
 use super::reply::{CallReply, RunReply};
-use super::{Call, Failure, Why};
+use super::{Call, Failure, FailureKind};
 
 /// The reply to an applied change. The router wraps the reply to any request that is not a
 /// [`Question`](super::request::Question).
@@ -45,7 +45,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Records a failed attempt before a retry.
-    pub(crate) fn note(&mut self, failure: &Failure) {
+    pub(crate) fn record_failure(&mut self, failure: &Failure) {
         if !self.call.is_read() && failure.outcome() == Outcome::Unknown {
             self.doubt.get_or_insert_with(|| failure.clone());
         }
@@ -86,7 +86,7 @@ impl<'a> Attempts<'a> {
             return last;
         }
         let (first, last) = (Box::new(doubt.why), Box::new(last.why));
-        let why = Why::Again { first, last };
+        let why = FailureKind::Again { first, last };
         Failure { why, ..doubt }
     }
 }
@@ -97,7 +97,7 @@ fn is_remembered(failure: &Failure) -> bool {
         failure.code(),
         Code::Suspended | Code::OutOfOrder | Code::SessionEnded | Code::Unavailable
     );
-    !may_differ && !matches!(failure.why, Why::Directory(_))
+    !may_differ && !matches!(failure.why, FailureKind::Directory(_))
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
 
     fn in_doubt(call: &Call) -> Attempts<'_> {
         let mut attempts = Attempts::of(call);
-        attempts.note(&Why::Stopped.into());
+        attempts.record_failure(&FailureKind::Stopped.into());
         attempts
     }
 
@@ -122,7 +122,7 @@ mod tests {
         request::Directory { command }.into()
     }
 
-    fn logged(why: Why) -> Failure {
+    fn logged(why: FailureKind) -> Failure {
         let index = Some(7);
         Failure {
             index,
@@ -132,26 +132,31 @@ mod tests {
 
     fn trapped() -> Failure {
         let class = FailureClass::Trap;
-        logged(Why::Failed { class })
+        logged(FailureKind::Failed { class })
     }
 
     #[test]
     fn a_try_that_did_nothing_does_not_vouch_for_one_of_which_nobody_knows() {
         let (call, cause) = (change(), "the fsm is retired".to_owned());
-        let refused = logged(Why::Directory(Refusal::Leaving { node: 2 }));
-        let others = [Why::NoLeader, Why::Busy, Why::Ended { cause }].map(Failure::from);
+        let refused = logged(FailureKind::Directory(Refusal::Leaving { node: 2 }));
+        let others = [
+            FailureKind::NoLeader,
+            FailureKind::Busy,
+            FailureKind::Ended { cause },
+        ]
+        .map(Failure::from);
         for last in others.into_iter().chain([refused]) {
             assert_eq!(Attempts::of(&call).failed(last.clone()), last);
             let told = in_doubt(&call).failed(last.clone());
             assert_eq!(told.outcome(), Outcome::Unknown);
-            let (first, last) = (Box::new(Why::Stopped), Box::new(last.why));
-            assert_eq!(told.why, Why::Again { first, last });
+            let (first, last) = (Box::new(FailureKind::Stopped), Box::new(last.why));
+            assert_eq!(told.why, FailureKind::Again { first, last });
         }
     }
 
     #[test]
     fn what_the_log_says_of_a_key_holds_for_every_try() {
-        for last in [trapped(), Why::KeyReused.into()] {
+        for last in [trapped(), FailureKind::KeyReused.into()] {
             assert_eq!(in_doubt(&change()).failed(last.clone()), last);
         }
     }
@@ -170,8 +175,10 @@ mod tests {
             caller: None,
             bodies: vec![Bytes::new(); 3].into(),
         });
-        let failed = [trapped(), logged(Why::SessionEnded)];
-        let each = failed.map(|failure| RunReply::Failed(Box::new(failure), None)).into();
+        let failed = [trapped(), logged(FailureKind::SessionEnded)];
+        let each = failed
+            .map(|failure| RunReply::Failed(Box::new(failure), None))
+            .into();
         let withheld = false;
         let told = in_doubt(&call).answered(CallReply::Run { each, withheld });
         let CallReply::Run { each, withheld } = told else {
@@ -188,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_fails_behind_a_change_keeps_its_code_and_is_in_doubt() {
-        let behind = |index| async move { Err::<(), _>(Why::Behind { index }.into()) };
+        let behind = |index| async move { Err::<(), _>(FailureKind::Behind { index }.into()) };
         let told = Done::new(7).then(behind).await.unwrap_err();
         assert_eq!(told.code(), Code::Unavailable);
         assert_eq!(told.outcome(), Outcome::Unknown);

@@ -7,7 +7,7 @@ use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, printable};
 use coracle_driver::directory::{Quota, Refusal};
 use coracle_driver::operations::OperationRefusal;
 use coracle_driver::shares::Throttled;
-use coracle_driver::task::{UnknownReason, Step};
+use coracle_driver::task::{Step, UnknownReason};
 use coracle_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ use crate::api::ApiError;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Told", from = "Told")]
 pub(crate) struct Failure {
-    pub(crate) why: Why,
+    pub(crate) why: FailureKind,
     /// The leader, if relevant and known.
     pub(crate) leader: Option<u64>,
     /// The index of the entry, if one was applied.
@@ -31,7 +31,7 @@ pub(crate) struct Failure {
 
 /// The wire form of a failure. An older node that cannot decode the reason uses the code and the message.
 #[derive(Serialize, Deserialize)]
-struct Told {
+struct WireFailure {
     #[serde(with = "serde_bytes")]
     why: Vec<u8>,
     code: Code,
@@ -41,13 +41,13 @@ struct Told {
     replayed: bool,
 }
 
-impl From<Failure> for Told {
+impl From<Failure> for WireFailure {
     fn from(failure: Failure) -> Self {
         let why = postcard::to_allocvec(&failure.why);
         Self {
             why: why.expect("owned values always encode"),
             code: match failure.why {
-                Why::InDoubt { .. } => Code::OutcomeUnknown,
+                FailureKind::InDoubt { .. } => Code::OutcomeUnknown,
                 _ => failure.code(),
             },
             words: failure.to_string(),
@@ -58,11 +58,11 @@ impl From<Failure> for Told {
     }
 }
 
-impl From<Told> for Failure {
-    fn from(told: Told) -> Self {
-        let Told { code, words, .. } = told;
+impl From<WireFailure> for Failure {
+    fn from(told: WireFailure) -> Self {
+        let WireFailure { code, words, .. } = told;
         Self {
-            why: postcard::from_bytes(&told.why).unwrap_or(Why::Other { code, words }),
+            why: postcard::from_bytes(&told.why).unwrap_or(FailureKind::Other { code, words }),
             leader: told.leader,
             index: told.index,
             replayed: told.replayed,
@@ -74,24 +74,27 @@ impl From<Told> for Failure {
 /// Encodes a nested reason as its code and message. With a recursive encoding, a peer could overflow the decoder's
 /// stack.
 mod inner {
-    use super::{Deserialize, Serialize, Why};
+    use super::{Deserialize, FailureKind, Serialize};
 
-    pub(crate) fn serialize<S: serde::Serializer>(why: &Why, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: serde::Serializer>(
+        why: &FailureKind,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
         (why.code(), why.to_string()).serialize(to)
     }
 
-    pub(crate) fn deserialize<'de, D>(from: D) -> Result<Box<Why>, D::Error>
+    pub(crate) fn deserialize<'de, D>(from: D) -> Result<Box<FailureKind>, D::Error>
     where
         D: serde::Deserializer<'de>,
     {
         let (code, words) = Deserialize::deserialize(from)?;
-        Ok(Box::new(Why::Other { code, words }))
+        Ok(Box::new(FailureKind::Other { code, words }))
     }
 }
 
 /// What went wrong. New variants are added at the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub(crate) enum Why {
+pub(crate) enum FailureKind {
     #[error("this node does not lead the group")]
     NotLeader,
     #[error("no leader: a majority of the nodes must be up and able to reach each other")]
@@ -121,7 +124,7 @@ pub(crate) enum Why {
         #[serde(with = "serde_bytes")]
         reply: Vec<u8>,
     },
-    #[error("the call into the state machine failed: {}; it has no effect", how(*.class))]
+    #[error("the call into the state machine failed: {}; it has no effect", describe_class(*.class))]
     Failed { class: FailureClass },
     #[error("{}; everything is as before", host_entry(*.step, *.class, .message))]
     HostEntry {
@@ -149,7 +152,7 @@ pub(crate) enum Why {
     Behind { index: Index },
     #[error("this node applied up to {applied} and no further: {cause}")]
     Stuck { applied: Index, cause: String },
-    #[error("this replica's state is {}, but at most {most} ms are allowed{}", old(*.age), because(.why))]
+    #[error("this replica's state is {}, but at most {most} ms are allowed{}", describe_age(*.age), cause_suffix(.why))]
     TooStale {
         /// The age of the state, in milliseconds.
         age: Option<u64>,
@@ -185,10 +188,10 @@ pub(crate) enum Why {
 
     #[error("there is no fsm {name}; see `coracle fsm list`")]
     NoFsm { name: String },
-    #[error("this node has no snapshot of {fsm}{}: `coracle snapshot take {fsm}`", at(*.index))]
+    #[error("this node has no snapshot of {fsm}{}: `coracle snapshot take {fsm}`", index_suffix(*.index))]
     NoSnapshot { fsm: String, index: Option<Index> },
     #[error("{what} is not here and could not be fetched: {}", list(.tried))]
-    NotFetched {
+    FetchError {
         what: String,
         tried: Vec<String>,
         /// Every node was asked and does not have it.
@@ -225,7 +228,9 @@ pub(crate) enum Why {
          `coracle leader transfer` to move leadership to this node"
     )]
     NotElected,
-    #[error("this node is the leader, so it cannot forget the leader; see `coracle leader step-down`")]
+    #[error(
+        "this node is the leader, so it cannot forget the leader; see `coracle leader step-down`"
+    )]
     Leads,
 
     #[error("plugin {plugin} is not known: upload it first")]
@@ -273,7 +278,7 @@ pub(crate) enum Why {
 
     #[error("an operator had it skipped, because the fsm stood still at it; it has no effect")]
     Skipped,
-    #[error("cannot skip entry {index}: {}", stands(*.applied, *.stuck))]
+    #[error("cannot skip entry {index}: {}", describe_position(*.applied, *.stuck))]
     NotStuck {
         index: Index,
         applied: Index,
@@ -339,7 +344,7 @@ pub(crate) enum Why {
     UpgradePending { id: Index },
 }
 
-impl Why {
+impl FailureKind {
     pub(crate) fn code(&self) -> Code {
         match self {
             Self::NotLeader => Code::NotLeader,
@@ -389,7 +394,7 @@ impl Why {
             | Self::NoAddress { .. }
             | Self::NameLikeId { .. }
             | Self::BadTtl { .. } => Code::BadRequest,
-            Self::NotFetched { nowhere: true, .. } => Code::NotFound,
+            Self::FetchError { nowhere: true, .. } => Code::NotFound,
             Self::CannotStage { why, .. } | Self::InDoubt { why } => why.code(),
             Self::Imports { .. } => Code::InvalidPlugin,
             Self::NoTarget
@@ -410,7 +415,7 @@ impl Why {
             | Self::Elsewhere { .. }
             | Self::Behind { .. }
             | Self::Stuck { .. }
-            | Self::NotFetched { .. }
+            | Self::FetchError { .. }
             | Self::NoMajority { .. }
             | Self::NotTakenOver => Code::Unavailable,
             Self::Other { code, .. } => *code,
@@ -488,7 +493,7 @@ impl Failure {
     /// Creates a failure with a free-form message for a request that was not and will not be applied.
     pub(crate) fn not_applied(code: Code, words: impl Into<String>) -> Self {
         let words = words.into();
-        Why::Other { code, words }.into()
+        FailureKind::Other { code, words }.into()
     }
 
     /// Creates the failure for a leader that is out of disk space.
@@ -511,7 +516,7 @@ impl Failure {
             return self;
         }
         let why = Box::new(self.why);
-        let why = Why::InDoubt { why };
+        let why = FailureKind::InDoubt { why };
         Self { why, ..self }
     }
 
@@ -522,7 +527,7 @@ impl Failure {
     /// Returns whether the request was applied.
     pub(crate) fn outcome(&self) -> Outcome {
         match self.code() {
-            _ if matches!(self.why, Why::InDoubt { .. }) => Outcome::Unknown,
+            _ if matches!(self.why, FailureKind::InDoubt { .. }) => Outcome::Unknown,
             Code::Refused => Outcome::Applied,
             Code::Timeout | Code::OutcomeUnknown => Outcome::Unknown,
             _ => Outcome::NotApplied,
@@ -533,7 +538,7 @@ impl Failure {
     pub(crate) fn is_final(&self) -> bool {
         matches!(
             self.why,
-            Why::Ended { .. } | Why::Stuck { .. } | Why::InDoubt { .. }
+            FailureKind::Ended { .. } | FailureKind::Stuck { .. } | FailureKind::InDoubt { .. }
         )
     }
 
@@ -545,7 +550,7 @@ impl Failure {
     /// Converts to a client error, with a hint on how to raise any limit of `fsm` that was exceeded.
     pub(crate) fn of(self, fsm: &str, hints: &Hints) -> ApiError {
         let remedy = match self.why {
-            Why::TooLarge { bytes, limit } => {
+            FailureKind::TooLarge { bytes, limit } => {
                 let hit = HitLimit {
                     name: "command_bytes".into(),
                     value: limit,
@@ -553,7 +558,7 @@ impl Failure {
                 };
                 Some(hints.for_hit(fsm, &hit))
             }
-            Why::NotStarted { .. } => Some(hints.for_start()),
+            FailureKind::NotStarted { .. } => Some(hints.for_start()),
             _ => self.limit().map(|limit| hints.for_hit(fsm, limit)),
         };
         let error = ApiError::from(self);
@@ -569,8 +574,8 @@ impl Failure {
     }
 }
 
-impl From<Why> for Failure {
-    fn from(why: Why) -> Self {
+impl From<FailureKind> for Failure {
+    fn from(why: FailureKind) -> Self {
         Self {
             why,
             leader: None,
@@ -583,7 +588,7 @@ impl From<Why> for Failure {
 
 impl From<Throttled> for Failure {
     fn from(throttled: Throttled) -> Self {
-        Self::from(Why::Throttled {
+        Self::from(FailureKind::Throttled {
             tenant: throttled.tenant,
             quota: throttled.quota,
             used: throttled.average,
@@ -620,20 +625,22 @@ impl From<Failure> for ApiError {
             None => error,
         };
         match failure.why {
-            Why::Refused { reply } => error.with_reply(reply),
-            Why::NotYet { topic } => error
+            FailureKind::Refused { reply } => error.with_reply(reply),
+            FailureKind::NotYet { topic } => error
                 .with_reply(topic.into())
                 .with_exact_code(exact_code::NOT_YET),
-            Why::BadCall { .. } => error.with_exact_code(exact_code::BAD_CALL),
-            Why::NoMethods => error.with_exact_code(exact_code::NO_METHODS),
-            Why::UpgradePending { id } => error
+            FailureKind::BadCall { .. } => error.with_exact_code(exact_code::BAD_CALL),
+            FailureKind::NoMethods => error.with_exact_code(exact_code::NO_METHODS),
+            FailureKind::UpgradePending { id } => error
                 .with_index(id)
                 .with_exact_code(exact_code::UPGRADE_PENDING),
-            Why::Reset => error.with_exact_code(exact_code::RESET),
-            Why::Compacted => error.with_exact_code(exact_code::COMPACTED),
-            Why::HostEntry { message, .. } if !message.is_empty() => error.with_reply(message),
-            Why::Imports { imports } => error.with_details(imports),
-            Why::Throttled { wait, .. } => error.with_retry_after(wait),
+            FailureKind::Reset => error.with_exact_code(exact_code::RESET),
+            FailureKind::Compacted => error.with_exact_code(exact_code::COMPACTED),
+            FailureKind::HostEntry { message, .. } if !message.is_empty() => {
+                error.with_reply(message)
+            }
+            FailureKind::Imports { imports } => error.with_details(imports),
+            FailureKind::Throttled { wait, .. } => error.with_retry_after(wait),
             _ => error,
         }
     }
@@ -646,7 +653,7 @@ fn refused(reply: &[u8]) -> String {
     }
 }
 
-fn how(class: FailureClass) -> &'static str {
+fn describe_class(class: FailureClass) -> &'static str {
     match class {
         FailureClass::Trap => "it trapped",
         FailureClass::Fuel => "it ran out of fuel",
@@ -660,7 +667,7 @@ fn how(class: FailureClass) -> &'static str {
     }
 }
 
-fn stands(applied: Index, stuck: Option<Index>) -> String {
+fn describe_position(applied: Index, stuck: Option<Index>) -> String {
     match stuck {
         Some(stuck) => format!("the fsm is stuck at entry {stuck}"),
         None => format!(
@@ -683,7 +690,7 @@ fn host_entry(step: Step, class: Option<FailureClass>, message: &[u8]) -> String
         }
         // A failed conversion names its table and key.
         (Step::Restore, Some(_)) if !message.is_empty() => printable(&String::from_utf8_lossy(message)).into_owned(),
-        (step, Some(class)) => format!("`{step}` of {plugin} failed: {}", how(class)),
+        (step, Some(class)) => format!("`{step}` of {plugin} failed: {}", describe_class(class)),
         (step, None) => {
             let message = String::from_utf8_lossy(message);
             // The SDKs report each problem with a state on its own line.
@@ -706,15 +713,15 @@ fn list(reasons: &[String]) -> String {
     }
 }
 
-fn at(index: Option<Index>) -> String {
+fn index_suffix(index: Option<Index>) -> String {
     index.map_or_else(String::new, |index| format!(" at {index}"))
 }
 
-fn old(age: Option<u64>) -> String {
+fn describe_age(age: Option<u64>) -> String {
     age.map_or_else(|| "of unknown age".into(), |age| format!("{age} ms old"))
 }
 
-fn because(why: &Option<Box<Why>>) -> String {
+fn cause_suffix(why: &Option<Box<FailureKind>>) -> String {
     let why = why.as_ref();
     why.map_or_else(String::new, |why| {
         format!("; the request to the leader failed: {why}")

@@ -41,7 +41,7 @@ pub(crate) struct Hints {
 impl Hints {
     /// Returns the hint for a call that exceeded a limit.
     pub(crate) fn for_hit(&self, fsm: &str, hit: &HitLimit) -> String {
-        let (name, most) = (hit.name.as_str(), self.most(&hit.name));
+        let (name, most) = (hit.name.as_str(), self.ceiling(&hit.name));
         match (name, hit.needed) {
             // For most other limits, `needed` is only what the call had requested so far.
             ("command_bytes" | "timer_bytes", Some(needed)) => {
@@ -57,11 +57,11 @@ impl Hints {
                 let reply = self.ceilings.reply_bytes;
                 let output = most.min(reply.saturating_mul(REPLIES_PER_OUTPUT));
                 match hit.value < output {
-                    true => the_most(fsm, &[(name, output), ("reply_bytes", reply)]),
+                    true => maximum_hint(fsm, &[(name, output), ("reply_bytes", reply)]),
                     false => self.at_ceiling("reply_bytes"),
                 }
             }
-            _ => the_most(fsm, &[(name, most)]),
+            _ => maximum_hint(fsm, &[(name, most)]),
         }
     }
 
@@ -73,7 +73,7 @@ impl Hints {
     ) -> String {
         let (mut raised, mut hints) = (Vec::new(), Vec::new());
         for (name, needed, value) in needs {
-            let most = self.most(name);
+            let most = self.ceiling(name);
             match needed > most || value >= most {
                 true => hints.push(self.at_ceiling(name)),
                 false => raised.push((name, rounded(needed.saturating_mul(2)).min(most))),
@@ -88,7 +88,7 @@ impl Hints {
     /// The hint for a machine that has not started.
     pub(crate) fn for_start(&self) -> String {
         let [fuel, memory, tables] = ["start_fuel", "memory_bytes", "table_elements"]
-            .map(|name| format!("`--limit {name}={}`", self.most(name)));
+            .map(|name| format!("`--limit {name}={}`", self.ceiling(name)));
         format!(
             "if the plugin exceeded a limit, pass this cluster's maximum to `coracle fsm create` with {fuel}, \
              {memory} or {tables}"
@@ -96,7 +96,7 @@ impl Hints {
     }
 
     fn at_ceiling(&self, name: &str) -> String {
-        let (most, highest, name) = (self.most(name), highest(name), Limits::public_name(name));
+        let (most, highest, name) = (self.ceiling(name), highest(name), Limits::public_name(name));
         match most < highest {
             true => format!(
                 "this cluster allows no `{name}` above {most}: reduce the plugin's usage, or raise \
@@ -108,12 +108,12 @@ impl Hints {
         }
     }
 
-    fn most(&self, name: &str) -> u64 {
+    fn ceiling(&self, name: &str) -> u64 {
         HitLimit::new(&self.ceilings, name, None).value
     }
 }
 
-fn the_most(fsm: &str, limits: &[(&str, u64)]) -> String {
+fn maximum_hint(fsm: &str, limits: &[(&str, u64)]) -> String {
     format!(
         "raise the limit to this cluster's maximum with {}",
         command(fsm, limits)

@@ -13,7 +13,7 @@ use coracle_proto::{GroupId, Index, LogId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::join::wire::Admission;
-use crate::server::rpc::{Failure, Hidden, Why};
+use crate::server::rpc::{Failure, FailureKind, Redacted};
 
 /// The reply to a [`Request`](super::Request).
 pub(crate) trait Reply: Sized {
@@ -36,7 +36,7 @@ macro_rules! replies {
             fn from_wire(reply: CallReply) -> Result<Self, Failure> {
                 match reply {
                     $(CallReply::$($wire)* => Ok($($value)*),)+
-                    _ => Err(Why::Nonsense.into()),
+                    _ => Err(FailureKind::Nonsense.into()),
                 }
             }
         }
@@ -45,27 +45,27 @@ macro_rules! replies {
 
 replies! {
     Applied: [Self { index, term, reply, replayed }] = [Applied { index, term, reply, replayed }];
-    Ran: [Self { each, withheld }] = [Run { each, withheld }];
+    RunOutcomes: [Self { each, withheld }] = [Run { each, withheld }];
     Queried: [Self { index, reply }] = [Queried { index, reply }];
     Index: [index] = [At { index }];
     Option<Index>: [Some(index)] = [At { index }], [None] = [Done];
-    Entered: [Self { index, unsaved: None }] = [At { index }],
+    AppliedEntry: [Self { index, unsaved: None }] = [At { index }],
         [Self { index, unsaved: Some(unsaved) }] = [Repeated { index, unsaved }];
     GroupId: [Self(group)] = [Group { group }];
     NodeId: [Self(node)] = [Leader { node }];
     MemberChanged: [Self { index, before, after }] = [Member { index, before, after }];
     Admission: [admission] = [Admitted(admission)];
-    Hidden: [key] = [AuthorityKey(key)];
+    Redacted: [key] = [AuthorityKey(key)];
     Unwilling: [Self(on)] = [Draining { on }];
     Certificate: [Self(pem)] = [Certificate { pem }];
     Identity: [identity] = [Identity(identity)];
     Staged: [Self { stage, seconds }] = [Staging { stage, seconds }];
     Vec<(GroupId, ChainReport)>: [said] = [Testimonies(said)];
     TimeResponse: [told] = [Clock(told)];
-    WasHeld: [Self(was_held)] = [Accepted { was_held }];
+    HadClockJump: [Self(was_held)] = [Accepted { was_held }];
     TimeIfAhead: [Self(time)] = [Ahead { time }];
     HealthJson: [Self(json)] = [Health { json }];
-    Observed: [Self(json)] = [Health { json }];
+    JsonReply: [Self(json)] = [Health { json }];
     Created: [Self(each)] = [Created(each)];
     LinkResponse: [reply] = [Parcel(reply)];
     Page: [page] = [Events(page)];
@@ -105,7 +105,7 @@ pub(crate) struct Applied {
 
 /// The outcomes of a prefix of a run's commands.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct RunOutcomes {
     pub(crate) each: Vec<RunReply>,
     pub(crate) withheld: bool,
 }
@@ -119,7 +119,7 @@ pub(crate) struct Queried {
 
 /// An entry of the host was applied at `index`.
 #[derive(Debug)]
-pub(crate) struct Entered {
+pub(crate) struct AppliedEntry {
     pub(crate) index: Index,
     /// For an upgrade that replayed recent commands: why the old plugin's state could not be saved.
     pub(crate) unsaved: Option<Box<Explanation>>,
@@ -147,7 +147,9 @@ pub(crate) struct Created(pub(crate) Vec<Result<GroupId, Failure>>);
 impl Created {
     /// The outcome of a request with one name.
     pub(crate) fn only(mut self) -> Result<GroupId, Failure> {
-        self.0.pop().unwrap_or_else(|| Err(Why::Nonsense.into()))
+        self.0
+            .pop()
+            .unwrap_or_else(|| Err(FailureKind::Nonsense.into()))
     }
 }
 
@@ -161,7 +163,7 @@ pub(crate) struct Certificate(pub(crate) String);
 
 /// Whether a node had an unconfirmed clock jump.
 #[derive(Debug)]
-pub(crate) struct WasHeld(pub(crate) bool);
+pub(crate) struct HadClockJump(pub(crate) bool);
 
 /// The time of a group, if it was far ahead.
 #[derive(Debug)]
@@ -173,7 +175,7 @@ pub(crate) struct HealthJson(pub(crate) String);
 
 /// A node's diagnostics, encoded as JSON.
 #[derive(Debug)]
-pub(crate) struct Observed(pub(crate) String);
+pub(crate) struct JsonReply(pub(crate) String);
 
 /// The methods of an fsm as JSON, and its timers.
 #[derive(Debug)]
@@ -224,7 +226,7 @@ pub(crate) enum CallReply {
     /// A new node was admitted.
     Admitted(Admission),
     /// The key of the cluster's authority.
-    AuthorityKey(Hidden),
+    AuthorityKey(Redacted),
     /// Success without a value.
     Done,
     /// Whether the node declines leadership.
@@ -309,7 +311,7 @@ impl RunReply {
             other => {
                 let mut failure = from_answer(other)
                     .err()
-                    .unwrap_or_else(|| Why::Nonsense.into());
+                    .unwrap_or_else(|| FailureKind::Nonsense.into());
                 // The index tells the client that the command was processed.
                 failure.index.get_or_insert(entry);
                 let detail = failure.detail.take();
@@ -343,20 +345,20 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
                         None => CallReply::At { index },
                     });
                 }
-                Outcome::Refused(reply) => Why::Refused { reply },
-                Outcome::Failed(class) => Why::Failed { class },
-                Outcome::Skipped => Why::Skipped,
-                Outcome::NotYet(topic) => Why::NotYet {
+                Outcome::Refused(reply) => FailureKind::Refused { reply },
+                Outcome::Failed(class) => FailureKind::Failed { class },
+                Outcome::Skipped => FailureKind::Skipped,
+                Outcome::NotYet(topic) => FailureKind::NotYet {
                     topic: String::from_utf8_lossy(&topic).into_owned(),
                 },
-                Outcome::BadCall(words) => Why::BadCall {
+                Outcome::BadCall(words) => FailureKind::BadCall {
                     words: String::from_utf8_lossy(&words).into_owned(),
                 },
                 Outcome::HostEntryFailed {
                     step,
                     class,
                     message,
-                } => Why::HostEntry {
+                } => FailureKind::HostEntry {
                     step,
                     class,
                     message,
@@ -380,47 +382,47 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
                 .collect(),
             withheld,
         }),
-        Answer::Forgotten { .. } => Err(Why::Nonsense.into()),
+        Answer::Forgotten { .. } => Err(FailureKind::Nonsense.into()),
         Answer::ReadAt { index } | Answer::Changed { index } => Ok(CallReply::At { index }),
         Answer::Transferred { leader } => Ok(CallReply::Leader {
             node: leader.node.0,
         }),
         Answer::NotApplied(NotApplied::NotLeader { leader }) => Err(Failure {
             leader: leader.map(|replica| replica.node.0),
-            ..Why::NotLeader.into()
+            ..FailureKind::NotLeader.into()
         }),
         Answer::NotApplied(why) => Err(not_applied(why).into()),
-        Answer::Unknown { reason } => Err(Why::Unknown(reason).into()),
+        Answer::Unknown { reason } => Err(FailureKind::Unknown(reason).into()),
     }
 }
 
-fn not_applied(why: NotApplied) -> Why {
+fn not_applied(why: NotApplied) -> FailureKind {
     match why {
-        NotApplied::NotLeader { .. } => Why::NotLeader,
-        NotApplied::Busy => Why::Busy,
-        NotApplied::Uncommitted => Why::Uncommitted,
-        NotApplied::Transferring => Why::Transferring,
-        NotApplied::Change(refusal) => Why::Other {
+        NotApplied::NotLeader { .. } => FailureKind::NotLeader,
+        NotApplied::Busy => FailureKind::Busy,
+        NotApplied::Uncommitted => FailureKind::Uncommitted,
+        NotApplied::Transferring => FailureKind::Transferring,
+        NotApplied::Change(refusal) => FailureKind::Other {
             code: Code::Conflict,
             words: refusal.to_string(),
         },
-        NotApplied::NoTarget => Why::NoTarget,
-        NotApplied::TransferTimedOut => Why::NotTakenOver,
-        NotApplied::Suspended { reason } => Why::Suspended { cause: reason },
-        NotApplied::DiskFull => Why::DiskFull,
-        NotApplied::Starved { reason } => Why::Starved { cause: reason },
-        NotApplied::Overwritten => Why::Overwritten,
-        NotApplied::NoGroup => Why::NotHosted,
-        NotApplied::OutOfOrder => Why::OutOfOrder,
-        NotApplied::SessionEnded => Why::SessionEnded,
-        NotApplied::KeyReused => Why::KeyReused,
+        NotApplied::NoTarget => FailureKind::NoTarget,
+        NotApplied::TransferTimedOut => FailureKind::NotTakenOver,
+        NotApplied::Suspended { reason } => FailureKind::Suspended { cause: reason },
+        NotApplied::DiskFull => FailureKind::DiskFull,
+        NotApplied::Starved { reason } => FailureKind::Starved { cause: reason },
+        NotApplied::Overwritten => FailureKind::Overwritten,
+        NotApplied::NoGroup => FailureKind::NotHosted,
+        NotApplied::OutOfOrder => FailureKind::OutOfOrder,
+        NotApplied::SessionEnded => FailureKind::SessionEnded,
+        NotApplied::KeyReused => FailureKind::KeyReused,
         // A freeze ends by itself, so the router retries.
-        NotApplied::Unavailable { reason } if reason == FROZEN => Why::Other {
+        NotApplied::Unavailable { reason } if reason == FROZEN => FailureKind::Other {
             code: Code::Unavailable,
             words: reason,
         },
-        NotApplied::Unavailable { reason } => Why::Ended { cause: reason },
-        NotApplied::TooLarge { bytes, limit } => Why::TooLarge { bytes, limit },
+        NotApplied::Unavailable { reason } => FailureKind::Ended { cause: reason },
+        NotApplied::TooLarge { bytes, limit } => FailureKind::TooLarge { bytes, limit },
     }
 }
 
@@ -432,6 +434,6 @@ mod tests {
     fn the_reply_to_another_request_leaves_the_outcome_unknown() {
         let wire = GroupId(7).into_wire();
         assert_eq!(GroupId::from_wire(wire.clone()), Ok(GroupId(7)));
-        assert_eq!(NodeId::from_wire(wire), Err(Why::Nonsense.into()));
+        assert_eq!(NodeId::from_wire(wire), Err(FailureKind::Nonsense.into()));
     }
 }

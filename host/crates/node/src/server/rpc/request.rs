@@ -9,7 +9,7 @@ use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Probation, Scope};
-use coracle_driver::divergence::{ChainVerdict, ChainReport};
+use coracle_driver::divergence::{ChainReport, ChainVerdict};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::links::{LinkEntry, LinkRequest, LinkResponse, Sender, Span};
 use coracle_driver::rollback::Rollback;
@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::inspection::Inspection;
 use crate::join::wire::Admission;
-use crate::server::rpc::Hidden;
+use crate::server::rpc::Redacted;
 use crate::server::rpc::reply::{
-    self, Applied, Certificate, Described, Entered, HealthJson, MemberChanged, Queried, Ran, Reply,
-    Staged, TimeIfAhead, Unwilling, WasHeld,
+    self, Applied, AppliedEntry, Certificate, Described, HadClockJump, HealthJson, MemberChanged,
+    Queried, Reply, RunOutcomes, Staged, TimeIfAhead, Unwilling,
 };
 
 /// A request from one node to another.
@@ -77,13 +77,13 @@ calls! {
     ReadPoint -> Index,
     CreateFsm -> GroupId,
     RemoveFsm -> (),
-    Upgrade -> Entered,
-    Checkpoint -> Entered,
+    Upgrade -> AppliedEntry,
+    Checkpoint -> AppliedEntry,
     Member -> MemberChanged,
     Join -> Admission,
-    AuthorityKey -> Hidden,
+    AuthorityKey -> Redacted,
     Moved -> (),
-    Restore -> Entered,
+    Restore -> AppliedEntry,
     StageImage -> (),
     Stage -> (),
     Transfer -> NodeId,
@@ -97,52 +97,52 @@ calls! {
     Identity -> reply::Identity,
     ReplaceAuthority -> (),
     FinishAuthority -> (),
-    SetLimits -> Entered,
+    SetLimits -> AppliedEntry,
     Staging -> Staged,
     OpenSession -> Option<Index>,
-    Run -> Ran,
+    Run -> RunOutcomes,
     Testify -> Vec<(GroupId, ChainReport)>,
     Rule -> (),
-    Export -> Entered,
+    Export -> AppliedEntry,
     CreateFsmAbove -> GroupId,
     Clock -> TimeResponse,
-    AcceptClock -> WasHeld,
+    AcceptClock -> HadClockJump,
     Rewind -> TimeIfAhead,
     Health -> HealthJson,
     Try -> Applied,
     Events -> Page,
     Describe -> Described,
-    Timings -> reply::Observed,
-    SlowRecords -> reply::Observed,
-    Counters -> reply::Observed,
-    UpgradeBy -> Entered,
-    RestoreBy -> Entered,
-    RollBack -> Entered,
+    Timings -> reply::JsonReply,
+    SlowRecords -> reply::JsonReply,
+    Counters -> reply::JsonReply,
+    UpgradeBy -> AppliedEntry,
+    RestoreBy -> AppliedEntry,
+    RollBack -> AppliedEntry,
     Keeps -> Option<Index>,
     Recall -> Option<Index>,
     LastIndex -> Option<Index>,
     CreateFsmForRestore -> GroupId,
-    Resources -> reply::Observed,
-    TryWay -> reply::Observed,
+    Resources -> reply::JsonReply,
+    TryWay -> reply::JsonReply,
     CreateFsms -> reply::Created,
-    LastIndexes -> reply::Observed,
+    LastIndexes -> reply::JsonReply,
     Started -> reply::Created,
-    Load -> reply::Observed,
-    Leading -> reply::Observed,
+    Load -> reply::JsonReply,
+    Leading -> reply::JsonReply,
     Deliver -> LinkResponse,
-    ProposeLink -> Entered,
-    LinkEnds -> reply::Observed,
+    ProposeLink -> AppliedEntry,
+    LinkEnds -> reply::JsonReply,
     PauseCourier -> (),
     CancelRestore -> (),
     RemoveRetired -> (),
-    UpgradeStatus -> reply::Observed,
+    UpgradeStatus -> reply::JsonReply,
     CancelUpgrade -> (),
     CheckRoom -> (),
-    Inspect -> reply::Observed,
+    Inspect -> reply::JsonReply,
     OwnsUpload -> (),
     PauseWrites -> Index,
-    PlanCreation -> reply::Observed,
-    Survivor -> reply::Observed,
+    PlanCreation -> reply::JsonReply,
+    Survivor -> reply::JsonReply,
 }
 
 /// Describe the replica of a group on this node, for a recovery. Only for nodes that know the feature `operations`.
@@ -229,7 +229,7 @@ pub(crate) struct Member {
 pub(crate) struct Join {
     pub(crate) proof: [u8; 32],
     pub(crate) fields: Vec<u8>,
-    pub(crate) exporter: Hidden,
+    pub(crate) exporter: Redacted,
 }
 
 /// Get the CA's private key, for a voter that lacks it.

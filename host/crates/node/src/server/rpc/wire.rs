@@ -18,7 +18,11 @@ const NAMED: u8 = 20;
 impl Call {
     /// Encodes the call for a peer. Omits the caller's name if none of the peer's epochs supports callers.
     pub(crate) fn encode_for(&self, epochs: impl FnOnce() -> Vec<u32>) -> Bytes {
-        let is_read = |_: &&String| epochs().into_iter().any(|epoch| Gate::Callers.is_open_in(epoch));
+        let is_read = |_: &&String| {
+            epochs()
+                .into_iter()
+                .any(|epoch| Gate::Callers.is_open_in(epoch))
+        };
         self.encode_with(self.caller().filter(is_read))
     }
 
@@ -66,7 +70,9 @@ impl Call {
                 *body = bytes.slice_ref(rest);
                 *caller = name;
             }
-            _ if name.is_some() => return Err("unexpected caller name for this kind of request".to_owned()),
+            _ if name.is_some() => {
+                return Err("unexpected caller name for this kind of request".to_owned());
+            }
             Self::Run(Run { bodies, .. }) => {
                 let places = read_commands(rest).map_err(|error| error.to_string())?;
                 if !(1..=MAX_GROUP_COMMANDS).contains(&places.len()) {

@@ -17,8 +17,8 @@ use tracing::{debug, warn};
 
 use crate::access;
 use crate::files::{PUBLIC_FILE, replace};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
 use crate::server::security::certificates::Certificates;
@@ -28,8 +28,8 @@ const REQUEST: &str = "admin-request.";
 const REFUSAL: &str = "admin-request.refused";
 
 /// The polling interval, and the timeout for one attempt.
-const PAUSE: Duration = Duration::from_secs(1);
-const STEP: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The status of a request.
 #[derive(Debug)]
@@ -72,21 +72,24 @@ fn asked(data: &Path) -> Option<Digest> {
     })
 }
 
-/// Serves the requests in the data folder.
+/// Serves the requests in the data directory.
 #[derive(Debug)]
 pub(in crate::server) struct AdminRequests {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     settings: Arc<Settings>,
     certificates: Arc<Certificates>,
 }
 
 impl AdminRequests {
-    pub(in crate::server) fn new(parts: &Parts, certificates: &Arc<Certificates>) -> Arc<Self> {
+    pub(in crate::server) fn new(
+        parts: &Components,
+        certificates: &Arc<Certificates>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             certificates: Arc::clone(certificates),
@@ -97,7 +100,7 @@ impl AdminRequests {
     pub(in crate::server) async fn watch(self: Arc<Self>) {
         let data = &self.settings.file.data_dir;
         loop {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
             let Some(token) = asked(data) else { continue };
             let refusal = match self.grant(token).await {
                 Ok(()) => None,
@@ -126,10 +129,10 @@ impl AdminRequests {
     }
 
     async fn grant(&self, digest: Digest) -> Result<(), Failure> {
-        let deadline = Instant::now() + STEP;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         self.router.catch_up(deadline).await?;
         self.certificates.signing_authority()?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         // A new token needs an existing token as its creator. The directory always keeps one permanent admin token.
         let Some((&by, _)) = directory
             .access

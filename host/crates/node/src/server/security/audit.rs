@@ -18,8 +18,8 @@ use tracing::warn;
 
 use crate::api::record::Record;
 use crate::api::{ApiError, Caller};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::router::Router;
 use crate::server::security::tenants::is_known;
 use crate::server::security::tokenless::Tokenless;
@@ -30,10 +30,10 @@ use crate::server::storage::fill_random;
 const FILE: &str = "audit.jsonl";
 
 /// The directory of per-tenant audit files. Separate files keep one tenant from evicting another's records.
-const TENANTS: &str = "audit";
+const TENANTS_DIR: &str = "audit";
 
 /// The extension of a rotated file, as in `audit.old.jsonl`.
-const OLD: &str = "old.jsonl";
+const ROTATED_EXTENSION: &str = "old.jsonl";
 
 /// The sizes at which files are rotated. The tenant limit is small because there may be many tenants.
 const MAX_BYTES: u64 = 32 << 20;
@@ -43,7 +43,7 @@ const MAX_TENANT_BYTES: u64 = 256 << 10;
 const LAST_BYTES: u64 = 64 << 10;
 
 /// How long to wait for a new cluster's first token. Nothing is audited before then.
-const ARRIVAL: Duration = Duration::from_millis(500);
+const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The outcomes of an operation that may have taken effect.
 const MAY_BE_DONE: [&str; 3] = ["", "timeout", "outcome-unknown"];
@@ -51,16 +51,16 @@ const MAY_BE_DONE: [&str; 3] = ["", "timeout", "outcome-unknown"];
 /// Keeps the audit trail.
 #[derive(Debug)]
 pub(crate) struct Audit {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     settings: Arc<Settings>,
     tokenless: Arc<Tokenless>,
 }
 
 impl Audit {
-    pub(crate) fn new(parts: &Parts, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, tokenless: &Arc<Tokenless>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             tokenless: Arc::clone(tokenless),
@@ -72,7 +72,7 @@ impl Audit {
         deed: directory::Deed,
         deadline: Instant,
     ) -> Result<Option<u64>, ApiError> {
-        let soon = deadline.min(Instant::now() + ARRIVAL);
+        let soon = deadline.min(Instant::now() + FIRST_TOKEN_TIMEOUT);
         if self.tokenless.founded(soon).await.is_err() {
             return Ok(None);
         }
@@ -104,28 +104,30 @@ impl Audit {
         deadline: Instant,
     ) -> Result<AuditTrail, ApiError> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let deeds = Vec::from_iter(directory.trail.deeds.iter());
-        let deeds = deeds[first_of_its_own(&deeds, &caller.access.scope)..]
+        let deeds = deeds[first_visible_record(&deeds, &caller.access.scope)..]
             .iter()
             .copied();
         let deeds = deeds.filter(|record| caller.access.allows(Role::Admin, &record.deed.place));
         Ok(AuditTrail {
-            deeds: deeds.map(told).collect(),
+            deeds: deeds.map(to_api_record).collect(),
         })
     }
 
     /// Follows the trail until the node stops.
     pub(crate) async fn follow(self: Arc<Self>) {
-        let (known, folder) = (&self.known, &self.settings.file.data_dir);
-        let mut changes = known.changes.subscribe();
+        let (cluster, folder) = (&self.cluster, &self.settings.file.data_dir);
+        let mut changes = cluster.changes.subscribe();
         let mut last = last_number(folder);
         loop {
-            let news = after(&known.directory(), last);
+            let news = after(&cluster.directory(), last);
             if let Some((_, newest)) = news.last() {
                 last = newest.number;
                 for (_, deed) in &news {
-                    known.events.publish_node_event(Happening::Administered(Record::from(deed.clone()).deed));
+                    cluster.events.publish_node_event(Happening::Administered(
+                        Record::from(deed.clone()).deed,
+                    ));
                 }
                 let folder = folder.clone();
                 let written = tokio::task::spawn_blocking(move || append(&folder, &news)).await;
@@ -141,7 +143,7 @@ impl Audit {
 }
 
 /// Returns the position of the first record that cannot concern a removed tenant or fsm with the same name.
-fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
+fn first_visible_record(deeds: &[&Written], scope: &Scope) -> usize {
     let Some(tenant) = scope.tenant() else {
         return 0;
     };
@@ -159,7 +161,9 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
     };
     // An evicted removal is older than all cluster-scoped records that remain.
     let may_lack_one = deeds.len() >= MAX_DEEDS && tenant != DEFAULT_TENANT;
-    let oldest = deeds.iter().position(|record| record.deed.place == Scope::Cluster);
+    let oldest = deeds
+        .iter()
+        .position(|record| record.deed.place == Scope::Cluster);
     let removal = deeds.iter().rposition(removes).map(|at| at + 1);
     removal.max(oldest.filter(|_| may_lack_one)).unwrap_or(0)
 }
@@ -174,7 +178,7 @@ fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
     let owned = |written: &Written| {
         let tenant = written.deed.place.tenant();
         let tenant = tenant.filter(|tenant| is_known(directory, tenant));
-        (tenant.map(str::to_owned), told(written))
+        (tenant.map(str::to_owned), to_api_record(written))
     };
     let mut news: Vec<_> = news.map(owned).collect();
     news.sort_by_key(|(_, deed)| deed.number);
@@ -182,7 +186,7 @@ fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
 }
 
 /// Converts a stored record to its API form. [`Record`] later splits its target.
-fn told(written: &Written) -> Deed {
+fn to_api_record(written: &Written) -> Deed {
     let deed = &written.deed;
     Deed {
         number: written.number,
@@ -218,7 +222,7 @@ fn add(folder: &Path, tenant: Option<&str>, text: &[u8]) -> io::Result<()> {
     let (path, most) = match tenant {
         None => (folder.join(FILE), MAX_BYTES),
         Some(tenant) => {
-            let folder = folder.join(TENANTS);
+            let folder = folder.join(TENANTS_DIR);
             let mut private = DirBuilder::new();
             private.recursive(true).mode(0o700).create(&folder)?;
             let most = match tenant {
@@ -230,7 +234,7 @@ fn add(folder: &Path, tenant: Option<&str>, text: &[u8]) -> io::Result<()> {
     };
     let mut file = open(&path)?;
     if file.metadata()?.len() + text.len() as u64 > most {
-        rename(&path, path.with_extension(OLD))?;
+        rename(&path, path.with_extension(ROTATED_EXTENSION))?;
         file = open(&path)?;
     }
     file.write_all(text)
@@ -243,7 +247,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// The highest number that is in a file; 0 if there is none.
 fn last_number(folder: &Path) -> u64 {
-    let tenants = std::fs::read_dir(folder.join(TENANTS));
+    let tenants = std::fs::read_dir(folder.join(TENANTS_DIR));
     let tenants = tenants.into_iter().flatten().flatten();
     let files = tenants.map(|entry| entry.path()).chain([folder.join(FILE)]);
     let numbers = files.filter_map(|path| last_number_in(&path));
@@ -326,7 +330,7 @@ mod tests {
         }
         let last = |name| last_number_in(&folder.path().join(name));
         assert_eq!((last(FILE), last("audit/alice.jsonl")), (Some(1), Some(2)));
-        let kept = std::fs::read_dir(folder.path().join(TENANTS)).expect("is there");
+        let kept = std::fs::read_dir(folder.path().join(TENANTS_DIR)).expect("is there");
         let bytes = kept.map(|file| file.expect("is there").metadata().expect("is there").len());
         assert!(bytes.sum::<u64>() < 3 * MAX_TENANT_BYTES);
     }

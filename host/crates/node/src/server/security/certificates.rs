@@ -25,41 +25,41 @@ use crate::access;
 use crate::address::{hosts, of_member};
 use crate::files::{PRIVATE_FILE, PUBLIC_FILE, replace};
 use crate::renewal::Renewal;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::rpc::reply::{Certificate, Identity};
-use crate::server::rpc::{Failure, Hidden, Why, request};
+use crate::server::rpc::{Failure, FailureKind, Redacted, request};
 use crate::server::settings::Settings;
 
 /// The interval between checks of a fresh certificate.
-const LOOK: Duration = Duration::from_secs(3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The delay between renewal attempts.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The timeout for fetching the CA key from a peer.
 const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout for the leader to sign a certificate.
-const SIGNING: Duration = Duration::from_secs(5);
+const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The certificate of this node, and the keys of the cluster's authorities.
 #[derive(Debug)]
 pub(crate) struct Certificates {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     settings: Arc<Settings>,
 }
 
 impl Certificates {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             settings: Arc::clone(&parts.settings),
@@ -67,41 +67,45 @@ impl Certificates {
     }
 
     /// Renews the certificate as needed until the node stops.
-    pub(crate) async fn keep(self: Arc<Self>) {
-        let (mut shown, mut said) = (None, None);
+    pub(crate) async fn run_renewal(self: Arc<Self>) {
+        let (mut shown, mut last_logged) = (None, None);
         loop {
-            let failure = self.stay_valid(&mut shown).err();
-            if let Some(failure) = failure.as_ref().filter(|_| failure != said) {
+            let failure = self.ensure_valid(&mut shown).err();
+            if let Some(failure) = failure.as_ref().filter(|_| failure != last_logged) {
                 warn!(reason = %failure, "other nodes will reject this node's certificate");
             }
-            said = failure;
+            last_logged = failure;
             // A node with a stale directory would trust replaced CAs again.
-            let in_touch = || self.known.contact.is_recent().then_some(());
+            let in_touch = || self.cluster.contact.is_recent().then_some(());
             if self
-                .known
-                .changes.wait_for(Instant::now() + RETRY, in_touch)
+                .cluster
+                .changes
+                .wait_for(Instant::now() + RETRY_DELAY, in_touch)
                 .await
                 .is_none()
             {
                 continue;
             }
-            let wanted = self.known.directory().authorities.clone();
+            let wanted = self.cluster.directory().authorities.clone();
             let announced = self.hosts_of(self.node);
             let pause = match self.renew(&wanted).await {
-                Ok(()) => LOOK,
+                Ok(()) => CHECK_INTERVAL,
                 Err(failure) => {
                     warn!(reason = %failure, "cannot renew this node's certificate; will retry");
-                    RETRY
+                    RETRY_DELAY
                 }
             };
-            let standing = self.known.time.read().standing;
+            let standing = self.cluster.time.read().standing;
             let changed = || {
-                let is_same = self.known.directory().authorities == wanted
-                    && self.known.time.read().standing == standing
+                let is_same = self.cluster.directory().authorities == wanted
+                    && self.cluster.time.read().standing == standing
                     && self.hosts_of(self.node) == announced;
                 (!is_same).then_some(())
             };
-            self.known.changes.wait_for(Instant::now() + pause, changed).await;
+            self.cluster
+                .changes
+                .wait_for(Instant::now() + pause, changed)
+                .await;
         }
     }
 
@@ -109,7 +113,9 @@ impl Certificates {
     pub(crate) fn identity(&self) -> Result<Identity, Failure> {
         let tls = &self.settings.file.tls;
         let trusted = authorities(&read(&tls.ca)?).map_err(internal)?;
-        let signs_for = trusted.iter().filter(|certificate| self.authority_of(certificate).is_ok());
+        let signs_for = trusted
+            .iter()
+            .filter(|certificate| self.authority_of(certificate).is_ok());
         Ok(Identity {
             certificate: read(&tls.cert)?,
             signs_for: signs_for.cloned().collect(),
@@ -119,7 +125,7 @@ impl Certificates {
 
     /// The certificates of the authorities that the cluster trusts, in PEM, the older first.
     pub(crate) fn trusted(&self) -> Result<Vec<String>, Failure> {
-        let trusted = &self.known.directory().authorities.trusted;
+        let trusted = &self.cluster.directory().authorities.trusted;
         match trusted.is_empty() {
             true => authorities(&read(&self.settings.file.tls.ca)?).map_err(internal),
             false => Ok(trusted.clone()),
@@ -128,7 +134,7 @@ impl Certificates {
 
     /// Returns the certificate of the CA that signs node certificates.
     pub(crate) fn signer(&self) -> Result<String, Failure> {
-        if let Some(signer) = self.known.directory().authorities.signer() {
+        if let Some(signer) = self.cluster.directory().authorities.signer() {
             return Ok(signer.clone());
         }
         Ok(self.trusted()?.into_iter().next().unwrap_or_default())
@@ -138,17 +144,17 @@ impl Certificates {
     pub(crate) fn signing_authority(&self) -> Result<Authority, Failure> {
         self.check_clock(&[ClockStatus::Comparing, ClockStatus::Wrong])?;
         let authority = self.authority_of(&self.signer()?)?;
-        Ok(authority.at(self.known.time.date()))
+        Ok(authority.at(self.cluster.time.date()))
     }
 
     /// Whether `certificate` was signed by `authority` and is not close to expiry.
     pub(crate) fn is_fresh(&self, certificate: &str, authority: &str) -> bool {
-        is_fresh(certificate, authority, self.known.time.date())
+        is_fresh(certificate, authority, self.cluster.time.date())
     }
 
     /// Renews an invalid certificate, or loads one that an operator renewed. `shown` is the last one seen.
-    fn stay_valid(&self, shown: &mut Option<String>) -> Result<(), Failure> {
-        let (config, now) = (&self.settings.file, self.known.time.date());
+    fn ensure_valid(&self, shown: &mut Option<String>) -> Result<(), Failure> {
+        let (config, now) = (&self.settings.file, self.cluster.time.date());
         let mut certificate = read(&config.tls.cert)?;
         let before = shown.get_or_insert_with(|| certificate.clone());
         if !Validity::of(&certificate).map_err(internal)?.covers(now) {
@@ -187,13 +193,15 @@ impl Certificates {
 
     /// Whether this node lacks the key of an authority that the cluster trusts.
     pub(crate) fn lacks_authority(&self) -> bool {
-        let trusted = &self.known.directory().authorities.trusted;
+        let trusted = &self.cluster.directory().authorities.trusted;
         !self.settings.file.authority_key().exists()
-            || !trusted.iter().all(|certificate| self.authority_of(certificate).is_ok())
+            || !trusted
+                .iter()
+                .all(|certificate| self.authority_of(certificate).is_ok())
     }
 
     /// Stores exactly the available keys of the `trusted` CAs, taken from the key file and from `more`.
-    pub(crate) fn keep_authority_keys(
+    pub(crate) fn store_authority_keys(
         &self,
         trusted: &[String],
         more: &str,
@@ -206,7 +214,9 @@ impl Certificates {
         let keys = trusted
             .iter()
             .filter_map(|certificate| Authority::find(certificate, &all).ok());
-        let keys: String = keys.map(|authority| authority.key_pem().to_owned()).collect();
+        let keys: String = keys
+            .map(|authority| authority.key_pem().to_owned())
+            .collect();
         if keys != old && !keys.is_empty() {
             replace(&path, &keys, PRIVATE_FILE).map_err(internal)?;
         }
@@ -221,7 +231,7 @@ impl Certificates {
         let mut trust = before.trusted.concat();
         if !wanted.trusted.is_empty() {
             trust = wanted.trusted.concat();
-            self.keep_authority_keys(&wanted.trusted, "")?;
+            self.store_authority_keys(&wanted.trusted, "")?;
         }
         if trust != before.trusted.concat() {
             replace(&tls.ca, &trust, PUBLIC_FILE).map_err(internal)?;
@@ -232,7 +242,7 @@ impl Certificates {
             return Ok(());
         }
         let request = CertificateRequest::from_key_pem(own.key_pem()).map_err(internal)?;
-        let certificate = self.ask_for_certificate(request.csr()).await?;
+        let certificate = self.request_certificate(request.csr()).await?;
         let own = request.complete(&certificate).map_err(internal)?;
         if !self.is_fresh(own.cert_pem(), &self.signer()?) {
             // The leader has not heard yet which authority signs.
@@ -254,7 +264,7 @@ impl Certificates {
 
     /// The hosts at which clients reach a node, by the directory.
     fn hosts_of(&self, node: NodeId) -> Vec<String> {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let http = directory.members.nodes.get(&node).and_then(of_member);
         hosts(http.as_ref())
     }
@@ -264,13 +274,19 @@ impl Certificates {
         transport.set_credentials(own, trust).map_err(internal)
     }
 
-    async fn ask_for_certificate(&self, csr: &[u8]) -> Result<String, Failure> {
-        let leader = self.known.leaders.get(GroupId::SYSTEM).ok_or(Why::NoLeader)?;
+    async fn request_certificate(&self, csr: &[u8]) -> Result<String, Failure> {
+        let leader = self
+            .cluster
+            .leaders
+            .get(GroupId::SYSTEM)
+            .ok_or(FailureKind::NoLeader)?;
         if leader == self.node {
             return self.certify(self.node, csr);
         }
         let certify = request::Certify { csr: csr.to_vec() };
-        let signed = self.peers.ask(leader, certify, Instant::now() + SIGNING);
+        let signed = self
+            .peers
+            .request(leader, certify, Instant::now() + SIGNING_TIMEOUT);
         Ok(signed.await?.0)
     }
 
@@ -295,36 +311,36 @@ impl Certificates {
     }
 
     /// Returns the CA keys for a voter, which may have to admit new nodes.
-    pub(crate) fn share_authority(&self, from: NodeId) -> Result<Hidden, Failure> {
-        let state = self.known.directory();
+    pub(crate) fn share_authority(&self, from: NodeId) -> Result<Redacted, Failure> {
+        let state = self.cluster.directory();
         let voter = state
             .members
             .nodes
             .get(&from)
             .is_some_and(|node| node.role.votes() && !node.leaving);
         if !voter {
-            return Err(Why::NoVoter { node: from.0 }.into());
+            return Err(FailureKind::NoVoter { node: from.0 }.into());
         }
         let keys = crate::text::read(&self.settings.file.authority_key()).map_err(internal)?;
         info!(peer = %from, "sending the certificate authority's key to a peer");
-        Ok(Hidden(keys.into_bytes()))
+        Ok(Redacted(keys.into_bytes()))
     }
 
     /// Gets the authority's key from a peer and keeps it.
     pub(crate) async fn fetch_authority(&self, peer: NodeId) -> Result<(), Failure> {
         let deadline = Instant::now() + KEY_TIMEOUT;
-        let Hidden(key) = self
+        let Redacted(key) = self
             .peers
-            .ask(peer, request::AuthorityKey, deadline)
+            .request(peer, request::AuthorityKey, deadline)
             .await?;
-        self.keep_authority_keys(&self.trusted()?, &String::from_utf8_lossy(&key))?;
+        self.store_authority_keys(&self.trusted()?, &String::from_utf8_lossy(&key))?;
         info!("stored the certificate authority's key, because this node is a voter");
         Ok(())
     }
 
     /// Fails if the clock's status is in `bad`. The requester retries, and another node soon takes over as leader.
     pub(crate) fn check_clock(&self, bad: &[ClockStatus]) -> Result<(), Failure> {
-        let reading = self.known.time.read();
+        let reading = self.cluster.time.read();
         if !bad.contains(&reading.standing) {
             return Ok(());
         }

@@ -14,8 +14,8 @@ use coracle_log::Reader;
 use coracle_proto::{EntryKind, GroupId, Index};
 use tokio::sync::OnceCell;
 
-use crate::server::known::Known;
-use crate::server::library::transfers::blocking;
+use crate::server::artifacts::transfers::blocking;
+use crate::server::cluster::ClusterView;
 
 /// The access tokens as of the end of the directory's log.
 #[derive(Debug)]
@@ -34,8 +34,8 @@ impl LoggedTokens {
     }
 
     /// Whether this node's disk may record the revocation of a token that its directory still accepts.
-    pub(super) async fn may_be_revoked(&self, known: &Known, token: Digest) -> bool {
-        let (applied, directory) = known.latest_directory();
+    pub(super) async fn may_be_revoked(&self, cluster: &ClusterView, token: Digest) -> bool {
+        let (applied, directory) = cluster.latest_directory();
         let floor = self
             .log
             .floor(GroupId::SYSTEM)

@@ -12,28 +12,28 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use crate::api::ApiError;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Identity;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::security::certificates::Certificates;
 use crate::server::security::tokenless::Tokenless;
 use crate::server::settings::Settings;
 
 /// The interval at which the nodes' progress is polled.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The timeout for a node to report its progress.
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Replaces the cluster's authority.
 #[derive(Debug)]
 pub(crate) struct Rotation {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
@@ -44,13 +44,13 @@ pub(crate) struct Rotation {
 
 impl Rotation {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         certificates: &Arc<Certificates>,
         tokenless: &Arc<Tokenless>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
@@ -105,10 +105,10 @@ impl Rotation {
             if info.replacing == replacing {
                 return Ok(info);
             }
-            if Instant::now() + PAUSE >= deadline {
-                return Err(Failure::from(Why::Unfinished));
+            if Instant::now() + POLL_INTERVAL >= deadline {
+                return Err(Failure::from(FailureKind::Unfinished));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -117,7 +117,7 @@ impl Rotation {
         self.begin_step(deadline).await?;
         // A node that answers this request also supports the following commands.
         self.await_all(deadline, |_, _| true).await?;
-        let authorities = self.known.directory().authorities.clone();
+        let authorities = self.cluster.directory().authorities.clone();
         let goes_on = |new: &&String| {
             // The node that generated the new CA may have lost the key before sharing it.
             authorities.newest_signs || self.certificates.authority_of(new).is_ok()
@@ -150,7 +150,7 @@ impl Rotation {
         self.begin_step(deadline).await?;
         let signer = self.certificates.signer()?;
         if !force {
-            let soon = deadline.min(Instant::now() + 2 * ANSWER);
+            let soon = deadline.min(Instant::now() + 2 * RESPONSE_TIMEOUT);
             self.await_all(soon, |votes, identity| {
                 is_ready(votes, identity, &signer)
                     && self.certificates.is_fresh(&identity.certificate, &signer)
@@ -174,12 +174,15 @@ impl Rotation {
         let internal =
             |error: IdentityError| Failure::not_applied(Code::Internal, error.to_string());
         // The CA's validity period comes from the system clock.
-        self.certificates
-            .check_clock(&[ClockStatus::Comparing, ClockStatus::Wrong, ClockStatus::Held])?;
+        self.certificates.check_clock(&[
+            ClockStatus::Comparing,
+            ClockStatus::Wrong,
+            ClockStatus::Held,
+        ])?;
         let new = Authority::generate(&self.settings.file.cluster).map_err(internal)?;
         let (old, certificate) = (self.certificates.signer()?, new.cert_pem().to_owned());
         self.certificates
-            .keep_authority_keys(&[old.clone(), certificate.clone()], new.key_pem())?;
+            .store_authority_keys(&[old.clone(), certificate.clone()], new.key_pem())?;
         let new = certificate.clone();
         self.step(AuthorityStep::Trust { old, new }, deadline)
             .await?;
@@ -202,14 +205,14 @@ impl Rotation {
         is_so: impl Fn(bool, &Identity) -> bool,
     ) -> Result<(), Failure> {
         // Reserve time to tell the client which nodes are behind.
-        let deadline = deadline - ANSWER / 4;
+        let deadline = deadline - RESPONSE_TIMEOUT / 4;
         loop {
             let mut behind = Vec::new();
             // Reread the list, because a node may have joined.
-            for node in self.known.nodes.serving() {
-                let directory = self.known.directory();
-                let known = directory.members.nodes.get(&node);
-                let votes = known.is_some_and(|known| known.role.votes());
+            for node in self.cluster.nodes.serving() {
+                let directory = self.cluster.directory();
+                let member = directory.members.nodes.get(&node);
+                let votes = member.is_some_and(|member| member.role.votes());
                 let identity = self.identity_of(node, deadline).await;
                 if !identity.is_ok_and(|identity| is_so(votes, &identity)) {
                     behind.push(node);
@@ -218,10 +221,10 @@ impl Rotation {
             if behind.is_empty() {
                 return Ok(());
             }
-            if Instant::now() + PAUSE >= deadline {
-                return Err(are_behind(&behind));
+            if Instant::now() + POLL_INTERVAL >= deadline {
+                return Err(nodes_not_ready_error(&behind));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -229,8 +232,8 @@ impl Rotation {
         if node == self.node {
             return self.certificates.identity();
         }
-        let deadline = deadline.min(Instant::now() + ANSWER);
-        self.peers.ask(node, request::Identity, deadline).await
+        let deadline = deadline.min(Instant::now() + RESPONSE_TIMEOUT);
+        self.peers.request(node, request::Identity, deadline).await
     }
 }
 
@@ -239,7 +242,7 @@ fn is_ready(votes: bool, identity: &Identity, authority: &String) -> bool {
     identity.trusted.contains(authority) && (!votes || identity.signs_for.contains(authority))
 }
 
-fn are_behind(nodes: &[NodeId]) -> Failure {
+fn nodes_not_ready_error(nodes: &[NodeId]) -> Failure {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let detail = format!(
         "these nodes are unreachable, or have no certificate from the new certificate authority yet: {}. Start \

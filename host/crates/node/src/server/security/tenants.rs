@@ -16,16 +16,16 @@ use data_encoding::HEXLOWER;
 use tokio::time::Instant;
 
 use crate::api::{ApiError, Caller};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::security::tokenless::Tokenless;
 
 /// The tenants, their quotas, their signers and the hosts of their hooks.
 #[derive(Debug)]
 pub(crate) struct Tenants {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     features: Arc<Features>,
     tokenless: Arc<Tokenless>,
@@ -33,12 +33,12 @@ pub(crate) struct Tenants {
 
 impl Tenants {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         tokenless: &Arc<Tokenless>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
             tokenless: Arc::clone(tokenless),
@@ -68,7 +68,7 @@ impl Tenants {
         };
         self.tokenless.founded(deadline).await?;
         self.router.record(command, deadline).await?;
-        Ok(self.tenant_info(&self.known.directory(), &name))
+        Ok(self.tenant_info(&self.cluster.directory(), &name))
     }
 
     pub(crate) async fn restore(
@@ -90,7 +90,7 @@ impl Tenants {
         self.router
             .record(DirectoryCommand::Ownership(step), deadline)
             .await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         if directory.tenant_created(&name) != saved.created
             || id.is_some_and(|id| directory.tenant_id(&name) != Some(id))
         {
@@ -119,7 +119,7 @@ impl Tenants {
         };
         self.tokenless.founded(deadline).await?;
         self.router.record(command, deadline).await?;
-        Ok(self.tenant_info(&self.known.directory(), &name))
+        Ok(self.tenant_info(&self.cluster.directory(), &name))
     }
 
     pub(crate) async fn hook_hosts(
@@ -128,9 +128,9 @@ impl Tenants {
         deadline: Instant,
     ) -> Result<HookHosts, ApiError> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         match is_known(&directory, name) {
-            true => Ok(listed(directory.hook_hosts(name))),
+            true => Ok(hosts_to_api(directory.hook_hosts(name))),
             false => Err(unknown(name)),
         }
     }
@@ -147,7 +147,7 @@ impl Tenants {
             .map(|host| host.parse::<HookHost>())
             .collect();
         let hosts = hosts.map_err(|error| ApiError::new(Code::BadRequest, error.to_string()))?;
-        let wanted = listed(&hosts);
+        let wanted = hosts_to_api(&hosts);
         // An unchanged list must not enable the feature, which would prevent a downgrade.
         if self.hook_hosts(name, deadline).await? != wanted {
             self.features
@@ -166,7 +166,7 @@ impl Tenants {
         deadline: Instant,
     ) -> Result<TenantList, ApiError> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let may_read = |name: &str| {
             let place = Scope::Tenant(name.to_owned());
             caller.access.allows(Role::Read, &place)
@@ -190,7 +190,7 @@ impl Tenants {
         deadline: Instant,
     ) -> Result<TenantInfo, ApiError> {
         self.router.catch_up(deadline).await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         match is_known(&directory, &name) {
             true => Ok(self.tenant_info(&directory, &name)),
             false => Err(unknown(&name)),
@@ -203,7 +203,7 @@ impl Tenants {
         deadline: Instant,
     ) -> Result<TenantRemoved, ApiError> {
         self.router.catch_up(deadline).await?;
-        if !is_known(&self.known.directory(), &name) {
+        if !is_known(&self.cluster.directory(), &name) {
             return Err(unknown(&name));
         }
         let command = DirectoryCommand::RemoveTenant { name: name.clone() };
@@ -215,7 +215,7 @@ impl Tenants {
     fn tenant_info(&self, directory: &DirectoryState, name: &str) -> TenantInfo {
         let mut used = directory.usage(name);
         used.extend(
-            self.known
+            self.cluster
                 .usage
                 .with(|shares, now, _| shares.usage(now, directory, name)),
         );
@@ -223,8 +223,8 @@ impl Tenants {
         let signers = directory.signers.get(name).into_iter().flatten();
         TenantInfo {
             name: name.to_owned(),
-            quotas: quotas.map(words).unwrap_or_default(),
-            used: words(&used),
+            quotas: quotas.map(quotas_to_api).unwrap_or_default(),
+            used: quotas_to_api(&used),
             signers: signers.map(Signer::to_string).collect(),
         }
     }
@@ -251,11 +251,11 @@ fn unknown(name: &str) -> ApiError {
     ApiError::new(Code::NotFound, detail).with_hint("see `coracle tenant list`")
 }
 
-fn listed(hosts: &BTreeSet<HookHost>) -> HookHosts {
+fn hosts_to_api(hosts: &BTreeSet<HookHost>) -> HookHosts {
     HookHosts::new(hosts.iter().map(HookHost::to_string).collect())
 }
 
-fn words(quotas: &Quotas) -> BTreeMap<String, u64> {
+fn quotas_to_api(quotas: &Quotas) -> BTreeMap<String, u64> {
     let words = quotas.iter();
     words
         .map(|(quota, most)| (quota.word().to_owned(), *most))
@@ -265,8 +265,8 @@ fn words(quotas: &Quotas) -> BTreeMap<String, u64> {
 fn read(words: &BTreeMap<String, u64>) -> Result<Quotas, ApiError> {
     let quotas = words.iter().map(|(word, most)| {
         let quota = Quota::from_word(word).ok_or_else(|| {
-            let known = Vec::from_iter(Quota::all().map(Quota::word)).join(", ");
-            let detail = format!("unknown quota {word:?}: expected {known}");
+            let names = Vec::from_iter(Quota::all().map(Quota::word)).join(", ");
+            let detail = format!("unknown quota {word:?}: expected {names}");
             ApiError::new(Code::BadRequest, detail)
         })?;
         Ok((quota, *most))

@@ -21,14 +21,14 @@ use tracing::{debug, info, warn};
 use crate::api::admission::unauthorized;
 use crate::api::{ApiError, Caller};
 use crate::config::Config;
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::kept_file::{self, KeptFileError};
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
+use crate::server::state_file::{self, StateFileError};
 use crate::{access, recover};
 
 /// The name and content of the marker file that a migration leaves in the data directory.
@@ -39,14 +39,14 @@ const MARKER: (&str, &[u8]) = ("migrated-from", b"461fb13");
 const LEASE: Duration = Duration::from_millis(500);
 
 /// How long to wait for the other voters' handshakes, and for a new leader to register the members.
-const ARRIVAL: Duration = Duration::from_millis(500);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long after startup to wait for an election before warning that no client has access.
-const GRACE: Duration = Duration::from_secs(2);
+const STARTUP_GRACE: Duration = Duration::from_secs(2);
 
 /// The polling interval of the background task, and the timeout for its requests to the leader.
-const PAUSE: Duration = Duration::from_millis(250);
-const STEP: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Instructions for gaining access to a cluster that has no token.
 const REMEDY: &str = "generate a token with `T=cra1$(openssl rand -hex 16)`, set `admin` under `[access]` in \
@@ -54,15 +54,16 @@ const REMEDY: &str = "generate a token with `T=cra1$(openssl rand -hex 16)`, set
      CORACLE_TOKEN=$T";
 
 /// Whether the data directory was created by a migration.
-pub(in crate::server) fn is_migrated(disk: &dyn Disk) -> Result<bool, KeptFileError> {
-    let text = kept_file::read(disk, MARKER.0)?;
+pub(in crate::server) fn is_migrated(disk: &dyn Disk) -> Result<bool, StateFileError> {
+    let text = state_file::read(disk, MARKER.0)?;
     Ok(text.is_some_and(|text| text.trim_ascii() == MARKER.1))
 }
 
 /// Reads whether this node has a configured admin token and whether it was recovered.
-fn own(config: &Config) -> LocalAccess {
+fn read_local_access(config: &Config) -> LocalAccess {
     // A recovery by 461fb13 cannot have lost a token.
-    let recovered = recover::marker(&config.data_dir).is_some_and(|marker| marker.release.is_some());
+    let recovered =
+        recover::marker(&config.data_dir).is_some_and(|marker| marker.release.is_some());
     let admin = config.access.admin.is_some();
     LocalAccess { admin, recovered }
 }
@@ -71,7 +72,7 @@ fn own(config: &Config) -> LocalAccess {
 #[derive(Debug)]
 pub(crate) struct Tokenless {
     node: NodeId,
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     peers: Arc<Peers>,
     router: Arc<Router>,
     settings: Arc<Settings>,
@@ -84,15 +85,15 @@ pub(crate) struct Tokenless {
 }
 
 impl Tokenless {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
-            own: own(&parts.settings.file),
+            own: read_local_access(&parts.settings.file),
             confirmed: AtomicBool::new(false),
             current: Mutex::new(None),
         })
@@ -107,15 +108,15 @@ impl Tokenless {
     /// auditing must wait for this, because older nodes that cannot apply them may remain until then. A migrated
     /// cluster has no such nodes.
     pub(crate) async fn founded(&self, deadline: Instant) -> Result<(), Failure> {
-        let has_token = || !self.known.directory().access.is_empty();
+        let has_token = || !self.cluster.directory().access.is_empty();
         let founded = || (has_token() || self.is_tokenless()).then_some(());
-        let founded = self.known.changes.wait_for(deadline, founded).await;
-        founded.ok_or(Why::Directory(Refusal::NotFounded).into())
+        let founded = self.cluster.changes.wait_for(deadline, founded).await;
+        founded.ok_or(FailureKind::Directory(Refusal::NotFounded).into())
     }
 
     fn entry(&self) -> Entry {
         let confirmed = self.confirmed.load(Ordering::SeqCst);
-        entry(self.own, &self.known.directory(), confirmed)
+        entry(self.own, &self.cluster.directory(), confirmed)
     }
 
     /// Authenticates a local client that sent no token. Unlike a token check, this always requires a majority.
@@ -129,8 +130,9 @@ impl Tokenless {
                 self.confirm_migration();
                 (self.entry() != Entry::Nobody).then_some(())
             };
-            self.known
-                .changes.wait_for(deadline.min(Instant::now() + ARRIVAL), settled)
+            self.cluster
+                .changes
+                .wait_for(deadline.min(Instant::now() + HANDSHAKE_TIMEOUT), settled)
                 .await;
         }
         match (self.entry(), current) {
@@ -156,7 +158,7 @@ impl Tokenless {
     async fn renew_lease(&self, deadline: Instant) -> Result<(), Failure> {
         let asked = Instant::now();
         let current = timeout_at(deadline, self.current.lock()).await;
-        let mut current = current.map_err(|_| Why::NoLeader)?;
+        let mut current = current.map_err(|_| FailureKind::NoLeader)?;
         if current.is_none_or(|since| since + LEASE <= asked) {
             let began = Instant::now();
             self.router.catch_up(deadline).await?;
@@ -169,20 +171,24 @@ impl Tokenless {
     /// directory may list different voters.
     fn confirm_migration(&self) {
         let confirmed = &self.confirmed;
-        if !confirmed.load(Ordering::SeqCst) && self.seems_migrated(&self.known.directory()) {
+        if !confirmed.load(Ordering::SeqCst) && self.seems_migrated(&self.cluster.directory()) {
             confirmed.store(true, Ordering::SeqCst);
         }
     }
 
     fn seems_migrated(&self, directory: &DirectoryState) -> bool {
-        let says_so = |node: &NodeId| self.peers.introduction(*node).is_some_and(|peer| peer.migrated);
+        let says_so = |node: &NodeId| {
+            self.peers
+                .introduction(*node)
+                .is_some_and(|peer| peer.migrated)
+        };
         let nodes = directory.members.nodes.keys().copied();
         let migrated: BTreeSet<NodeId> = nodes.filter(says_so).collect();
         came_by_migration(directory, &migrated)
     }
 
     /// Registers `token` as the first admin token. After this returns, every node requires a token.
-    pub(crate) async fn turn_tokens_on(
+    pub(crate) async fn enable_access_tokens(
         &self,
         token: &str,
         deadline: Instant,
@@ -195,7 +201,7 @@ impl Tokenless {
         self.router
             .record(DirectoryCommand::FoundAccess { token }, deadline)
             .await?;
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let found = directory.access.get(&token);
         if !found.is_some_and(|token| token.allows(Role::Admin, &Scope::Cluster)) {
             let error = ApiError::new(
@@ -212,17 +218,17 @@ impl Tokenless {
     pub(crate) async fn watch_tokenless(self: Arc<Self>) {
         let began = Instant::now();
         let mut said: Option<(Entry, bool)> = None;
-        while self.known.directory().access.is_empty() {
+        while self.cluster.directory().access.is_empty() {
             if let Err(failure) = self.record_migration().await {
                 debug!(%failure, "cannot record the cluster's migration yet");
             }
-            let now = (self.entry(), self.known.contact.is_recent());
+            let now = (self.entry(), self.cluster.contact.is_recent());
             let is_news = said.is_none_or(|(entry, sure)| entry != now.0 || now.1 && !sure);
-            if is_news && (now.0 != Entry::Nobody || began.elapsed() >= GRACE) {
+            if is_news && (now.0 != Entry::Nobody || began.elapsed() >= STARTUP_GRACE) {
                 announce(now);
                 said = Some(now);
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         if said.is_some_and(|(entry, _)| entry != Entry::Tokens) {
             info!("access tokens are enabled: every request requires a token");
@@ -230,7 +236,7 @@ impl Tokenless {
     }
 
     async fn record_migration(&self) -> Result<(), Failure> {
-        let (directory, deadline) = (self.known.directory(), Instant::now() + STEP);
+        let (directory, deadline) = (self.cluster.directory(), Instant::now() + REQUEST_TIMEOUT);
         if !self.confirmed.load(Ordering::SeqCst) {
             if !self.seems_migrated(&directory) {
                 return Ok(());
@@ -239,7 +245,7 @@ impl Tokenless {
             self.confirm_migration();
             return Ok(());
         }
-        // The steward registers the token only on the leader. Until then, the other nodes would stay open.
+        // The reconciler registers the token only on the leader. Until then, the other nodes would stay open.
         if let Some(admin) = self.settings.file.access.admin {
             let token = Digest(admin.0);
             return self
@@ -247,7 +253,7 @@ impl Tokenless {
                 .record(DirectoryCommand::FoundAccess { token }, deadline)
                 .await;
         }
-        let leads = self.known.leaders.get(GroupId::SYSTEM) == Some(self.node);
+        let leads = self.cluster.leaders.get(GroupId::SYSTEM) == Some(self.node);
         // Avoid futile requests while a node is down, which may last for days.
         let all_there = directory
             .members

@@ -17,23 +17,23 @@ use crate::access;
 use crate::api::access::{AccessList, ListedAccess};
 use crate::api::admission::unauthorized;
 use crate::api::{ApiError, Caller};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::features::Features;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
 use crate::server::router::Router;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::security::certificates::Certificates;
 use crate::server::security::logged_tokens::LoggedTokens;
 use crate::server::security::tokenless::Tokenless;
 use crate::server::settings::Settings;
 
 /// How long to wait for a newly created token to replicate to this node.
-const ARRIVAL: Duration = Duration::from_millis(500);
+const REPLICATION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The timeout and retry delay for catching up on revocations after startup.
-const CATCH_UP: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(50));
+const CATCH_UP_TIMEOUT: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(50));
 
-const NANOS: u64 = 1_000_000_000;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// The maximum lifetime of an expiring token, in seconds (100 years).
 const MAX_TTL: u64 = 100 * 365 * 24 * 3600;
@@ -41,7 +41,7 @@ const MAX_TTL: u64 = 100 * 365 * 24 * 3600;
 /// The access tokens.
 #[derive(Debug)]
 pub(crate) struct Tokens {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     settings: Arc<Settings>,
     features: Arc<Features>,
@@ -52,19 +52,19 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         features: &Arc<Features>,
         certificates: &Arc<Certificates>,
         tokenless: &Arc<Tokenless>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
             certificates: Arc::clone(certificates),
             tokenless: Arc::clone(tokenless),
-            logged: LoggedTokens::new(parts.library.log.clone()),
+            logged: LoggedTokens::new(parts.artifacts.log.clone()),
         })
     }
 
@@ -78,14 +78,21 @@ impl Tokens {
             // Boxed, or every request would allocate room for it.
             return Box::pin(self.tokenless.local_caller(deadline)).await;
         }
-        let current = || self.known.contact.is_recent().then_some(());
-        if !alone && self.known.changes.wait_for(deadline, current).await.is_none() {
-            return Err(cut_off());
+        let current = || self.cluster.contact.is_recent().then_some(());
+        if !alone
+            && self
+                .cluster
+                .changes
+                .wait_for(deadline, current)
+                .await
+                .is_none()
+        {
+            return Err(isolated_error());
         }
         let access = self.find(token, deadline).await;
         let access = access.ok_or_else(|| {
             let id = access::id(&token);
-            match self.known.contact.is_recent() {
+            match self.cluster.contact.is_recent() {
                 true => unauthorized(&format!(
                     "the access token {id} is unknown to this node, or was revoked"
                 )),
@@ -98,12 +105,12 @@ impl Tokens {
             }
         })?;
         if alone
-            && !self.known.contact.is_recent()
-            && Box::pin(self.logged.may_be_revoked(&self.known, token)).await
+            && !self.cluster.contact.is_recent()
+            && Box::pin(self.logged.may_be_revoked(&self.cluster, token)).await
         {
-            return Err(cut_off());
+            return Err(isolated_error());
         }
-        match access.expires.is_some() && access.has_ended(self.known.time.now()) {
+        match access.expires.is_some() && access.has_ended(self.cluster.time.now()) {
             true => Err(unauthorized("the access token has expired")),
             false => Ok(Caller {
                 token,
@@ -126,7 +133,7 @@ impl Tokens {
             .ttl_seconds
             .is_some_and(|ttl| ttl == 0 || ttl > MAX_TTL)
         {
-            return Err(Failure::from(Why::BadTtl { most: MAX_TTL }).into());
+            return Err(Failure::from(FailureKind::BadTtl { most: MAX_TTL }).into());
         }
         let (role, scope) = (role(wanted.role)?, scope(wanted.fsm, wanted.tenant)?);
         if role == Role::Monitor {
@@ -136,7 +143,7 @@ impl Tokens {
             }
             // An unauthorized request must not enable the feature, which would prevent a downgrade.
             if !caller.access.allows(role, &scope) || caller.access.parent.is_some() {
-                return Err(Failure::from(Why::Directory(Refusal::MoreAccess)).into());
+                return Err(Failure::from(FailureKind::Directory(Refusal::MoreAccess)).into());
             }
             self.features
                 .use_feature_soon(Feature::Monitor, deadline)
@@ -154,7 +161,7 @@ impl Tokens {
                 (Digest(key), None, Some(certificate))
             }
         };
-        let ttl = wanted.ttl_seconds.map(|ttl| ttl * NANOS);
+        let ttl = wanted.ttl_seconds.map(|ttl| ttl * NANOS_PER_SECOND);
         let command = DirectoryCommand::CreateAccess {
             digest,
             by: caller.token,
@@ -162,7 +169,7 @@ impl Tokens {
                 principal: wanted.principal,
                 role,
                 scope,
-                expires: ttl.map(|ttl| self.known.time.now().saturating_add(ttl)),
+                expires: ttl.map(|ttl| self.cluster.time.now().saturating_add(ttl)),
                 parent: None,
             },
         };
@@ -208,8 +215,9 @@ impl Tokens {
 
     async fn client_certificate(&self, csr: &str, deadline: Instant) -> Result<String, ApiError> {
         let csr = request_from_pem(csr).map_err(|e| malformed(&e))?;
-        let here =
-            |request: request::CertifyClient| ready(self.certificates.certify_client_here(&request.csr));
+        let here = |request: request::CertifyClient| {
+            ready(self.certificates.certify_client_here(&request.csr))
+        };
         let signed = self
             .router
             .at_leader(request::CertifyClient { csr }, deadline, here);
@@ -218,28 +226,28 @@ impl Tokens {
 
     /// Learns the time and any missed revocations from a majority after startup. Until then, requests that need current
     /// tokens are not admitted.
-    pub(crate) async fn learn_access(self: Arc<Self>) {
+    pub(crate) async fn catch_up_on_tokens(self: Arc<Self>) {
         while self
             .router
-            .catch_up(Instant::now() + CATCH_UP.0)
+            .catch_up(Instant::now() + CATCH_UP_TIMEOUT.0)
             .await
             .is_err()
-            || self.known.time.read().standing == ClockStatus::Comparing
+            || self.cluster.time.read().standing == ClockStatus::Comparing
         {
-            sleep(CATCH_UP.1).await;
+            sleep(CATCH_UP_TIMEOUT.1).await;
         }
-        self.known.set_current();
+        self.cluster.set_caught_up();
     }
 
     async fn find(&self, token: Digest, deadline: Instant) -> Option<AccessToken> {
-        let access = || self.known.directory().access.get(&token).cloned();
+        let access = || self.cluster.directory().access.get(&token).cloned();
         // A new cluster registers its first token only once it has a leader.
         let first = self.settings.file.access.admin.map(|admin| Digest(admin.0));
-        if first == Some(token) && self.known.directory().access.is_empty() {
+        if first == Some(token) && self.cluster.directory().access.is_empty() {
             return Some(AccessToken::first());
         }
-        let patience = deadline.min(Instant::now() + ARRIVAL);
-        self.known.changes.wait_for(patience, access).await
+        let patience = deadline.min(Instant::now() + REPLICATION_TIMEOUT);
+        self.cluster.changes.wait_for(patience, access).await
     }
 
     /// Returns the tokens that `caller` may revoke, sorted by digest: all for a cluster admin, and otherwise the
@@ -251,7 +259,7 @@ impl Tokens {
     ) -> Result<Vec<(Digest, AccessToken)>, Failure> {
         self.router.catch_up(deadline).await?;
         let all = caller.access.allows(Role::Admin, &Scope::Cluster);
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         let tokens = directory.access.iter().filter(|(digest, token)| {
             all || **digest == caller.token || token.parent == Some(caller.token)
         });
@@ -264,7 +272,7 @@ fn malformed(error: &IdentityError) -> ApiError {
     ApiError::new(Code::BadRequest, error.to_string())
 }
 
-fn cut_off() -> ApiError {
+fn isolated_error() -> ApiError {
     ApiError::new(
         Code::Unavailable,
         "this node cannot reach a majority of the cluster, so it does not know which access tokens were revoked",
@@ -301,7 +309,7 @@ fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
         },
         fsm,
         tenant,
-        expires: token.expires.map(|expires| expires / NANOS),
+        expires: token.expires.map(|expires| expires / NANOS_PER_SECOND),
     };
     let exact_role = Some(token.role.word()).filter(|word| *word != info.role.word());
     ListedAccess { info, exact_role }
@@ -309,6 +317,13 @@ fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
 
 /// Converts an API role to a directory role.
 fn role(role: AccessRole) -> Result<Role, ApiError> {
-    let found = Role::ALL.into_iter().find(|candidate| candidate.word() == role.word());
-    found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("this node does not support the role {role}")))
+    let found = Role::ALL
+        .into_iter()
+        .find(|candidate| candidate.word() == role.word());
+    found.ok_or_else(|| {
+        ApiError::new(
+            Code::BadRequest,
+            format!("this node does not support the role {role}"),
+        )
+    })
 }

@@ -7,21 +7,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use coracle_driver::Disk;
 use toml::{Table, Value};
 
-use crate::server::kept_file::{self, KeptFileError};
+use crate::server::state_file::{self, StateFileError};
 
-/// The file in the data folder.
+/// The file in the data directory.
 pub(super) const FILE: &str = "settings.toml";
 
 /// The key prefix for an enabled feature. Every release rejects and prints an unknown key before applying any entry.
 /// This is the only way to stop 944e5cb from opening the directory without reporting corruption.
-const NEEDS: &str = "keep this line and start the newer release, this folder needs the feature ";
+const FEATURE_KEY_PREFIX: &str =
+    "keep this line and start the newer release, this folder needs the feature ";
 
 /// The parsed file.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Contents {
     /// The settings that were changed at run time.
     pub(super) changes: BTreeMap<String, Value>,
-    /// The features that a release needs to open the folder.
+    /// The features that a release needs to open the directory.
     pub(super) features: BTreeSet<String>,
 }
 
@@ -32,8 +33,8 @@ pub(crate) struct SettingsFile {
 }
 
 impl SettingsFile {
-    pub(crate) fn open(disk: Arc<dyn Disk>) -> Result<Arc<Self>, KeptFileError> {
-        let bytes = kept_file::read(&*disk, FILE)?;
+    pub(crate) fn open(disk: Arc<dyn Disk>) -> Result<Arc<Self>, StateFileError> {
+        let bytes = state_file::read(&*disk, FILE)?;
         let contents = bytes.map(|bytes| Contents::decode(&bytes)).transpose()?;
         let contents = Mutex::new(contents.unwrap_or_default());
         Ok(Arc::new(Self { disk, contents }))
@@ -48,7 +49,7 @@ impl SettingsFile {
         let mut contents = self.lock();
         let mut next = contents.clone();
         change(&mut next);
-        kept_file::replace(&*self.disk, FILE, &next.encode())?;
+        state_file::replace(&*self.disk, FILE, &next.encode())?;
         *contents = next;
         Ok(())
     }
@@ -59,15 +60,15 @@ impl SettingsFile {
 }
 
 impl Contents {
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, KeptFileError> {
-        let damaged = |reason: String| KeptFileError::Damaged { name: FILE, reason };
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, StateFileError> {
+        let damaged = |reason: String| StateFileError::Damaged { name: FILE, reason };
         let text = std::str::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
         let table = text
             .parse::<Table>()
             .map_err(|error| damaged(error.to_string()))?;
         let mut contents = Self::default();
         for (key, value) in table {
-            match key.strip_prefix(NEEDS) {
+            match key.strip_prefix(FEATURE_KEY_PREFIX) {
                 Some(feature) => contents.features.extend([feature.to_owned()]),
                 None => contents.changes.extend([(key, value)]),
             }
@@ -77,7 +78,7 @@ impl Contents {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut keys = self.changes.clone();
-        let needs = |name| (format!("{NEEDS}{name}"), Value::Boolean(true));
+        let needs = |name| (format!("{FEATURE_KEY_PREFIX}{name}"), Value::Boolean(true));
         keys.extend(self.features.iter().map(needs));
         let table: Table = keys.into_iter().collect();
         let text = format!("# Changed at run time; goes before the configuration file.\n{table}");

@@ -1,5 +1,5 @@
-//! The features that the data folder needs. A release that lacks one must not start with it: it would misread the directory,
-//! and delete replicas that it does not find there.
+//! The features that the data directory needs. A release that lacks one must not start with it: it would misread the
+//! directory, and delete replicas that it does not find there.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,7 +16,7 @@ pub(crate) struct RequiredFeatures {
 }
 
 impl RequiredFeatures {
-    /// Refuses a folder that needs a feature which this release lacks.
+    /// Refuses a directory that needs a feature which this release lacks.
     pub(crate) fn open(file: Arc<SettingsFile>) -> anyhow::Result<Self> {
         let features = file.contents().features;
         if let Some(feature) = features.difference(&Feature::names()).next() {
@@ -36,7 +36,8 @@ impl RequiredFeatures {
     pub(crate) fn add(&mut self, features: &BTreeSet<String>) -> io::Result<()> {
         if !features.is_subset(&self.features) {
             let all = &self.features | features;
-            self.file.update(|contents| contents.features.clone_from(&all))?;
+            self.file
+                .update(|contents| contents.features.clone_from(&all))?;
             self.features = all;
         }
         Ok(())

@@ -15,7 +15,7 @@ use crate::api::ApiError;
 use crate::backup::pieces::Kind;
 
 /// The extra time after the deadline in which a step can report its own error. Also the keepalive interval.
-const GRACE: Duration = Duration::from_millis(250);
+const DEADLINE_GRACE: Duration = Duration::from_millis(250);
 
 pub(super) type Pieces = BoxStream<'static, Bytes>;
 
@@ -60,20 +60,22 @@ impl Budget {
             copies: Arc::default(),
         };
         let mut opening = open(budget.clone()).boxed();
-        if let Ok(opened) = timeout_at(asked + GRACE, &mut opening).await {
+        if let Ok(opened) = timeout_at(asked + DEADLINE_GRACE, &mut opening).await {
             return opened;
         }
         budget.check()?;
         let parts = stream::unfold(Some((opening, budget)), |state| async move {
             let (mut opening, budget) = state?;
-            Some(match (timeout(GRACE, &mut opening).await, budget.check()) {
-                (Ok(Ok(pieces)), _) => (pieces, None),
-                (Ok(Err(error)), _) | (_, Err(error)) => (failed(&error), None),
-                _ => (
-                    stream::iter([Kind::Waiting.encode(&[])]).boxed(),
-                    Some((opening, budget)),
-                ),
-            })
+            Some(
+                match (timeout(DEADLINE_GRACE, &mut opening).await, budget.check()) {
+                    (Ok(Ok(pieces)), _) => (pieces, None),
+                    (Ok(Err(error)), _) | (_, Err(error)) => (failed(&error), None),
+                    _ => (
+                        stream::iter([Kind::Waiting.encode(&[])]).boxed(),
+                        Some((opening, budget)),
+                    ),
+                },
+            )
         });
         Ok(parts.flatten().boxed())
     }
@@ -107,7 +109,8 @@ mod tests {
             bytes: Arc::default(),
             copies: Arc::default(),
         };
-        let sums = [(1, 10), (2, 5), (1, 11)].map(|copy| budget.count_copy(GroupId(copy.0), copy.1));
+        let sums =
+            [(1, 10), (2, 5), (1, 11)].map(|copy| budget.count_copy(GroupId(copy.0), copy.1));
         assert_eq!(sums, [10, 15, 16]);
     }
 

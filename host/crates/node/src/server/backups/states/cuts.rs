@@ -1,4 +1,4 @@
-//! Attempts a consistent cut of linked fsms. Pausing their couriers makes success likely; a check ensures safety.
+//! Attempts a consistent cut of linked fsms. Pausing their outbox relays makes success likely; a check ensures safety.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use tokio::time::{Duration, Instant};
 
 use super::budget::{Budget, Pieces, failed};
 use super::restores::last_restores;
-use super::{Opened, States, Taken};
+use super::{Opened, SnapshotLocation, States};
 use crate::api::ApiError;
 use crate::backup::links::{Ends, continues};
 use crate::backup::pieces::Kind;
+use crate::server::artifacts::transfers::blocking;
 use crate::server::backups::inventory::links;
-use crate::server::couriers::MAX_PAUSE;
-use crate::server::library::transfers::blocking;
+use crate::server::relays::MAX_PAUSE;
 
 /// The maximum number of fsms in a cut. All their files are open at once.
 const MAX_CUT_FSMS: usize = 4096;
@@ -72,7 +72,7 @@ impl States {
         if routed != self.links_of(&groups, &budget).await? {
             return Err(conflict("a link was changed meanwhile".into()));
         }
-        if restores != last_restores(&self.known.directory(), &groups) {
+        if restores != last_restores(&self.cluster.directory(), &groups) {
             return Err(conflict("an fsm was restored meanwhile".into()));
         }
         let (mut states, mut files) = (BTreeMap::new(), Vec::new());
@@ -89,8 +89,8 @@ impl States {
             let is_within = link
                 .ends()
                 .is_some_and(|ends| ends.iter().all(|fsm| states.contains_key(*fsm)));
-            link.is_open =
-                is_within && continues(&link, &states).map_err(|error| conflict(error.to_string()))?;
+            link.is_open = is_within
+                && continues(&link, &states).map_err(|error| conflict(error.to_string()))?;
             if link.is_open {
                 let json = serde_json::to_vec(&link).expect("invariant: plain data encodes");
                 head.push(Kind::Links.encode(&json));
@@ -98,7 +98,8 @@ impl States {
         }
         head.push(Kind::End.encode(&[]));
         let each = stream::iter(files).flat_map(move |(group, opened)| {
-            self.stream(group, opened).unwrap_or_else(|error| failed(&error))
+            self.stream(group, opened)
+                .unwrap_or_else(|error| failed(&error))
         });
         Ok(stream::iter(head).chain(each).boxed())
     }
@@ -110,7 +111,7 @@ impl States {
     ) -> Result<Vec<LinkRecord>, ApiError> {
         self.router.catch_up(budget.deadline()).await?;
         Ok(links(
-            &self.known.directory(),
+            &self.cluster.directory(),
             &groups.iter().copied().collect(),
         ))
     }
@@ -122,11 +123,11 @@ impl States {
         budget: &Budget,
     ) -> Result<Vec<Opened>, ApiError> {
         let at_most = MAX_PAUSE.min(PAUSE_PER_BATCH * groups.len().div_ceil(MAX_PAUSING) as u32);
-        // A courier that stays busy must not use up the other couriers' pause. The check may pass anyway.
+        // An outbox relay that stays busy must not use up the other outbox relays' pause. The check may pass anyway.
         let by = budget.deadline().min(Instant::now() + at_most / 2);
         let (mut pauses, mut takes) = (Vec::new(), Vec::new());
         for (at, (fsm, &group)) in fsms.iter().zip(groups).enumerate() {
-            pauses.push(self.couriers.pause(group, at_most, by));
+            pauses.push(self.relays.pause(group, at_most, by));
             takes.push(async move {
                 let taken = self.current((fsm, group), false, budget).await;
                 taken.map(|snapshot| (at, snapshot))
@@ -137,13 +138,13 @@ impl States {
             .collect()
             .await;
         // Checkpoints must not queue behind a large fsm or a copy, or the pause would expire first.
-        let all: BTreeMap<usize, Taken> = stream::iter(takes)
+        let all: BTreeMap<usize, SnapshotLocation> = stream::iter(takes)
             .buffer_unordered(MAX_WRITING)
             .try_collect()
             .await?;
         let mut opens = Vec::new();
         for (at, taken) in all {
-            opens.push(self.bring((&fsms[at], groups[at]), taken, budget));
+            opens.push(self.open_or_fetch((&fsms[at], groups[at]), taken, budget));
         }
         stream::iter(opens)
             .buffered(MAX_FETCHING)
@@ -157,9 +158,10 @@ impl States {
         mut opened: Opened,
     ) -> Result<(Option<Ends>, Opened), String> {
         let own = opened.own;
-        let read = blocking(move || Ends::read(opened.file.as_mut()).map(|ends| (ends, opened))).await;
+        let read =
+            blocking(move || Ends::read(opened.file.as_mut()).map(|ends| (ends, opened))).await;
         if let Some(file) = own.filter(|_| read.is_err()) {
-            self.suspect(group, file).await;
+            self.report_damage(group, file).await;
         }
         read
     }

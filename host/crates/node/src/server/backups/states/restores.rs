@@ -23,12 +23,15 @@ impl States {
         deadline: Instant,
     ) -> Result<LastRestores, ApiError> {
         let are_done = || {
-            pending_restore(&self.known.directory(), groups)
+            pending_restore(&self.cluster.directory(), groups)
                 .is_none()
                 .then_some(())
         };
-        self.known.changes.wait_for(halfway(deadline), are_done).await;
-        let directory = self.known.directory();
+        self.cluster
+            .changes
+            .wait_for(halfway(deadline), are_done)
+            .await;
+        let directory = self.cluster.directory();
         match pending_restore(&directory, groups) {
             Some(operation) => {
                 let detail = format!("a restore is in progress (operation {})", operation.id);

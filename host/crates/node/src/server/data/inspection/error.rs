@@ -22,7 +22,9 @@ pub(super) enum InspectionError {
     NotRunning,
     #[error("the leader {0} runs a release that cannot show rows or timers: upgrade that node")]
     OldLeader(NodeId),
-    #[error("the table view has expired, or its node has restarted: start again from the first page")]
+    #[error(
+        "the table view has expired, or its node has restarted: start again from the first page"
+    )]
     ViewExpired,
     #[error(
         "the table view is on {0}, which is unreachable: retry, or start again from the first page"

@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::error::InspectionError;
-use crate::server::known::Known;
+use crate::server::cluster::ClusterView;
 use crate::server::storage::fill_random;
 
 const MAX_NODE_VIEWS: usize = 32;
@@ -68,23 +68,26 @@ impl Views {
     /// Keeps a view until it expires or its fsm is removed, and returns its id.
     pub(super) fn open(
         self: &Arc<Self>,
-        known: &Arc<Known>,
+        cluster: &Arc<ClusterView>,
         view: View,
     ) -> Result<u64, InspectionError> {
         // A counter would give an id from before a restart to a view of other rows.
         let mut random = [0; size_of::<u64>()];
         fill_random(&mut random).map_err(InspectionError::NoRandomness)?;
         let (id, group) = (u64::from_le_bytes(random), view.group);
-        let fsm = known.events.fsm_name(group).ok_or(InspectionError::NotRunning)?;
+        let fsm = cluster
+            .events
+            .fsm_name(group)
+            .ok_or(InspectionError::NotRunning)?;
         let _replaced = self.insert(id, tenant_of(&fsm), view, Instant::now())?;
-        let (views, known) = (Arc::downgrade(self), Arc::downgrade(known));
+        let (views, cluster) = (Arc::downgrade(self), Arc::downgrade(cluster));
         tokio::spawn(async move {
             loop {
                 sleep(EXPIRY_INTERVAL).await;
-                let Some((views, known)) = views.upgrade().zip(known.upgrade()) else {
+                let Some((views, cluster)) = views.upgrade().zip(cluster.upgrade()) else {
                     return;
                 };
-                if !views.is_open(id, Instant::now()) || known.events.fsm_name(group).is_none() {
+                if !views.is_open(id, Instant::now()) || cluster.events.fsm_name(group).is_none() {
                     let entry = views.entries().remove(&id);
                     // Dropping the last copy of the rows deletes files.
                     spawn_blocking(move || drop(entry));

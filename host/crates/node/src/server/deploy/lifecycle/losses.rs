@@ -23,7 +23,7 @@ impl Lifecycle {
     /// Returns the nodes that are being removed and do not answer.
     pub(super) async fn lost_nodes(&self) -> BTreeSet<NodeId> {
         let mut probes = Vec::new();
-        for (&node, member) in &self.known.directory().members.nodes {
+        for (&node, member) in &self.cluster.directory().members.nodes {
             if member.leaving {
                 probes.push(async move { self.peers.is_down(node).await.then_some(node) });
             }
@@ -33,7 +33,7 @@ impl Lifecycle {
 
     /// Returns true if a schedule prunes backups, and the removal of this fsm is not yet decided.
     pub(super) fn prunes_backups_of(&self, group: GroupId) -> bool {
-        let directory = self.known.directory();
+        let directory = self.cluster.directory();
         directory.backups.is_some() && !directory.needs_backup_review() && !self.is_removed(group)
     }
 

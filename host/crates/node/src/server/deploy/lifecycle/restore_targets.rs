@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::Lifecycle;
 use crate::api::ApiError;
 use crate::server::deploy::creation::{CreationPlan, new_fsm};
-use crate::server::rpc::reply::Observed;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::JsonReply;
+use crate::server::rpc::{Failure, FailureKind, request};
 
 impl Lifecycle {
     /// Checks a new fsm as its creation would, and chooses its nodes.
@@ -61,10 +61,10 @@ impl Lifecycle {
     ) -> Result<CreationPlan, Failure> {
         self.use_features(request, deadline).await?;
         let here = |asked| self.creator.plan(asked, deadline);
-        let Observed(json) = self
+        let JsonReply(json) = self
             .router
             .at_leader(request::PlanCreation(request.clone()), deadline, here)
             .await?;
-        serde_json::from_str(&json).map_err(|_| Why::Nonsense.into())
+        serde_json::from_str(&json).map_err(|_| FailureKind::Nonsense.into())
     }
 }

@@ -18,13 +18,13 @@ use tracing::{debug, warn};
 
 use super::Migrations;
 use super::intent::Intent;
+use crate::server::cluster::ClusterView;
+use crate::server::cluster::workers::Subscriber;
+use crate::server::components::Components;
 use crate::server::data::throttle::Throttle;
-use crate::server::deploy::revisions::NOTE_TIMEOUT;
-use crate::server::deploy::turns::Turns;
-use crate::server::known::Known;
-use crate::server::known::workers::Subscriber;
-use crate::server::parts::Parts;
-use crate::server::rpc::{Failure, Why};
+use crate::server::deploy::group_locks::GroupLocks;
+use crate::server::deploy::revisions::HISTORY_TIMEOUT;
+use crate::server::rpc::{Failure, FailureKind};
 
 /// How often the node looks for operations that it has inherited or must retry.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,21 +41,21 @@ const ENTRY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Runs at most one task for each fsm. An operation is retried until it switches, fails or is cancelled.
 #[derive(Debug)]
 pub(crate) struct Backfills {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     throttle: Arc<Throttle>,
-    turns: Arc<Turns>,
+    turns: Arc<GroupLocks>,
     migrations: Arc<Migrations>,
 }
 
 impl Backfills {
     pub(crate) fn new(
-        parts: &Parts,
+        parts: &Components,
         throttle: &Arc<Throttle>,
-        turns: &Arc<Turns>,
+        turns: &Arc<GroupLocks>,
         migrations: &Arc<Migrations>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             throttle: Arc::clone(throttle),
             turns: Arc::clone(turns),
             migrations: Arc::clone(migrations),
@@ -70,12 +70,13 @@ impl Backfills {
             let _elapsed = timeout(POLL_INTERVAL, self.migrations.begun.notified()).await;
             while tasks.try_join_next().is_some() {}
             running.retain(|_, task| !task.is_finished());
-            watched.append(&mut self.known.workers.take_news(Subscriber::Backfill));
+            watched.append(&mut self.cluster.workers.take_changed(Subscriber::Backfill));
             watched.retain(|&group| {
                 let Some(status) = self
-                    .known
-                    .workers.migration(group)
-                    .filter(|_| self.known.leaders.is_local(group))
+                    .cluster
+                    .workers
+                    .migration(group)
+                    .filter(|_| self.cluster.leaders.is_local(group))
                 else {
                     return false;
                 };
@@ -85,7 +86,7 @@ impl Backfills {
                         .entry(group)
                         .or_insert_with(|| tasks.spawn(this.drive(group, operation.clone())));
                 } else if let Some(plugin) = status.retained_for
-                    && !may_roll_back(&self.known.directory(), group, plugin)
+                    && !may_roll_back(&self.cluster.directory(), group, plugin)
                 {
                     running
                         .entry(group)
@@ -101,14 +102,14 @@ impl Backfills {
     async fn drive(self: Arc<Self>, group: GroupId, operation: Operation) {
         let (migrations, id, plugin) = (&self.migrations, operation.id, operation.plugin);
         let _held = migrations
-            .library
+            .artifacts
             .uses
             .hold(Attachment::Plugin(plugin))
             .await;
         let Err(failure) = self.finish(group, &operation).await else {
             return;
         };
-        let (code, deadline) = (failure.code(), Instant::now() + NOTE_TIMEOUT);
+        let (code, deadline) = (failure.code(), Instant::now() + HISTORY_TIMEOUT);
         // A probation does not repeat an aborted rollback, so a rollback waits for disk space.
         if is_transient(&failure) || (operation.is_rollback && code == Code::DiskFull) {
             return debug!(%group, id, ?code, "a table conversion was interrupted");
@@ -136,12 +137,13 @@ impl Backfills {
         // Any other plugin builds its indexes within the switch.
         if schema.is_some_and(|schema| schema.tables.is_some()) {
             if self
-                .known
-                .workers.migration(group)
+                .cluster
+                .workers
+                .migration(group)
                 .is_some_and(|status| status.remaining() > 0)
             {
                 self.migrations
-                    .check_room(group, 0, Instant::now() + NOTE_TIMEOUT)
+                    .check_capacity(group, 0, Instant::now() + HISTORY_TIMEOUT)
                     .await?;
             }
             tokio::select! {
@@ -150,16 +152,20 @@ impl Backfills {
             }
         }
         // In a later term, another leader may have cancelled the operation after the check below.
-        let (this, id, term) = (Arc::clone(self), operation.id, self.known.leaders.term(group));
+        let (this, id, term) = (
+            Arc::clone(self),
+            operation.id,
+            self.cluster.leaders.term(group),
+        );
         let switch = move |runs, seen, deadline| async move {
             this.check_pending(group, id)?;
-            intent.check(&this.known.directory(), group)?;
+            intent.check(&this.cluster.directory(), group)?;
             this.migrations
                 .switch((group, term), intent, (runs, seen), deadline)
                 .await
         };
         let (name, deadline) = (
-            self.known.events.fsm_name(group).unwrap_or_default(),
+            self.cluster.events.fsm_name(group).unwrap_or_default(),
             Instant::now() + ENTRY_TIMEOUT,
         );
         self.migrations
@@ -186,7 +192,11 @@ impl Backfills {
             self.migrations
                 .propose(group, MigrationEntry::Step { id, plugin, rows }, deadline)
                 .await?;
-            let status = self.known.workers.migration(group).ok_or(Why::NotHosted)?;
+            let status = self
+                .cluster
+                .workers
+                .migration(group)
+                .ok_or(FailureKind::NotHosted)?;
             pacer.stepped(began.elapsed(), &status);
         }
         Ok(())
@@ -199,7 +209,7 @@ impl Backfills {
             count: 0,
             log_bytes: None,
         };
-        self.known
+        self.cluster
             .usage
             .with(|shares, now, directory| shares.has_tokens(now, directory, group))
             && self
@@ -213,10 +223,10 @@ impl Backfills {
     async fn supervise(&self, group: GroupId, operation: &Operation) -> Failure {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let deadline = Instant::now() + NOTE_TIMEOUT;
+            let deadline = Instant::now() + HISTORY_TIMEOUT;
             let checked = async {
                 self.check_pending(group, operation.id)?;
-                self.migrations.check_room(group, 0, deadline).await?;
+                self.migrations.check_capacity(group, 0, deadline).await?;
                 // A competing request or a recovery can replace the record that keeps the plugin on the nodes.
                 self.migrations
                     .revisions
@@ -232,11 +242,12 @@ impl Backfills {
     fn check_pending(&self, group: GroupId, id: Index) -> Result<(), Failure> {
         self.migrations.replicas.check_leads(group)?;
         // A replica that is reloading its state reports no operation either.
-        self.known
-            .workers.get(group)
+        self.cluster
+            .workers
+            .get(group)
             .filter(|status| status.rows.is_some())
-            .ok_or(Why::NotHosted)?;
-        match self.known.workers.pending_migration(group) {
+            .ok_or(FailureKind::NotHosted)?;
+        match self.cluster.workers.pending_migration(group) {
             Some(pending) if pending.id == id => Ok(()),
             _ => Err(Failure::not_applied(
                 Code::Conflict,
@@ -249,7 +260,7 @@ impl Backfills {
         let this = Arc::clone(&self);
         // Only within a change is the history certain to include the last switch.
         let release = move |_, _, deadline| async move {
-            if may_roll_back(&this.known.directory(), group, plugin) {
+            if may_roll_back(&this.cluster.directory(), group, plugin) {
                 return Err(Failure::not_applied(
                     Code::Conflict,
                     "a rollback needs the tables",
@@ -260,8 +271,8 @@ impl Backfills {
                 .await
         };
         let (name, deadline) = (
-            self.known.events.fsm_name(group).unwrap_or_default(),
-            Instant::now() + NOTE_TIMEOUT,
+            self.cluster.events.fsm_name(group).unwrap_or_default(),
+            Instant::now() + HISTORY_TIMEOUT,
         );
         if let Err(failure) = self
             .migrations
@@ -295,7 +306,7 @@ fn is_transient(failure: &Failure) -> bool {
 fn reason_of(failure: &Failure) -> String {
     let text = match &failure.why {
         // A failed conversion is reported as a failed `restore`, but its message stands alone.
-        Why::HostEntry {
+        FailureKind::HostEntry {
             step: Step::Restore,
             class: None,
             message,

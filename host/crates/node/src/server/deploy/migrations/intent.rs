@@ -8,7 +8,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::migration::MigrationEntry;
 use coracle_driver::payload::Body;
-use coracle_driver::rollback::{Field, Rollback, StateAfter, RollbackOption, undoable};
+use coracle_driver::rollback::{Field, Rollback, RollbackOption, StateAfter, undoable};
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 

@@ -14,13 +14,13 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::{CANCELLED, Migrations};
 use crate::api::{ApiError, Caller};
+use crate::server::cluster::ClusterView;
+use crate::server::components::Components;
 use crate::server::deploy::histories::plugin_name;
-use crate::server::known::Known;
-use crate::server::parts::Parts;
-use crate::server::replicas::{describe, stands_still};
+use crate::server::replicas::{describe, is_stuck_replica};
 use crate::server::router::Router;
-use crate::server::rpc::reply::{Entered, Observed};
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::reply::{AppliedEntry, JsonReply};
+use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::time::NANOS_PER_MILLI;
 
 /// The pause between two polls doubles from the first value to the second, so that small upgrades return promptly.
@@ -33,15 +33,15 @@ const MAX_SWITCHES: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct UpgradeTracker {
-    known: Arc<Known>,
+    cluster: Arc<ClusterView>,
     router: Arc<Router>,
     migrations: Arc<Migrations>,
 }
 
 impl UpgradeTracker {
-    pub(crate) fn new(parts: &Parts, migrations: &Arc<Migrations>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Components, migrations: &Arc<Migrations>) -> Arc<Self> {
         Arc::new(Self {
-            known: Arc::clone(&parts.known),
+            cluster: Arc::clone(&parts.cluster),
             router: Arc::clone(&parts.router),
             migrations: Arc::clone(migrations),
         })
@@ -98,22 +98,22 @@ impl UpgradeTracker {
         &self,
         (name, group): (&str, GroupId),
         change: PluginChange,
-        answer: Result<Entered, Failure>,
+        answer: Result<AppliedEntry, Failure>,
         deadline: Instant,
-    ) -> Result<Entered, ApiError> {
+    ) -> Result<AppliedEntry, ApiError> {
         let Err(Failure {
-            why: Why::UpgradePending { id },
+            why: FailureKind::UpgradePending { id },
             ..
         }) = answer
         else {
-            return answer.map_err(|failure| failure.of(name, &self.known.hints));
+            return answer.map_err(|failure| failure.of(name, &self.cluster.hints));
         };
         let mut pause = MIN_POLL_PAUSE;
         while Instant::now() + pause < deadline {
             sleep(pause).await;
             pause = (pause * 2).min(MAX_POLL_PAUSE);
-            if self.known.directory().fsm_of(group).is_none() {
-                return Err(Failure::from(Why::NoFsm { name: name.into() }).into());
+            if self.cluster.directory().fsm_of(group).is_none() {
+                return Err(Failure::from(FailureKind::NoFsm { name: name.into() }).into());
             }
             // The operation survives whatever keeps the leader from answering.
             if let Ok(status) = self.status(group, deadline).await
@@ -121,7 +121,7 @@ impl UpgradeTracker {
                     .outcome(id, change)
                     .map_err(|problem| Failure::not_applied(problem.code, problem.detail))?
             {
-                return Ok(Entered {
+                return Ok(AppliedEntry {
                     index,
                     unsaved: None,
                 });
@@ -129,7 +129,7 @@ impl UpgradeTracker {
         }
         let path = format!("/v1/fsms/{}/upgrade", name.replace('/', "%2F"));
         let hint = format!("follow the progress with `coracle fsm show {name}` or `GET {path}`");
-        Err(ApiError::from(Failure::from(Why::UpgradePending { id })).with_hint(hint))
+        Err(ApiError::from(Failure::from(FailureKind::UpgradePending { id })).with_hint(hint))
     }
 
     async fn status(&self, group: GroupId, deadline: Instant) -> Result<UpgradeStatus, Failure> {
@@ -138,11 +138,11 @@ impl UpgradeTracker {
             return Ok(UpgradeStatus::default());
         }
         let here = |asked| self.status_here(asked, deadline);
-        let Observed(json) = self
+        let JsonReply(json) = self
             .router
             .at_leader(request::UpgradeStatus { group }, deadline, here)
             .await?;
-        serde_json::from_str(&json).map_err(|_| Why::Nonsense.into())
+        serde_json::from_str(&json).map_err(|_| FailureKind::Nonsense.into())
     }
 
     /// Returns the linearizable status as JSON; this node must lead the group.
@@ -150,14 +150,18 @@ impl UpgradeTracker {
         &self,
         request::UpgradeStatus { group }: request::UpgradeStatus,
         deadline: Instant,
-    ) -> Result<Observed, Failure> {
+    ) -> Result<JsonReply, Failure> {
         self.migrations
             .replicas
             .confirm_lead(group, deadline)
             .await?;
-        let worker = self.known.workers.get(group).ok_or(Why::NotHosted)?;
+        let worker = self
+            .cluster
+            .workers
+            .get(group)
+            .ok_or(FailureKind::NotHosted)?;
         // A replica without its state would report that the operation has ended.
-        if stands_still(&worker) && worker.rows.is_none() {
+        if is_stuck_replica(&worker) && worker.rows.is_none() {
             return Err(Failure::not_applied(
                 Code::Unavailable,
                 describe(&worker.state),
@@ -171,11 +175,11 @@ impl UpgradeTracker {
                 .wait_settled(group, deadline)
                 .await?;
         }
-        let (directory, mut status) = (self.known.directory(), UpgradeStatus::default());
+        let (directory, mut status) = (self.cluster.directory(), UpgradeStatus::default());
         status.pending = migration
             .pending
             .as_ref()
-            .map(|operation| progress(&directory, operation, &migration, self.known.time.now()));
+            .map(|operation| progress(&directory, operation, &migration, self.cluster.time.now()));
         status.aborted = migration
             .aborted
             .as_ref()
@@ -183,7 +187,7 @@ impl UpgradeTracker {
         if let Some(spec) = &worker.spec {
             status.switches = switches(&directory, group, (worker.snapshot_index, spec.plugin));
         }
-        Ok(Observed(
+        Ok(JsonReply(
             serde_json::to_string(&status).expect("invariant: plain data encodes"),
         ))
     }

@@ -12,12 +12,12 @@ use coracle_proto::GroupId;
 use tokio::time::Instant;
 
 use super::Plans;
+use crate::server::deploy::analysis::{UpgradeAnalysis, declared_catalog};
 use crate::server::deploy::declarations;
 use crate::server::deploy::histories::plugin_name;
 use crate::server::deploy::migrations::{fills_own_indexes, in_progress, table_plan};
-use crate::server::deploy::outlook::{Outlook, declared_catalog};
 use crate::server::replicas::halfway;
-use crate::server::rpc::{Failure, Why};
+use crate::server::rpc::{Failure, FailureKind};
 
 impl Plans {
     /// The parts of a plan that follow from the declarations of the two plugins.
@@ -28,34 +28,37 @@ impl Plans {
         deadline: Instant,
     ) -> Result<UpgradePlan, Failure> {
         let (group, runs) = self.current(name, deadline).await?;
-        let (directory, mut plan) = (self.known.directory(), UpgradePlan::default());
+        let (directory, mut plan) = (self.cluster.directory(), UpgradePlan::default());
         directory
             .check_upgrade(name, plugin)
-            .map_err(Why::Directory)?;
+            .map_err(FailureKind::Directory)?;
         (plan.from, plan.to) = (
             plugin_name(&directory, runs.plugin),
             plugin_name(&directory, plugin),
         );
         let (old, new) = (self.schema(runs.plugin).await?, self.schema(plugin).await?);
-        let outlook = Outlook {
+        let analysis = UpgradeAnalysis {
             old: old.as_deref(),
             new: new.as_deref(),
         };
-        [plan.methods, plan.events, plan.types] = declarations::changes(outlook.old, outlook.new);
+        [plan.methods, plan.events, plan.types] = declarations::changes(analysis.old, analysis.new);
         let pending = self
-            .known
-            .workers.pending_migration(group)
+            .cluster
+            .workers
+            .pending_migration(group)
             .filter(|pending| pending.is_rollback || pending.plugin != plugin);
-        plan.refusal = pending.map(|pending| in_progress(&self.known, group, &pending).to_string());
+        plan.refusal =
+            pending.map(|pending| in_progress(&self.cluster, group, &pending).to_string());
         let status = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .ok_or_else(|| self.replicas.not_hosted(group))?;
-        if let Some(tables) = outlook
+        if let Some(tables) = analysis
             .new
             .and_then(|schema| table_plan(&status, plugin, schema, false))
         {
-            plan.tables = outlook.table_work(&tables, &status.rows.clone().unwrap_or_default());
+            plan.tables = analysis.table_work(&tables, &status.rows.clone().unwrap_or_default());
         }
         if self.settings.file.snapshot.rollback_ms == 0 {
             let closed = |way| WayBack::new(way, Some("`snapshot.rollback_ms` is 0".to_owned()));
@@ -65,11 +68,12 @@ impl Plans {
         }
         let before = status.catalog.clone().unwrap_or_default();
         let after = self.catalog_under(group, plugin, deadline).await?;
-        plan.way_back = outlook.code(&before, after.as_ref().unwrap_or(&before));
+        plan.way_back = analysis.code(&before, after.as_ref().unwrap_or(&before));
         (plan.way_back.open, plan.way_back.untried) = (false, true);
-        plan.way_back.reason = Some("an outline does not include a dry run of the rollback".to_owned());
+        plan.way_back.reason =
+            Some("an outline does not include a dry run of the rollback".to_owned());
         plan.way_back_by_replay =
-            (runs.plugin != plugin).then(|| outlook.replay(directory.is_linked(group)));
+            (runs.plugin != plugin).then(|| analysis.replay(directory.is_linked(group)));
         Ok(plan)
     }
 
@@ -81,14 +85,14 @@ impl Plans {
         deadline: Instant,
     ) -> Result<Option<Catalog>, Failure> {
         let staged = self
-            .library
-            .stage_here(plugin, &self.known.nodes.fsm_hosts())
+            .artifacts
+            .stage_here(plugin, &self.cluster.nodes.fsm_hosts())
             .await?;
         let declared = declared_catalog(plugin, staged.schema().map(Arc::as_ref));
         if declared.is_some() || !staged.imports_store() {
             return Ok(Some(declared.unwrap_or_default()));
         }
-        let started = self.relay(group, deadline, move |mut relay| relay.forward(plugin));
+        let started = self.with_state_copy(group, deadline, move |mut relay| relay.forward(plugin));
         Ok(started.await.ok().map(|handover| handover.catalog))
     }
 
@@ -102,8 +106,9 @@ impl Plans {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let status = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .filter(|status| status.rows.is_some());
         if status
             .and_then(|status| Some(status.spec.as_ref()?.plugin))
@@ -112,10 +117,10 @@ impl Plans {
         {
             return Ok(());
         }
-        self.known
+        self.cluster
             .directory()
             .check_upgrade(name, plugin)
-            .map_err(Why::Directory)?;
+            .map_err(FailureKind::Directory)?;
         if !self
             .schema(plugin)
             .await?
@@ -124,14 +129,15 @@ impl Plans {
         {
             return Ok(());
         }
-        let started = self.relay(
-            group,
-            halfway(deadline),
-            move |mut relay| match is_rollback {
-                true => relay.back(plugin),
-                false => relay.forward(plugin),
-            },
-        );
+        let started =
+            self.with_state_copy(
+                group,
+                halfway(deadline),
+                move |mut relay| match is_rollback {
+                    true => relay.back(plugin),
+                    false => relay.forward(plugin),
+                },
+            );
         let is_certain = match started.await {
             Ok(handover) if !handover.catalog.has_filling_index() => return Ok(()),
             // The switch fails in the same way, and reports why.

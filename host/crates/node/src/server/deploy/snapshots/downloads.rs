@@ -14,13 +14,13 @@ use coracle_contract::Digest;
 use coracle_driver::SnapshotReader;
 use coracle_log::layers_of_file;
 use coracle_proto::{GroupId, Index, LogId};
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::backup::whole::Whole;
-use crate::server::library::Library;
-use crate::server::library::transfers::{Transfers, blocking};
-use crate::server::parts::Parts;
+use crate::server::artifacts::ArtifactStore;
+use crate::server::artifacts::transfers::{Transfers, blocking};
+use crate::server::components::Components;
 use crate::server::rpc::Failure;
 
 /// The maximum number of copies per node. The least recently used is evicted.
@@ -29,34 +29,34 @@ const MAX_COPIES: usize = 8;
 /// The idle time after which a copy is deleted.
 const IDLE_TIME: Duration = Duration::from_secs(300);
 
-type Copies = BTreeMap<(GroupId, Index), WholeCopy>;
+type Copies = BTreeMap<(GroupId, Index), StandaloneCopy>;
 
 /// A file's description and its reader.
 type Found = (SnapshotInfo, Box<dyn SnapshotReader>);
 
 #[derive(Debug)]
-struct WholeCopy {
+struct StandaloneCopy {
     /// The digest of the source snapshot.
     source: DigestHex,
     info: SnapshotInfo,
     file: File,
-    asked: Instant,
+    last_used: Instant,
 }
 
 #[derive(Debug)]
 pub(super) struct Downloads {
-    library: Arc<Library>,
+    artifacts: Arc<ArtifactStore>,
     transfers: Arc<Transfers>,
     folder: PathBuf,
     copies: Mutex<Copies>,
     /// Serializes writes, so that the disk space check remains valid.
-    writing: Arc<Turn<()>>,
+    writing: Arc<AsyncMutex<()>>,
 }
 
 impl Downloads {
-    pub(super) fn new(parts: &Parts) -> Arc<Self> {
+    pub(super) fn new(parts: &Components) -> Arc<Self> {
         Arc::new(Self {
-            library: Arc::clone(&parts.library),
+            artifacts: Arc::clone(&parts.artifacts),
             transfers: Arc::clone(&parts.transfers),
             folder: parts.settings.file.data_dir.clone(),
             copies: Mutex::default(),
@@ -72,18 +72,25 @@ impl Downloads {
     ) -> Result<Option<Found>, Failure> {
         let (info, file) = match self.copies().get_mut(&place) {
             Some(copy) if source.is_none_or(|digest| digest == copy.source) => {
-                copy.asked = Instant::now();
+                copy.last_used = Instant::now();
                 (copy.info.clone(), copy.file.try_clone())
             }
             _ => return Ok(None),
         };
         let layers = blocking(move || anyhow::Ok(layers_of_file(file?, "to download".into())?));
-        Ok(layers.await.map_err(internal)?.pop().map(|layer| (info, layer)))
+        Ok(layers
+            .await
+            .map_err(internal)?
+            .pop()
+            .map(|layer| (info, layer)))
     }
 
     /// Opens or creates the copy of a snapshot. Writing continues if the client gives up, so that a retry finds the
     /// copy.
-    pub(super) async fn of(self: &Arc<Self>, snapshot: SnapshotInfo) -> Result<Found, Failure> {
+    pub(super) async fn open_or_create(
+        self: &Arc<Self>,
+        snapshot: SnapshotInfo,
+    ) -> Result<Found, Failure> {
         let (place, source) = (
             (GroupId(snapshot.group), snapshot.index),
             Some(snapshot.digest),
@@ -95,12 +102,12 @@ impl Downloads {
             term: snapshot.term,
             index: snapshot.index,
         };
-        let (library, digest) = (Arc::clone(&self.library), Digest(snapshot.digest.0));
+        let (artifacts, digest) = (Arc::clone(&self.artifacts), Digest(snapshot.digest.0));
         // Open the files before waiting for the lock, so that a checkpoint cannot delete them.
         let whole = blocking(move || {
             Whole::of(
-                library.files.layers(place.0, last, &digest)?,
-                library.plugins.engine.store(),
+                artifacts.files.layers(place.0, last, &digest)?,
+                artifacts.plugins.engine.store(),
             )
         });
         let whole = whole
@@ -110,13 +117,13 @@ impl Downloads {
         if let Some(found) = self.kept(place, source).await? {
             return Ok(found);
         }
-        self.make_room(whole.bytes)?;
+        self.free_space(whole.bytes)?;
         let this = Arc::clone(self);
         let written = tokio::spawn(async move {
             let _turn = turn;
             if let Err(reason) = this.write(whole, snapshot).await {
                 return Err(
-                    match this.transfers.finds_damage(place.0, (last, digest)).await {
+                    match this.transfers.detect_damage(place.0, (last, digest)).await {
                         true => Failure::not_applied(
                             Code::Unavailable,
                             format!(
@@ -130,17 +137,22 @@ impl Downloads {
             }
             this.kept(place, source).await
         });
-        let found = written.await.map_err(|error| internal(error.to_string()))??;
+        let found = written
+            .await
+            .map_err(|error| internal(error.to_string()))??;
         found.ok_or_else(|| internal("the copy was deleted before it could be opened".into()))
     }
 
-    fn make_room(&self, bytes: u64) -> Result<(), Failure> {
+    fn free_space(&self, bytes: u64) -> Result<(), Failure> {
         // Evict nothing if the new copy would not fit anyway.
         let kept = self.copies().values().map(|copy| copy.info.bytes).sum();
-        self.library.room.check_copy(bytes, kept)?;
+        self.artifacts.room.check_copy(bytes, kept)?;
         loop {
-            let (room, mut copies) = (self.library.room.check_copy(bytes, 0), self.copies());
-            let oldest = copies.iter().min_by_key(|entry| entry.1.asked).map(|entry| *entry.0);
+            let (room, mut copies) = (self.artifacts.room.check_copy(bytes, 0), self.copies());
+            let oldest = copies
+                .iter()
+                .min_by_key(|entry| entry.1.last_used)
+                .map(|entry| *entry.0);
             match oldest.filter(|_| room.is_err() || copies.len() >= MAX_COPIES) {
                 Some(place) => copies.remove(&place),
                 None => return Ok(room?),
@@ -155,12 +167,12 @@ impl Downloads {
             let mut file = tempfile::tempfile_in(folder)?;
             info.digest = DigestHex(whole.write(&mut file)?.0);
             info.bytes = file.metadata()?.len();
-            let asked = Instant::now();
-            anyhow::Ok(WholeCopy {
+            let last_used = Instant::now();
+            anyhow::Ok(StandaloneCopy {
                 source,
                 info,
                 file,
-                asked,
+                last_used,
             })
         });
         let (copy, this) = (copy.await?, Arc::downgrade(self));
@@ -176,8 +188,8 @@ impl Downloads {
     /// Removes expired copies, and returns the remaining lifetime of the copy for `place`.
     fn expire(&self, place: (GroupId, Index)) -> Option<Duration> {
         let mut copies = self.copies();
-        copies.retain(|_, copy| copy.asked.elapsed() < IDLE_TIME);
-        Some(IDLE_TIME.saturating_sub(copies.get(&place)?.asked.elapsed()))
+        copies.retain(|_, copy| copy.last_used.elapsed() < IDLE_TIME);
+        Some(IDLE_TIME.saturating_sub(copies.get(&place)?.last_used.elapsed()))
     }
 
     fn copies(&self) -> MutexGuard<'_, Copies> {

@@ -8,13 +8,13 @@ use coracle_driver::fsm::{Mode, RequiredLimits, RoundTrip, memory_for_command};
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
-use super::{Beside, Checks, is_measured, is_own};
+use super::{CheckContext, Checks, is_measured, is_own};
 use crate::api::Message;
 use crate::config::new_fsm_limits;
 
 /// The factor by which a measurement raises the memory and fuel limits, as for a query instance. Using the maximums
 /// would let a runaway call consume them in full.
-const WIDER: u64 = 4;
+const LIMIT_FACTOR: u64 = 4;
 
 /// The longest time that the error of a command waits for a measurement.
 const COMMAND_MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,7 +29,7 @@ impl Checks {
         deadline: Instant,
     ) -> Option<RequiredLimits> {
         let measure = self.measuring(group, successor, hit);
-        self.beside(group, deadline, measure).await.ok()?
+        self.run_on_copy(group, deadline, measure).await.ok()?
     }
 
     /// Measures the memory that a command needs. Returns `None` while the fsm is being checked, so that failures never
@@ -41,28 +41,39 @@ impl Checks {
         deadline: Instant,
     ) -> Option<u64> {
         let status = self
-            .known
-            .workers.get(group)
+            .cluster
+            .workers
+            .get(group)
             .filter(|status| status.mode == Mode::Imaged)?;
         let wide = self.widened(&status.spec.as_ref()?.limits);
         if self.is_checking(group) || !self.has_headroom(status.memory_bytes) {
             return None;
         }
-        let now = self.known.time.now();
-        let measure = move |check: Beside<'_>| {
+        let now = self.cluster.time.now();
+        let measure = move |check: CheckContext<'_>| {
             let command = (
                 &command.body[..],
                 command.caller.as_deref().map(str::as_bytes),
             );
-            memory_for_command(check.context, (group, check.published), (now, &wide), command)
+            memory_for_command(
+                check.context,
+                (group, check.published),
+                (now, &wide),
+                command,
+            )
         };
         let deadline = deadline.min(Instant::now() + COMMAND_MEASURE_TIMEOUT);
-        self.beside(group, deadline, measure).await.ok()?
+        self.run_on_copy(group, deadline, measure).await.ok()?
     }
 
     fn is_checking(&self, group: GroupId) -> bool {
-        let turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.get(&group).is_some_and(|lock| lock.try_lock().is_err())
+        let group_locks = self
+            .group_locks
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        group_locks
+            .get(&group)
+            .is_some_and(|lock| lock.try_lock().is_err())
     }
 
     /// Returns the closure that performs a measurement. If a raised limit is still too low, it reports that limit's
@@ -72,21 +83,25 @@ impl Checks {
         group: GroupId,
         successor: Option<Digest>,
         hit: HitLimit,
-    ) -> impl FnOnce(Beside<'_>) -> Option<RequiredLimits> + use<> {
+    ) -> impl FnOnce(CheckContext<'_>) -> Option<RequiredLimits> + use<> {
         let checks = Arc::clone(self);
         move |check| {
-            let (status, began) = (checks.known.workers.get(group)?, StdInstant::now());
+            let (status, began) = (checks.cluster.workers.get(group)?, StdInstant::now());
             let wide = checks.widened(&status.spec.as_ref()?.limits);
             let is_wider = HitLimit::new(&wide, &hit.name, None).value > hit.value;
-            let trip = RoundTrip::new(&*check.context.machines, successor, check.allowance).under(wide);
-            let now = checks.known.time.now();
-            let tried =
-                is_wider.then(|| trip.measure_running(check.context, (group, check.published), now));
-            let (finding, mut needs) =
-                tried.map_or((None, RequiredLimits::default()), |result| (Some(result.0), result.1));
+            let trip =
+                RoundTrip::new(&*check.context.machines, successor, check.allowance).under(wide);
+            let now = checks.cluster.time.now();
+            let tried = is_wider
+                .then(|| trip.measure_running(check.context, (group, check.published), now));
+            let (finding, mut needs) = tried.map_or((None, RequiredLimits::default()), |result| {
+                (Some(result.0), result.1)
+            });
             if !finding.as_ref().is_some_and(is_measured) {
-                let again = finding.as_ref().and_then(|finding| finding.as_ref().err()?.limit());
-                let ceilings = checks.known.hints.ceilings;
+                let again = finding
+                    .as_ref()
+                    .and_then(|finding| finding.as_ref().err()?.limit());
+                let ceilings = checks.cluster.hints.ceilings;
                 match again.unwrap_or(&hit).name.as_str() {
                     "memory_bytes" => needs.memory_bytes = ceilings.memory_bytes,
                     "state_fuel_per_mib" => needs.state_fuel_per_mib = ceilings.state_fuel_per_mib,
@@ -97,21 +112,22 @@ impl Checks {
             if is_own(successor, &status)
                 && let Some(hosted) = checks.fsms.hosted().get_mut(&group)
             {
-                hosted.record.growth.note(needs, &status, began.elapsed());
+                hosted.record.growth.record(needs, &status, began.elapsed());
             }
-            checks.known.workers.add_news(group);
+            checks.cluster.workers.mark_changed(group);
             Some(needs)
         }
     }
 
     fn widened(&self, limits: &Limits) -> Limits {
-        let (ceilings, usual) = (&self.known.hints.ceilings, new_fsm_limits());
+        let (ceilings, usual) = (&self.cluster.hints.ceilings, new_fsm_limits());
         let memory = limits
             .memory_bytes
-            .saturating_mul(WIDER)
+            .saturating_mul(LIMIT_FACTOR)
             .max(usual.memory_bytes);
         // Cap the fuel: guests cannot be interrupted, and an infinite loop already takes minutes with the default.
-        let fuel = |value: u64, usual: u64| value.saturating_mul(WIDER).min(usual).max(value);
+        let fuel =
+            |value: u64, usual: u64| value.saturating_mul(LIMIT_FACTOR).min(usual).max(value);
         Limits {
             memory_bytes: memory.min(ceilings.memory_bytes).max(limits.memory_bytes),
             command_fuel: fuel(limits.command_fuel, usual.command_fuel),

@@ -47,7 +47,7 @@ pub(super) struct FakeNetwork {
 }
 
 impl FakeNetwork {
-    /// Its servers have a certificate for `pay.test`.
+    /// The simulated servers have a certificate for `pay.test`.
     pub(super) fn new(is_ca: IsCa) -> Arc<Self> {
         let mut params = CertificateParams::new(["pay.test".to_owned()]).unwrap();
         params.is_ca = is_ca;

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_proto::{GroupId, Index};
 
 /// The number of inactive rounds after which a group is idle. The second compares what the first saw applied.
-const ROUNDS_AFTER: u8 = 2;
+const ROUNDS_UNTIL_IDLE: u8 = 2;
 
 /// The interval, in rounds, between checks of idle groups. A replica may have restarted unnoticed and diverged.
-const CALM_ROUNDS: usize = 5;
+const IDLE_CHECK_ROUNDS: usize = 5;
 /// The maximum number of idle groups checked in one round.
-const CALM_GROUPS: usize = 80;
+const MAX_IDLE_GROUPS: usize = 80;
 
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
@@ -24,13 +24,17 @@ pub(super) struct Rounds {
 
 impl Rounds {
     /// Marks a group that this node leads as active.
-    pub(super) fn stir(&mut self, group: GroupId) {
+    pub(super) fn mark_active(&mut self, group: GroupId) {
         self.led.insert(group);
-        self.active.insert(group, ROUNDS_AFTER);
+        self.active.insert(group, ROUNDS_UNTIL_IDLE);
     }
 
-    pub(super) fn stir_all(&mut self) {
-        self.active = self.led.iter().map(|group| (*group, ROUNDS_AFTER)).collect();
+    pub(super) fn mark_all_active(&mut self) {
+        self.active = self
+            .led
+            .iter()
+            .map(|group| (*group, ROUNDS_UNTIL_IDLE))
+            .collect();
     }
 
     /// Stops tracking a group that this node no longer leads.
@@ -40,26 +44,26 @@ impl Rounds {
     }
 
     /// Returns the comparisons of the next round. `due` returns the index at which to compare a group, if any.
-    pub(super) fn hold(
+    pub(super) fn next_round(
         &mut self,
         mut due: impl FnMut(GroupId) -> Option<Index>,
     ) -> Vec<(GroupId, Index)> {
         self.count += 1;
-        if self.count.is_multiple_of(CALM_ROUNDS) {
+        if self.count.is_multiple_of(IDLE_CHECK_ROUNDS) {
             let mut waiting = self.led.range(self.next.unwrap_or(GroupId::SYSTEM)..);
-            for group in waiting.by_ref().take(CALM_GROUPS) {
+            for group in waiting.by_ref().take(MAX_IDLE_GROUPS) {
                 self.active.entry(*group).or_insert(1);
             }
             self.next = waiting.next().copied();
         }
-        let mut questions = Vec::new();
+        let mut requests = Vec::new();
         self.active.retain(|group, left| {
             let index = due(*group);
-            questions.extend(index.map(|index| (*group, index)));
-            *left = index.map_or(*left - 1, |_| ROUNDS_AFTER);
+            requests.extend(index.map(|index| (*group, index)));
+            *left = index.map_or(*left - 1, |_| ROUNDS_UNTIL_IDLE);
             *left > 0
         });
-        questions
+        requests
     }
 }
 
@@ -67,11 +71,11 @@ impl Rounds {
 mod tests {
     use super::*;
 
-    /// The groups that so many rounds look at, if only `disputed` is ever due.
+    /// The groups examined in the given number of rounds, if only `disputed` is ever due.
     fn looks(rounds: &mut Rounds, count: usize, disputed: Option<u64>) -> Vec<u64> {
         let mut seen = Vec::new();
         for _ in 0..count {
-            rounds.hold(|group| {
+            rounds.next_round(|group| {
                 seen.push(group.0);
                 (Some(group.0) == disputed).then_some(1)
             });
@@ -81,7 +85,7 @@ mod tests {
 
     fn at_rest() -> Rounds {
         let mut rounds = Rounds::default();
-        (1..=200).for_each(|id| rounds.stir(GroupId(id)));
+        (1..=200).for_each(|id| rounds.mark_active(GroupId(id)));
         assert_eq!(looks(&mut rounds, 2, None).len(), 400);
         rounds
     }
@@ -91,18 +95,21 @@ mod tests {
         let mut rounds = at_rest();
         rounds.forget(GroupId(200));
         for turn in [1..=80, 81..=160, 161..=199, 1..=80] {
-            assert_eq!(looks(&mut rounds, CALM_ROUNDS, None), Vec::from_iter(turn));
+            assert_eq!(
+                looks(&mut rounds, IDLE_CHECK_ROUNDS, None),
+                Vec::from_iter(turn)
+            );
         }
-        rounds.stir_all();
+        rounds.mark_all_active();
         assert_eq!(looks(&mut rounds, 1, None).len(), 199);
     }
 
     #[test]
     fn a_group_stays_while_it_has_questions_and_stirs_no_other() {
         let mut rounds = at_rest();
-        rounds.stir(GroupId(200));
+        rounds.mark_active(GroupId(200));
         assert_eq!(looks(&mut rounds, 2, Some(200)), [200, 200]);
-        assert_eq!(looks(&mut rounds, 1, Some(200)).len(), CALM_GROUPS + 1);
+        assert_eq!(looks(&mut rounds, 1, Some(200)).len(), MAX_IDLE_GROUPS + 1);
         assert_eq!(looks(&mut rounds, 4, None), [200, 200]);
     }
 }

@@ -28,7 +28,8 @@ impl Divergence {
         let (index, mut pause) = (header.last.index, FIRST_PAUSE);
         loop {
             let mut found = self.confirm_at(index, source, header).await;
-            // Without an image, the chain itself covers the state. A busy fsm remembers only the heads at round indexes.
+            // Without an image, the chain itself covers the state. A busy fsm remembers only the heads at round
+            // indexes.
             if header.image.is_none() && found == (Confirmation::Pending { is_disputed: false }) {
                 found = self
                     .confirm_at(index.next_multiple_of(CHAIN_INTERVAL), source, header)
@@ -55,11 +56,11 @@ impl Divergence {
         let nodes = compared_nodes(&header.configuration)
             .into_iter()
             .chain([source]);
-        let questions = nodes
+        let requests = nodes
             .map(|node| (node, vec![(header.group, index)]))
             .collect();
         let said = self
-            .hear(questions)
+            .collect_reports(requests)
             .await
             .remove(&header.group)
             .unwrap_or_default();

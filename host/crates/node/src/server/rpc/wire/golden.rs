@@ -6,12 +6,12 @@ use coracle_client::{Code, Stage};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits, MessageAnswer};
 use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Quota, Refusal, Scope};
-use coracle_driver::divergence::{Finding, Quarantine, ChainVerdict, ChainReport};
+use coracle_driver::divergence::{ChainReport, ChainVerdict, Finding, Quarantine};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::fsm::TableStatus;
 use coracle_driver::links::{DeliveryHeader, LinkEntry, LinkRequest, LinkResponse, Sender, Span};
-use coracle_driver::rollback::{Rollback, StateAfter, RollbackOption};
-use coracle_driver::task::{UnknownReason, Step};
+use coracle_driver::rollback::{Rollback, RollbackOption, StateAfter};
+use coracle_driver::task::{Step, UnknownReason};
 use coracle_driver::timekeeper::TimeResponse;
 use coracle_golden::{check, check_variants};
 use coracle_proto::{GroupId, NodeId};
@@ -21,7 +21,7 @@ use super::*;
 use crate::api::inspection::{Inspection, Scan, Source};
 use crate::join::wire::Admission;
 use crate::server::rpc::reply::{Identity, RunReply};
-use crate::server::rpc::{Hidden, Why, request};
+use crate::server::rpc::{FailureKind, Redacted, request};
 
 const DIGEST: Digest = Digest([7; 32]);
 
@@ -70,7 +70,7 @@ fn calls() -> Vec<Call> {
         C::Join(request::Join {
             proof: [5; 32],
             fields: vec![5, 6],
-            exporter: Hidden(vec![7, 8]),
+            exporter: Redacted(vec![7, 8]),
         }),
         C::AuthorityKey(request::AuthorityKey),
         C::Moved(request::Moved {
@@ -399,7 +399,7 @@ fn replies() -> Vec<CallReply> {
             cluster: "blue".into(),
             members: vec![(1, "127.0.0.1:1".into(), "127.0.0.1:2".into())],
         }),
-        R::AuthorityKey(Hidden(vec![7, 8])),
+        R::AuthorityKey(Redacted(vec![7, 8])),
         R::Done,
         R::Draining { on: true },
         R::Certificate { pem: "PEM".into() },
@@ -428,7 +428,7 @@ fn replies() -> Vec<CallReply> {
                     index,
                     reply: b"no".to_vec(),
                 },
-                RunReply::Failed(Box::new(Why::Skipped.into()), None),
+                RunReply::Failed(Box::new(FailureKind::Skipped.into()), None),
             ],
             withheld: false,
         },
@@ -450,7 +450,7 @@ fn replies() -> Vec<CallReply> {
             schema: "{}".into(),
             tables: tables(),
         },
-        CallReply::Created(vec![Ok(GroupId(9)), Err(Why::Unfinished.into())]),
+        CallReply::Created(vec![Ok(GroupId(9)), Err(FailureKind::Unfinished.into())]),
         CallReply::Parcel(LinkResponse::Answers(vec![MessageAnswer::ok(b"1")])),
     ]
 }
@@ -472,8 +472,8 @@ fn tables() -> TableStatus {
 }
 
 /// Every reason of a failure; some of them hold another one.
-fn reasons() -> Vec<Why> {
-    use Why as W;
+fn reasons() -> Vec<FailureKind> {
+    use FailureKind as W;
     let cause = || String::from("why");
     let inner = || {
         Box::new(W::Other {
@@ -542,7 +542,7 @@ fn reasons() -> Vec<Why> {
             fsm: "fsm".into(),
             index: Some(index),
         },
-        W::NotFetched {
+        W::FetchError {
             what: "plugin".into(),
             tried: vec![cause()],
             nowhere: true,
@@ -681,7 +681,7 @@ fn every_reply_has_its_golden_bytes() {
 
 #[test]
 fn every_failure_has_its_golden_bytes() {
-    let reason = |bytes: &[u8]| decode(bytes).map(|(why, _): (Why, _)| why);
+    let reason = |bytes: &[u8]| decode(bytes).map(|(why, _): (FailureKind, _)| why);
     check_variants(
         "../../golden/failure-reasons.v4.hex",
         reasons(),
@@ -689,7 +689,7 @@ fn every_failure_has_its_golden_bytes() {
         reason,
     );
     let failure = Failure {
-        why: Why::NotLeader,
+        why: FailureKind::NotLeader,
         leader: Some(300),
         index: Some(70_000),
         replayed: true,
