@@ -141,6 +141,11 @@ impl Events {
         {
             self.bytes -= oldest.size();
             self.marks.dropped = (oldest.digest, oldest.index);
+            debug_assert_eq!(
+                self.kept.is_empty(),
+                self.bytes == 0,
+                "the byte count must match the retained events"
+            );
         }
     }
 

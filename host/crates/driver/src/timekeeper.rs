@@ -69,6 +69,7 @@ pub struct ClockPeers {
     pub logged: u64,
 }
 
+/// The latest reading of a peer's clock.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     at: Instant,
@@ -132,6 +133,10 @@ impl Timekeeper {
 
     /// Returns the clock's status at the last evaluation.
     pub fn standing(&self) -> ClockStatus {
+        debug_assert!(
+            self.standing != ClockStatus::Trusted || self.time == self.clock,
+            "a node that trusts its clock must use that clock"
+        );
         self.standing
     }
 

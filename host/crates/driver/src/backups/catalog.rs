@@ -74,6 +74,7 @@ pub struct OwnedBackup {
 #[derive(Debug, PartialEq, Eq)]
 pub struct DivergedBackups<'a>(pub Vec<&'a OwnedBackup>);
 
+/// The backups of one repository, each with the cluster that owns it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// The backups, newest first.

@@ -53,6 +53,7 @@ pub enum Report {
     Failed(String),
 }
 
+/// The current step of a scheduled run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Idle,

@@ -22,6 +22,7 @@ const POINT_ROUNDS: u8 = 60;
 #[derive(Debug, Default)]
 pub struct Comparisons(BTreeMap<GroupId, Comparison>);
 
+/// The comparison state of one group.
 #[derive(Debug, Default)]
 struct Comparison {
     /// The leader's applied index one round ago, which the other replicas should have reached by now.

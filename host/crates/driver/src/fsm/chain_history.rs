@@ -69,6 +69,10 @@ impl ChainHistory {
             self.sparse.pop_front();
         }
         self.dense.push_back(head);
+        debug_assert!(
+            self.dense.len() <= MAX_DENSE_HEADS && self.sparse.len() <= CHAIN_KEPT,
+            "the chain history must stay bounded"
+        );
     }
 
     fn heads(&self) -> impl DoubleEndedIterator<Item = ChainHead> {

@@ -14,6 +14,7 @@ use crate::task::Outcome;
 /// A hashed key.
 pub(super) type Key = [u8; 16];
 
+/// Maps each key to its sequence number in the table.
 #[expect(clippy::disallowed_types, reason = "the map is never iterated")]
 type KeyIndex = std::collections::HashMap<u128, usize>;
 
@@ -65,6 +66,11 @@ impl IdempotencyKeys {
         while self.order.len() > 1 && self.is_full() {
             self.evict();
         }
+        debug_assert_eq!(
+            self.by_key.len(),
+            self.order.len(),
+            "every stored key must be indexed exactly once"
+        );
         before + 1 - self.order.len()
     }
 
@@ -82,6 +88,11 @@ impl IdempotencyKeys {
             self.by_key.remove(&u128::from_le_bytes(keyed.key));
             self.first = self.first.wrapping_add(1);
             self.bytes -= size(&keyed);
+            debug_assert_eq!(
+                self.order.is_empty(),
+                self.bytes == 0,
+                "the byte count must match the stored outcomes"
+            );
         }
     }
 }

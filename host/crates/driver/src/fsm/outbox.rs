@@ -157,6 +157,11 @@ impl Outbox {
 
     /// Answers the reads whose read index has been applied.
     pub(super) fn complete_reads(&mut self, applied: Index) {
+        debug_assert_eq!(
+            self.reads.is_empty(),
+            self.waiting_reads == 0,
+            "the read count must match the waiting reads"
+        );
         while let Some(first) = self.reads.first_entry() {
             let index = *first.key();
             if index > applied {
@@ -199,6 +204,10 @@ impl Outbox {
     fn cache_result(&mut self, position: LogId, result: EntryResult) {
         let explanation_bytes: usize = result.explanations.values().map(Explanation::len).sum();
         let bytes = result.verdicts.iter().map(Verdict::len).sum::<usize>() + explanation_bytes;
+        debug_assert!(
+            !self.recent.is_empty() || self.recent_bytes == 0,
+            "an empty result cache must count no bytes"
+        );
         self.recent_bytes += bytes;
         self.recent.push_back(CachedResult {
             position,

@@ -47,6 +47,11 @@ impl OverdueTimers {
             .filter(|entry| is_first(entry.key()))?;
         let (place, command) = first.remove_entry();
         self.places.remove(&command);
+        debug_assert_eq!(
+            self.queue.len(),
+            self.places.len(),
+            "every overdue timer must be indexed exactly once"
+        );
         Some((command, place))
     }
 

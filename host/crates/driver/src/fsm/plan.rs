@@ -33,6 +33,7 @@ pub(super) struct Plan {
 /// Digest of the body and ordinal of the first command with a key.
 pub(super) type NewKeys = BTreeMap<Key, (Digest, usize)>;
 
+/// How one command of a batch is handled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Action {
     Call,
@@ -222,6 +223,10 @@ impl Plan {
         };
         for (ordinal, (action, called)) in self.actions.into_iter().zip(called).enumerate() {
             let is_call = action == Action::Call;
+            debug_assert!(
+                !matches!(action, Action::Duplicate(earlier) if earlier >= ordinal),
+                "a duplicate must refer to an earlier command"
+            );
             let verdict = match action {
                 Action::Call => called.unwrap_or(Verdict::Suspended),
                 Action::Respond(verdict) => verdict,

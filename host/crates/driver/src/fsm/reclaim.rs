@@ -42,6 +42,7 @@ enum Phase {
     },
 }
 
+/// Decides when to compact an fsm's table files.
 #[derive(Debug, Default)]
 pub(super) struct SpaceReclaimer {
     /// The checksum of the rows to which `delays` applies.

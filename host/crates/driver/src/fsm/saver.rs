@@ -28,6 +28,7 @@ use crate::{MAX_LAYERS, SnapshotRef, SnapshotStore, SnapshotWriter};
 #[derive(Debug, Clone)]
 pub struct Saver(Arc<Queue>);
 
+/// The pending and finished saves, shared between the worker and the saving thread.
 #[derive(Debug, Default)]
 struct Queue {
     /// Held while a file is written: they are written one by one, in their order.

@@ -36,6 +36,7 @@ pub(super) struct Sessions {
     ended: Index,
 }
 
+/// The state of one client session.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Session {
     used: Index,
@@ -219,6 +220,10 @@ impl Sessions {
         let session = self.by_id.remove(id)?;
         self.by_use.remove(&(session.used, *id));
         self.with_outcomes.remove(&(session.used, *id));
+        debug_assert!(
+            self.with_outcomes.len() <= self.by_id.len(),
+            "only existing sessions may hold outcomes"
+        );
         Some(session)
     }
 
@@ -230,7 +235,16 @@ impl Sessions {
         if !session.kept.is_empty() {
             self.with_outcomes.insert((session.used, id));
         }
+        debug_assert!(
+            !self.by_id.contains_key(&id),
+            "a session must be taken out of the table before it is updated"
+        );
         self.by_id.insert(id, session);
+        debug_assert_eq!(
+            self.by_use.len(),
+            self.by_id.len(),
+            "every session must appear once in the eviction order"
+        );
     }
 }
 

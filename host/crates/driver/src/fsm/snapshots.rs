@@ -41,6 +41,7 @@ pub(super) struct Snapshots {
     heads: Vec<ChainHead>,
 }
 
+/// A checkpoint whose file is not yet durable, and the requests that wait for it.
 #[derive(Debug)]
 struct PendingSave {
     position: LogId,

@@ -229,6 +229,10 @@ impl Timers {
             self.dormant.insert(place, command.clone());
         }
         self.by_value.update(|index| index.insert(&command));
+        debug_assert!(
+            !self.blocked.contains_key(&command),
+            "a timer that was just set must not be blocked"
+        );
         self.by_command.insert(command, place);
     }
 
@@ -236,6 +240,11 @@ impl Timers {
         if let Some(place) = self.by_command.remove(command) {
             self.bytes -= size(command);
             self.blocked.remove(command);
+            debug_assert_eq!(
+                self.by_command.is_empty(),
+                self.bytes == 0,
+                "the byte count must match the timers"
+            );
             self.dormant.remove(&place);
             self.by_value.update(|index| index.remove(command));
             let was_dormant = self.pending.remove(&place).is_none();
@@ -246,6 +255,10 @@ impl Timers {
                 answers.bytes -= size(command);
                 answers.dormant = answers.dormant.saturating_sub(was_dormant.into());
                 if answers.count == 0 {
+                    debug_assert_eq!(
+                        answers.bytes, 0,
+                        "a link without pending answers must count no bytes"
+                    );
                     self.answers.remove(link);
                 }
             }

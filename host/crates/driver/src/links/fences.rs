@@ -18,6 +18,7 @@ pub(crate) enum End {
     Incoming(Sender),
 }
 
+/// The highest ended generation of each link.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Fences(RedBlackTreeMapSync<End, u64>);
 
@@ -31,6 +32,11 @@ impl Fences {
             && let Some((lowest, _)) = self.0.iter().min_by_key(|fence| fence.1)
         {
             self.0 = self.0.remove(lowest);
+            debug_assert_eq!(
+                self.0.size(),
+                MAX_FENCES,
+                "one eviction must restore the limit on fences"
+            );
         }
     }
 

@@ -153,6 +153,11 @@ impl Incoming {
             && let Some((digest, outcome)) = self.kept.pop_front()
         {
             self.bytes -= size(&outcome);
+            debug_assert_eq!(
+                self.kept.is_empty(),
+                self.bytes == 0,
+                "the byte count must match the retained outcomes"
+            );
             (self.acknowledged, self.before) = (self.acknowledged + 1, digest);
         }
     }

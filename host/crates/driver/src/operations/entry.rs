@@ -20,6 +20,7 @@ pub struct OperationEntry {
     pub action: OperationAction,
 }
 
+/// The step that a member takes in an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationAction {
     /// Checks that the member can commit, and keeps that true until the decision.
@@ -65,6 +66,7 @@ pub struct Mark {
     pub state: MarkState,
 }
 
+/// A member's progress in its last operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MarkState {
     /// The fsm is prepared, and serves nothing.

@@ -20,6 +20,7 @@ pub(super) struct PlacementClass {
 /// A set of groups, ordered by the load of one replica.
 pub(super) type ByWeight = BTreeSet<(u64, GroupId)>;
 
+/// Tracks the load of each node, and which fsms are moving.
 #[derive(Debug, Default)]
 pub(super) struct LoadTracker {
     /// The fsms that are counted here.

@@ -41,6 +41,7 @@ pub(super) struct Decisions {
     pub(super) failures: Vec<(GroupId, NodeId)>,
 }
 
+/// The inputs and decisions of one placement round.
 pub(super) struct Round<'a> {
     directory: &'a DirectoryState,
     load_tracker: &'a LoadTracker,

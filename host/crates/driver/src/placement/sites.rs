@@ -204,6 +204,7 @@ static GONE: Site = Site {
     exit: Some(MoveReason::Leaving),
 };
 
+/// The status of every node as a host for replicas.
 #[derive(Debug)]
 pub(super) struct Sites(BTreeMap<NodeId, Site>);
 

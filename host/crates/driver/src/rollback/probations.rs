@@ -27,6 +27,7 @@ pub struct ProbationTask {
     pub duty: ProbationTaskKind,
 }
 
+/// The work that a probation task performs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProbationTaskKind {
     /// Wait until the replica has applied all that is committed by now.
@@ -83,6 +84,7 @@ pub struct Probations {
     monitors: BTreeMap<GroupId, ProbationMonitor>,
 }
 
+/// The state of one monitored probation.
 #[derive(Debug)]
 struct ProbationMonitor {
     upgrade: Index,
@@ -92,6 +94,7 @@ struct ProbationMonitor {
     has_task: bool,
 }
 
+/// The progress of a probation.
 #[derive(Debug)]
 enum Stage {
     Watching,
@@ -149,6 +152,10 @@ impl Probations {
                 duty,
             })
         });
+        debug_assert!(
+            in_progress <= MAX_TASKS,
+            "the running probation tasks must stay within their limit"
+        );
         tasks.take(MAX_TASKS - in_progress).collect()
     }
 

@@ -28,6 +28,7 @@ const INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 const IDLE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(16);
 
+/// Tracks the groups to examine in the next turn, and when a full scan is due.
 #[derive(Debug, Default)]
 pub(super) struct ScanScheduler {
     /// The groups that have changed since the last turn, or that needed an action in it.

@@ -162,6 +162,10 @@ impl TaskLimiter {
         for TaskOutcome { errand, done } in ended {
             let key = TaskKey::of(errand);
             if self.in_progress.remove(&key) {
+                debug_assert!(
+                    !self.delayed_until.contains_key(&key),
+                    "a task must not run during its retry delay"
+                );
                 self.delayed_until.insert(key, now + key.pause(*done));
             }
         }

@@ -103,6 +103,7 @@ pub(super) fn walk<'a>(
     }
 }
 
+/// Traverses two JSON states in parallel and reports their differences.
 struct DiffWalker<'a, 't> {
     sides: [Side<'a>; 2],
     take: &'t mut dyn FnMut(Mismatch<'_>),

@@ -28,6 +28,7 @@ pub(super) struct NamedQueue<'a> {
     pub(super) may_force: bool,
 }
 
+/// Tracks the requests to a receiving fsm.
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
     pub(super) slot: ActionSlot,

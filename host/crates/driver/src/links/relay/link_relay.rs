@@ -31,6 +31,7 @@ const TOO_MANY_ANSWERS: &str = "too many answers are pending: fix their callback
 
 const HALF_REMOVED: &str = "the link's removal is incomplete: unlink it again, or link it again";
 
+/// The delivery state of one outgoing link.
 #[derive(Debug, Default)]
 pub(super) struct LinkRelay {
     proposer: Proposer,

@@ -27,6 +27,7 @@ const EXPIRY_OUTAGE: Duration = Duration::from_secs(15 * 60);
 /// The minimum and maximum retry delay.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), MAX_RETRY_DELAY];
 
+/// Tracks a webhook's requests and their retries.
 #[derive(Debug, Default)]
 pub(super) struct HookRequests {
     /// The attempts of each message, by its number. First attempts are in order, so this is a prefix of the queue.
@@ -57,6 +58,7 @@ pub(super) struct HookRequests {
     pub(super) error: Option<String>,
 }
 
+/// The attempts to deliver one message.
 #[derive(Debug, Default)]
 struct RetryState {
     failures: u32,
@@ -98,6 +100,10 @@ impl HookRequests {
             .is_some_and(|tries| tries.failures > 0)
         {
             self.failing -= 1;
+            debug_assert!(
+                self.failing <= self.tries.len(),
+                "only attempted messages may count as failing"
+            );
         }
     }
 
@@ -107,6 +113,10 @@ impl HookRequests {
                 self.waiting.remove(&(previous, number));
             }
             self.waiting.extend(retry_at.map(|at| (at, number)));
+            debug_assert!(
+                self.waiting.len() <= self.tries.len(),
+                "a message must have at most one scheduled retry"
+            );
         }
     }
 

@@ -17,6 +17,7 @@ const SILENT_CONCURRENCY: usize = 2;
 /// The first and the longest pause after a 429. Only `Retry-After` makes a pause longer.
 const PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(30)];
 
+/// Limits a webhook's concurrent requests.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     /// The last attempt got no response.
@@ -31,6 +32,10 @@ pub(super) struct Throttle {
 impl Throttle {
     pub(super) fn limit(&self, round: &mut PollContext<'_>) -> usize {
         let limit = HOOK_CONCURRENCY - self.reduction;
+        debug_assert!(
+            limit > 0,
+            "an unpaused hook must be allowed at least one request"
+        );
         match round.has_reached(self.paused_until) {
             false => 0,
             true if self.is_silent => limit.min(SILENT_CONCURRENCY),

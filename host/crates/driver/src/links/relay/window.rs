@@ -19,6 +19,7 @@ const MIN_FREE: usize = HOOK_WINDOW / 4;
 /// The first and the longest delay between two enlargements while every message fails, as in an outage.
 const GROWTH_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
+/// Tracks how many of the oldest queued messages may be attempted.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     /// The change that is proposed until the log has it. A proposal that seems to have failed may still be applied.
@@ -85,6 +86,10 @@ impl Window {
     }
 
     fn resize(&mut self, round: &PollContext<'_>, size: usize, doubtful: Vec<u64>) {
+        debug_assert!(
+            self.pending.is_none(),
+            "at most one window change may be pending"
+        );
         self.pending = Some(WindowChange {
             term: round.term,
             version: self.version,
