@@ -14,27 +14,28 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints the answer of the fsm; with -o json {\"index\":I,\"replayed\":BOOL,\"reply\":TEXT}, or reply_base64
-where the answer is not UTF-8. A command is applied once, however often it has to be sent.
+Prints the fsm's reply. With -o json, the output is {\"index\":I,\"replayed\":BOOL,\"reply\":TEXT}, with
+reply_base64 instead of reply if the reply is not UTF-8. A command is applied only once, even if the request
+is retried.
 
-With --lines each line of the file is a command; blank lines are skipped. They are applied in their
-order and each once, also when the leader changes. Nothing is applied after a line that fails. A load
-that was interrupted goes on with --resume and the session that it named when it began. The file may
-be UTF-8 or UTF-16, and its lines may end in LF, CRLF or CR; blanks at their ends are left out.
+With --lines, each non-blank line of the file is a command. The commands are applied in order and once each,
+even if the leader changes. The load stops at the first line that fails. To continue an interrupted load, pass
+--resume with the session that was printed at its start. The file may be UTF-8 or UTF-16, with LF, CRLF or CR
+line endings. Whitespace at the ends of lines is removed.
 
 Examples:
   coracle apply kv put boat coracle
-  coracle apply kv --key order-17 put order 17     the same key is applied once
+  coracle apply kv --key order-17 put order 17     repeating this has no further effect
   coracle apply kv --lines commands.txt
   coracle apply kv --lines commands.txt --answers > answers.txt
   generate | coracle apply kv --lines - -o json")]
 pub(super) struct Apply {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
-    /// The words of the command, joined by single spaces; after `--` they may begin with a dash
+    /// The command; its words are joined by single spaces. Put `--` before words that start with a dash
     #[arg(required_unless_present = "lines", allow_negative_numbers = true)]
     command: Vec<String>,
-    /// Apply the command only if none with the same key was applied before
+    /// An idempotency key: the command is not applied again if this key was already used
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
     /// Apply each line of a file, or of stdin (-), instead of a command

@@ -8,8 +8,8 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Shows the latest thousand operations that were to change something, where you are an admin. Each node
-writes all of them to audit.jsonl in its data folder; `coracle events --kinds audit` follows them.")]
+Shows the latest 1,000 attempted changes in the scope for which you are an admin. Each node writes the full
+audit trail to audit.jsonl in its data directory. Use `coracle events --kinds audit` to follow new records.")]
 pub(super) struct Audit {}
 
 impl Audit {

@@ -14,39 +14,41 @@ use coracle_node::renewal::Renewal;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-The authority signs the certificates by which nodes know each other and clients know the nodes. It is
-good for twenty years. Replace it if somebody else may have its key, ca.key:
+The certificate authority (CA) signs the certificates that authenticate nodes to each other and to clients.
+The CA is valid for twenty years. Replace it if its private key, ca.key, may have been compromised:
   coracle authority replace           all nodes get new certificates; old and new are trusted
   coracle authority show > ca.crt     for each client that has a copy of ca.crt
-  coracle authority finish            the old authority is trusted no more")]
+  coracle authority finish            stop trusting the old CA")]
 pub(super) enum Authority {
     /// Print the certificates that clients need as ca.crt
     Show,
-    /// Have a new authority sign the certificates of all nodes
+    /// Create a new certificate authority and issue new certificates to all nodes
     Replace,
-    /// Trust the old authority no more
+    /// Stop trusting the old certificate authority
     Finish {
-        /// Also if nodes do not answer; they have to join anew then
+        /// Proceed even if some nodes do not respond; those nodes must then join again
         #[arg(long)]
         force: bool,
     },
-    /// Renew the certificate of a node, without the cluster
+    /// Renew a node's certificate without contacting the cluster
     Renew(Renew),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a node whose certificate has ended or is not valid yet, and that lacks the authority's key. One
-that has the key renews its own. The clock of this machine must be right. The file is replaced, and a
-node that runs takes it up by itself. The key need not leave its machine: bring node.crt there, and back.
+Use this command if a node's certificate has expired or is not valid yet, and the node does not have the
+certificate authority's key. Nodes that have the key renew their certificates automatically. This machine's
+clock must be correct. The certificate file is replaced, and a running node reloads it automatically. To avoid
+moving the key, copy node.crt to the machine that has the key, renew it there, and copy it back.
 
 Examples:
   coracle authority renew n4 --key cluster/ca.key
   coracle authority renew node.crt --key cluster/n1/ca.key")]
 pub(super) struct Renew {
-    /// The folder or configuration file of the node, or its certificate (*.crt, *.pem)
+    /// The directory or configuration file of the node, or its certificate (*.crt, *.pem)
     node: PathBuf,
-    /// The authority's key; for a certificate, with ca.crt beside it [default: that of the node]
+    /// The certificate authority's key; if NODE is a certificate, ca.crt must be next to the key [default: the node's
+    /// copy]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
 }
@@ -69,7 +71,7 @@ impl Renew {
 
     fn files(&self) -> Result<Renewal, Failure> {
         let lacks_key =
-            || Failure::usage("name the authority's key with --key: voters have it as ca.key");
+            || Failure::usage("specify the certificate authority's key with --key; voters store it as ca.key");
         if is_certificate(&self.node) {
             let key = self.key.clone().ok_or_else(lacks_key)?;
             return Ok(Renewal {
@@ -115,12 +117,12 @@ impl Authority {
             (_, Self::Replace) => {
                 console::say(
                     "all nodes have new certificates. Give clients the new ca.crt (`coracle authority show`), \
-                     then trust the old authority no more: `coracle authority finish`",
+                     then run `coracle authority finish` to stop trusting the old certificate authority",
                 );
                 Ok(())
             }
             _ => {
-                console::say("only the new authority is trusted");
+                console::say("only the new certificate authority is trusted now");
                 Ok(())
             }
         }

@@ -23,11 +23,12 @@ use coracle_node::files::private_file;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-`coracle backup LOCATION` takes a backup while the cluster serves, and prints its id. It holds all
-that the token is good for. Only what LOCATION lacks is written, so if it is interrupted, run it again.
+`coracle backup LOCATION` backs up a running cluster and prints the backup's id. The backup covers the whole
+scope of your access token. Only data that LOCATION does not already contain is written, so you can rerun an
+interrupted backup.
 
-S3 is set up by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and for other servers than
-Amazon's by AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
+For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. For S3-compatible servers, also use
+AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
 
 Examples:
   coracle backup backups
@@ -37,14 +38,14 @@ Examples:
 pub(super) struct Backup {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Where to write: a folder on this machine, or s3://BUCKET/PREFIX
+    /// The destination: a local directory, or s3://BUCKET/PREFIX
     location: Option<String>,
-    /// The file with the key that encrypts it, from `coracle backup key`
+    /// The encryption key file, from `coracle backup key`
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
     part: Part,
-    /// First read back all that LOCATION has, instead of the next 64 MiB, and write again what is damaged
+    /// Check all existing data in LOCATION first, instead of the next 64 MiB, and rewrite damaged files
     #[arg(long)]
     read_all: bool,
 }
@@ -53,15 +54,15 @@ pub(super) struct Backup {
 enum Command {
     /// List the backups at a location; needs no cluster
     List(Place),
-    /// Restore a backup on this machine and compare it, or check all; needs no cluster
+    /// Verify one backup or all backups by restoring them on this machine; needs no cluster
     Verify(verify::Verify),
-    /// Remove old backups, and what only they need
+    /// Remove old backups and the data that no other backup uses
     Prune(prune::Prune),
-    /// Have the cluster take and prune backups by itself
+    /// Schedule automatic backups and pruning
     Schedule(schedule::Schedule),
-    /// Show the cluster's schedule, and how its last runs went
+    /// Show the backup schedule and the results of recent runs
     Status,
-    /// Make a key that encrypts backups
+    /// Generate a key for encrypting backups
     Key {
         /// The file to write; must not exist
         file: PathBuf,
@@ -76,7 +77,7 @@ impl Backup {
                 if self.key.is_some() || self.read_all || words.iter().any(|it| it.is_some()) =>
             {
                 Err(Failure::usage(
-                    "put the location and the options behind the subcommand",
+                    "put the location and the options after the subcommand",
                 ))
             }
             (Some(Command::List(place)), _) => list::run(global, place).await,
@@ -88,16 +89,16 @@ impl Backup {
             }
             (Some(Command::Key { file }), _) => make_key(file),
             (None, Some(word)) if is_meant_as_a_command(word) => Err(Failure::usage(format!(
-                "{word:?} is no subcommand, and no folder yet"
+                "{word:?} is not a subcommand or an existing directory"
             ))
             .hint(&format!(
-                "see `coracle backup --help`; for a new folder, write ./{word}"
+                "see `coracle backup --help`; to back up to a new directory, write ./{word}"
             ))),
             (None, Some(location)) => {
                 let (location, key) = (location.clone(), self.key.clone());
                 take::run(global, &Place { location, key }, &self.part, self.read_all).await
             }
-            (None, None) => Err(Failure::usage("name a folder, or s3://BUCKET/PREFIX")),
+            (None, None) => Err(Failure::usage("specify a backup location: a directory, or s3://BUCKET/PREFIX")),
         }
     }
 }
@@ -138,7 +139,7 @@ fn make_key(file: &Path) -> Result<(), Failure> {
     sync(file)?;
     sync(&file.with_file_name("."))?;
     console::say(
-        "keep a copy away from the cluster and its backups: without it, nobody can read them",
+        "keep a copy of this key separate from the cluster and its backups: the backups cannot be read without it",
     );
     Ok(())
 }

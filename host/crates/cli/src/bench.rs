@@ -28,31 +28,30 @@ const MAX_SECONDS: u64 = 3600;
 pub(super) enum Bench {
     /// Measure commands per second and their latency
     Apply(Apply),
-    /// Measure queries per second, for each consistency
+    /// Measure queries per second for each consistency level
     Reads(reads::Reads),
-    /// Measure many fsms: their cost while they are idle, and their throughput together
+    /// Measure the idle cost and the combined throughput of many fsms
     Groups(groups::Groups),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Measures the cluster of --endpoint; without one, three nodes in this process, as in the demo. Each
-client sends one command after the other (`put KEY VALUE`, BYTES in all) to the leader. The clients
-are tasks that share a connection and a session, as in a program that uses the library. FSYNCS/S
-are those of the node with the most. The last line is what the disk can do alone: 4 KiB writes to
-one file in --dir, each followed by fdatasync.
+Measures the cluster at --endpoint, or three nodes in this process if no endpoint is given. Each client sends
+one command at a time to the leader (`put KEY VALUE`, BYTES long). The clients are tasks that share a
+connection and a session, as in a program that uses the client library. FSYNCS/S is the highest rate of any
+node. The last line shows the raw disk rate for 4 KiB writes to one file in --dir, each followed by fdatasync.
 
 Examples:
   coracle bench apply kv.wasm
   coracle bench apply --endpoint http://127.0.0.1:7401 --clients 64 --sizes 128 --seconds 10 -o json")]
 pub(super) struct Apply {
-    /// Numbers of clients to measure with
+    /// The client counts to measure
     #[arg(
         long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 16, 64, 256],
         value_parser = clap::value_parser!(u64).range(1..=MAX_CLIENTS)
     )]
     clients: Vec<u64>,
-    /// Sizes of commands to measure with
+    /// The command sizes to measure
     #[arg(
         long, value_name = "BYTES,...", value_delimiter = ',', default_values_t = [16, 128, 1024],
         value_parser = clap::value_parser!(u64).range(MIN_SIZE..=MAX_SIZE)
@@ -67,13 +66,13 @@ pub(super) struct Apply {
     /// The fsm; it must understand `put KEY VALUE`
     #[arg(long, value_name = "NAME", default_value = "kv")]
     fsm: String,
-    /// Use so many fsms (NAME, NAME-2, ...), each with that number of clients
+    /// The number of fsms (NAME, NAME-2, ...); --clients applies to each fsm
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     fsms: u64,
-    /// Write so many different keys
+    /// The number of distinct keys to write
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
-    /// Send one request of HTTP for each command, on a connection for each client
+    /// Send one HTTP request per command, with one connection per client
     #[arg(long)]
     http: bool,
     #[command(flatten)]

@@ -15,33 +15,34 @@ use super::{Failure, Global, console, progress};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The folder gets everything that the plugin needs, and a script for `coracle test`.
+The new directory contains all files needed to build the plugin, and a script for `coracle test`.
 
 Examples:
   coracle new counter --lang python
   coracle new shop --lang typescript --template ledger")]
 pub(super) struct New {
-    /// The folder of the new project, which gives the plugin its name
+    /// The directory to create; its name becomes the plugin's name
     folder: PathBuf,
-    /// The language that it is written in
+    /// The programming language
     #[arg(long, value_name = "LANGUAGE", value_parser = language)]
     lang: &'static Language,
-    /// What it does in the beginning: counter, kv, lock, queue, config, ledger or shop
+    /// The template to start from: counter, kv, lock, queue, config, ledger or shop
     #[arg(long, value_name = "NAME", default_value = "counter")]
     template: String,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Calls the language's own tools, makes a component of the result, and looks whether Coracle can run it.
+Runs the language's toolchain, converts the result to a WebAssembly component, and checks that Coracle can run
+it.
 
-Given a file that another tool has made, such as componentize-qjs, it makes a plugin of that, in its place.
+If PATH is a file built by another tool, such as componentize-qjs, the file is converted to a plugin in place.
 
 Examples:
   cd counter && coracle build && coracle fsm create counter counter.wasm
   coracle build output.wasm")]
 pub(super) struct Build {
-    /// The folder of the project, or a .wasm file
+    /// The project directory, or a .wasm file
     #[arg(default_value = ".", value_name = "PATH")]
     folder: PathBuf,
 }
@@ -49,7 +50,7 @@ pub(super) struct Build {
 /// Whether the tools of a language are there.
 #[derive(Debug, Args)]
 pub(super) struct Doctor {
-    /// Only for this language
+    /// Check only this language
     #[arg(long, value_name = "LANGUAGE", value_parser = language)]
     lang: Option<&'static Language>,
 }
@@ -57,7 +58,7 @@ pub(super) struct Doctor {
 fn language(name: &str) -> Result<&'static Language, String> {
     let names = || LANGUAGES.iter().map(|language| language.name);
     Language::named(name)
-        .ok_or_else(|| format!("there are {}", names().collect::<Vec<_>>().join(", ")))
+        .ok_or_else(|| format!("expected one of {}", names().collect::<Vec<_>>().join(", ")))
 }
 
 impl New {
@@ -68,7 +69,7 @@ impl New {
             return console::json(&json!({ "folder": project.folder, "main": main }));
         }
         console::data(&format!(
-            "{} is yours to change. Next:\n  cd {}\n  coracle test\n  coracle dev",
+            "Edit {} to write your plugin. Next:\n  cd {}\n  coracle test\n  coracle dev",
             main.display(),
             self.folder.display()
         ))
@@ -134,8 +135,8 @@ pub(super) fn engine() -> Result<Engine, StageError> {
 fn check(component: &[u8]) -> Result<(), Failure> {
     let engine = engine();
     let stage = || engine.and_then(|engine| engine.stage(component).map(drop));
-    let staged = progress::spinning("compiling it, to see that a node can run it", stage);
-    staged.map_err(|error| Failure::other(format!("it cannot be used: {error}")))
+    let staged = progress::spinning("checking that a node can compile the plugin", stage);
+    staged.map_err(|error| Failure::other(format!("the plugin cannot be used: {error}")))
 }
 
 pub(super) fn not_written(file: &Path) -> impl FnOnce(io::Error) -> Failure {
@@ -166,7 +167,7 @@ impl Doctor {
         match missing {
             0 => Ok(()),
             _ if self.lang.is_none() => Ok(()),
-            _ => Err(Failure::other("a tool is missing")),
+            _ => Err(Failure::other("a required tool is missing")),
         }
     }
 }
@@ -175,7 +176,7 @@ impl From<BuildError> for Failure {
     fn from(error: BuildError) -> Self {
         match error {
             BuildError::NoProject(_) => Self::usage(error.to_string())
-                .hint("`coracle new NAME --lang python` makes one; there are other languages, too"),
+                .hint("create a project with `coracle new NAME --lang python`, or with another language"),
             BuildError::NoTemplate { .. } | BuildError::Name(_) | BuildError::Exists(_) => {
                 Self::usage(error.to_string())
             }

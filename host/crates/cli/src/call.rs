@@ -14,26 +14,26 @@ use super::{Failure, Global, console, exact};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints the result as JSON; with -o json {\"index\":I,\"result\":VALUE}. `coracle fsm show FSM` lists the
-methods. A value is read as text where the parameter takes text, and otherwise as JSON; NAME:=JSON is
-always JSON. A command is applied once, however often it has to be sent.
+Prints the result as JSON. With -o json, the output is {\"index\":I,\"result\":VALUE}. `coracle fsm show FSM`
+lists the methods. VALUE is taken literally for a string parameter, and parsed as JSON otherwise. NAME:=JSON
+is always parsed as JSON. A command is applied only once, even if the request is retried.
 
 Examples:
   coracle call jobs push job='resize 7.png'
   coracle call jobs take --wait 30s
   coracle call shop order 'lines=[{\"item\":\"oar\",\"count\":2}]' note:=null")]
 pub(super) struct Call {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
-    /// A command or query of it
+    /// The command or query method to call
     method: String,
-    /// Its arguments
+    /// The method's arguments
     #[arg(value_name = "NAME=VALUE")]
     arguments: Vec<String>,
-    /// If the method says "not yet", wait for so long, e.g. 30s
+    /// The maximum time to wait if the method replies "not yet", e.g. 30s
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
-    /// Apply the command only if none with the same key was applied before
+    /// An idempotency key: the command is not applied again if this key was already used
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 }

@@ -17,8 +17,8 @@ const MAGIC: &[u8] = b"\0asm";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file has a class that is named after the fsm, with a method for each command and query, and a
-watch for each declared topic. It needs the client library of its language. Write it again after an
+The generated file contains a class named after the fsm, with a method for each command and query, and a watch
+for each declared topic. The file requires the Coracle client library for its language. Regenerate it after an
 upgrade that changes the methods. See docs/authors/generated-clients.md.
 
 Examples:
@@ -26,7 +26,7 @@ Examples:
   coracle client jobs --lang go --exact-types --out jobs/jobs.go
   coracle client jobs --lang typescript --exact-types --schema jobs.wasm")]
 pub(super) struct Client {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
     /// The language of the file
     #[arg(long, value_name = "LANGUAGE", value_enum)]
@@ -40,10 +40,11 @@ pub(super) struct Client {
     /// Write this file instead of stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Ask no cluster, and read this plugin, or what GET /v1/fsms/FSM/schema has answered
+    /// Read the schema from this plugin, or from a saved response of GET /v1/fsms/FSM/schema, instead of from the
+    /// cluster
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
-    /// The package of a file of Go [default: the name of the fsm]
+    /// The Go package name [default: the name of the fsm]
     #[arg(long, value_name = "NAME")]
     package: Option<String>,
 }
@@ -58,7 +59,7 @@ enum Language {
 impl Client {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         if self.package.is_some() && self.lang != Language::Go {
-            return Err(Failure::usage("only Go has a package: leave out --package"));
+            return Err(Failure::usage("--package applies only to Go"));
         }
         let schema = match &self.schema {
             Some(file) => read(file)?,
@@ -102,7 +103,7 @@ fn read(file: &Path) -> Result<Schema, Failure> {
     if bytes.starts_with(MAGIC) {
         return of_plugin(file);
     }
-    Schema::decode(&bytes).map_err(|error| Failure::usage(format!("{name} is no schema: {error}")))
+    Schema::decode(&bytes).map_err(|error| Failure::usage(format!("{name} is not a valid schema: {error}")))
 }
 
 /// A plugin has to run to tell its methods.
@@ -117,9 +118,10 @@ fn of_plugin(file: &Path) -> Result<Schema, Failure> {
     let worker = worker.map_err(|e| Failure::other(format!("cannot start a thread: {e}")))?;
     let staged = worker
         .join()
-        .unwrap_or_else(|_| Err("this is a bug of Coracle".into()));
+        .unwrap_or_else(|_| Err("this is a bug in Coracle".into()));
     let schema = staged.map_err(|why| Failure::other(format!("{name} cannot be used: {why}")))?;
-    schema.ok_or_else(|| Failure::usage(format!("{name} has one `apply`, and no methods")))
+    schema.ok_or_else(|| Failure::usage(format!("cannot generate a client: {name} has only an `apply` function, \
+         and no methods")))
 }
 
 fn write(file: &Path, source: &str) -> Result<(), Failure> {

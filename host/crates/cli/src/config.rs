@@ -10,7 +10,7 @@ use coracle_node::config::parse_value;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A change is kept over restarts and goes before the configuration file, until `unset` takes it back.
+A change persists across restarts and overrides the configuration file until you remove it with `unset`.
 docs/reference/configuration.md explains every setting.
 
 Examples:
@@ -19,7 +19,7 @@ Examples:
   coracle config set log.level debug
   coracle config set raft.heartbeat_ms 50 --all-nodes")]
 pub(super) enum Config {
-    /// Show the settings of the asked node
+    /// Show the settings of the contacted node
     Show(Show),
     /// Change a setting while the node runs
     Set(Set),
@@ -29,9 +29,9 @@ pub(super) enum Config {
 
 #[derive(Debug, Args)]
 pub(super) struct Show {
-    /// Settings to show, e.g. log.level, or `log.` for all that begin so [default: all]
+    /// The settings to show, e.g. log.level, or a prefix such as `log.` [default: all]
     keys: Vec<String>,
-    /// Show also where each value comes from: default, file or runtime
+    /// Also show where each value comes from: default, file or runtime
     #[arg(long)]
     origin: bool,
     /// Show only settings that can change while the node runs
@@ -46,7 +46,7 @@ pub(super) struct Set {
     /// The new value
     #[arg(allow_hyphen_values = true)]
     value: String,
-    /// Change every node of the cluster, not only the asked one
+    /// Change every node of the cluster, not only the contacted node
     #[arg(long)]
     all_nodes: bool,
 }
@@ -55,7 +55,7 @@ pub(super) struct Set {
 pub(super) struct Unset {
     /// The setting
     key: String,
-    /// Change every node of the cluster, not only the asked one
+    /// Change every node of the cluster, not only the contacted node
     #[arg(long)]
     all_nodes: bool,
 }
@@ -80,7 +80,7 @@ impl Show {
         let known = |key: &String| view.settings.iter().any(|setting| is(&setting.key, key));
         if let Some(key) = self.keys.iter().find(|key| !known(key)) {
             return Err(Failure::usage(format!(
-                "no setting is called {key:?}: see `coracle config show`"
+                "unknown setting {key:?}: see `coracle config show`"
             )));
         }
         view.settings.retain(|setting| {
@@ -131,7 +131,7 @@ async fn change(global: &Global, key: &str, value: Value, all_nodes: bool) -> Re
         return Ok(());
     }
     Err(Failure::other(format!(
-        "not changed everywhere: {}; the same command does the rest",
+        "the setting was not changed on all nodes: {}; run the same command again to retry",
         failed.join("; ")
     )))
 }

@@ -21,31 +21,31 @@ const FILE_VARIABLE: &str = "CORACLE_CONTEXTS";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A context is a cluster that you use: its addresses, and the access token that says who you are.
-Commands use the selected one. `coracle init` adds one and selects it. The file is
-~/.config/coracle/contexts.toml, or the one in CORACLE_CONTEXTS. One address is enough: commands
-remember the other members, and turn to them when it does not answer.
+A context stores a cluster's addresses and your access token under a name. Commands use the selected context.
+`coracle init` adds and selects a context. Contexts are stored in ~/.config/coracle/contexts.toml, or in the
+file named by CORACLE_CONTEXTS. One address is enough: commands remember the other members and fall back to
+them if that address does not respond.
 
 Example:
   CORACLE_TOKEN=cra1... coracle context add office --endpoint https://10.0.0.1:7401 --ca ca.crt
   coracle context select office
   coracle --context office status")]
 pub(super) enum Contexts {
-    /// Add a cluster with the addresses of --endpoint and the token in CORACLE_TOKEN, and select it
+    /// Add and select a context with the addresses from --endpoint and the token from CORACLE_TOKEN
     Add {
-        /// The name to use for it
+        /// The name of the new context
         name: String,
     },
-    /// Use a cluster from now on
+    /// Select the context that later commands use
     Select {
-        /// Its name
+        /// The name of the context
         name: String,
     },
-    /// List the clusters; a star marks the selected one
+    /// List the contexts; an asterisk marks the selected context
     List,
-    /// Forget a cluster and its token
+    /// Remove a context, including its saved token
     Remove {
-        /// Its name
+        /// The name of the context
         name: String,
     },
 }
@@ -78,7 +78,7 @@ impl Context {
     pub(super) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let parsed = self.endpoints.iter().map(|text| text.parse());
         let parsed: Result<_, coracle_client::InvalidEndpoint> = parsed.collect();
-        parsed.map_err(|e| Failure::usage(format!("a context: {e}")))
+        parsed.map_err(|e| Failure::usage(format!("invalid endpoint in the context: {e}")))
     }
 
     /// The members that were last found through it.
@@ -136,7 +136,7 @@ impl Contexts {
                 let endpoints = global.endpoints.iter().map(Endpoint::to_string);
                 let endpoints: Vec<String> = endpoints.collect();
                 if endpoints.is_empty() {
-                    return Err(Failure::usage("want --endpoint URL: where the cluster is"));
+                    return Err(Failure::usage("specify the cluster's address with --endpoint URL"));
                 }
                 let file = add(
                     name,
@@ -149,7 +149,7 @@ impl Contexts {
                 };
                 added.refresh_context().await;
                 console::say(&format!(
-                    "{name} is selected, and kept in {}",
+                    "context {name} is selected, and saved in {}",
                     file.display()
                 ));
                 Ok(())
@@ -250,7 +250,7 @@ pub(super) fn trust(name: Option<&str>, authority: &str) -> Result<(), Failure> 
 }
 
 fn change(change: impl FnOnce(&mut Known) -> Result<(), Failure>) -> Result<(), Failure> {
-    let none = format!("there is no home folder for contexts: set {FILE_VARIABLE} to a file");
+    let none = format!("cannot find a home directory for the contexts file: set {FILE_VARIABLE} to a file path");
     let file = file().ok_or_else(|| Failure::usage(none))?;
     let mut known = Known::load(&file)?;
     change(&mut known)?;

@@ -28,21 +28,21 @@ const FSM: &str = "kv";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The nodes are real ones; their data is in a temporary folder, which is deleted at the end. Type
-.help in the shell. With --exec the lines of a file are run instead, each is shown with its result,
-and the first that fails ends the demo with its exit code. Blank lines and those that begin with #
-are skipped.
+The demo runs real nodes. Their data is stored in a temporary directory, which is deleted on exit. Type .help
+in the shell for a list of commands. With --exec, the demo runs the lines of a file and prints each with its
+result. The first line that fails stops the demo and determines the exit code. Blank lines and lines that
+start with # are skipped.
 
 Examples:
   coracle demo
   coracle demo kv.wasm --exec script.txt
   coracle demo --languages")]
 pub(super) struct Demo {
-    /// The plugin that the fsm kv of the demo runs [default: a key-value store that this program carries]
+    /// The plugin for the demo's fsm, kv [default: the built-in key-value store]
     plugin: Option<PathBuf>,
     #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with_all = ["plugin", "languages"])]
     former_plugin: Option<PathBuf>,
-    /// Instead, build the same small store in every language whose tools are here, and have each go on with the state of the last
+    /// Build the same key-value store in every installed language, and upgrade the fsm from each to the next
     #[arg(long, conflicts_with = "plugin")]
     languages: bool,
     /// Run the lines of a file, or of stdin (-), instead of a shell
@@ -95,7 +95,7 @@ impl Demo {
         let nodes = cluster.endpoints()?;
         let global = &global.of(nodes.clone(), cluster.token());
         let client = global.client_of(nodes)?;
-        let leader = cluster.wait_for("leader", |views| {
+        let leader = cluster.wait_for("a leader", |views| {
             views
                 .iter()
                 .find_map(|view| view.status.as_ref().ok()?.leader)
@@ -113,7 +113,7 @@ impl Demo {
                 let [(first, _), (next, _)] = EXAMPLES;
                 begin(&client, &cluster.folder().join(first)).await?;
                 console::say(&format!(
-                    "fsm {FSM} runs a key-value store; `.upgrade {FSM} {next}` brings its next version"
+                    "fsm {FSM} runs a key-value store; `.upgrade {FSM} {next}` installs its next version"
                 ));
             }
         }
@@ -287,5 +287,5 @@ pub(super) fn show(
 }
 
 fn unheard(error: io::Error) -> Failure {
-    Failure::other(format!("cannot wait for signals: {error}"))
+    Failure::other(format!("cannot install a signal handler: {error}"))
 }

@@ -38,52 +38,56 @@ const MAX_MACHINES: usize = 16;
 /// What `.help` says above the help of the shell.
 const HELP: &str = "\
 call METHOD A=B...   call a method:     call push job='wash the sails'
-NAME = call ...      keep its answer:   job = call take, then call done ticket=$job.ticket
-.link LINK [PATH]    link a machine:    of this project, of another, or a .wasm
+NAME = call ...      save the result:   job = call take, then call done ticket=$job.ticket
+.link LINK [PATH]    link a machine:    from this project, another project or a .wasm file
 .link FSM:LINK dev   link it back:      .link savings:bank dev
-.hook LINK [URL]     link a hook:       one that prints, or http://127.0.0.1:8000/charge
-.on FSM ...          ask that machine:  .on savings call balance id=bob
-.reset               drop the state, and have the newest build begin anew";
+.hook LINK [URL]     link a hook:       a built-in request printer, or http://127.0.0.1:8000/charge
+.on FSM ...          use that machine:  .on savings call balance id=bob
+.reset               discard the state and restart with the latest build";
 
 /// What an author can do about a build that does not get the state.
-const REMEDY: &str = "the old build goes on with its state: have the new one take it and save again, or type `.reset` to drop it";
+const REMEDY: &str = "the previous build keeps running with its state: make the new code accept that state and \
+     save again, or type `.reset` to discard it";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Builds the plugin, runs it in a cluster in this process, and shows what it writes into its log. Type commands while you work on it:
+Builds the plugin, runs it in a cluster in this process, and shows its log output. Type commands at the
+prompt:
 
   apply 5
   query
 
-A machine with methods takes calls as a script has them; the word `call` may be left out. Its events and timers are shown as they
-happen:
+If the machine has methods, call them as in a test script; the word `call` is optional. Events and timers are
+shown as they occur:
 
   call push job='wash the sails'
   job = call take
   done ticket=$job.ticket
 
-It sends messages on the links that you give it, with --link and --hook or at the prompt:
+To try messages, create links with --link and --hook, or at the prompt:
 
   .link savings ../savings
   .on savings call open id=bob
   .hook billing
 
-Whenever you save a file, the plugin is built again and takes over the state. If it cannot, the last build goes on, and on a
-terminal you are asked whether to drop the state. `.reset` drops it at any time. The cluster's data is deleted at the end.")]
+Whenever you save a file, the plugin is rebuilt and takes over the current state. If the new build cannot
+restore the state, the previous build keeps running, and on a terminal you are asked whether to discard the
+state. `.reset` discards the state at any time. The cluster's data is deleted on exit.")]
 pub(super) struct Dev {
-    /// The folder of the project
+    /// The project directory
     #[arg(default_value = ".")]
     folder: PathBuf,
-    /// Number of nodes; more are slower, and show each line of the log several times
+    /// Number of nodes; more nodes are slower, and each prints the plugin's log output
     #[arg(long, value_name = "N", default_value_t = 1)]
     nodes: u64,
-    /// The first port; each node takes two, the second for HTTP [default: free ones]
+    /// The first port; each node uses two ports, the second for HTTP [default: any free ports]
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
-    /// A link to another machine: of this project, of the project or .wasm at TO, or the one named TO; may be repeated
+    /// Link to another machine; TO is a project, a .wasm file or a running machine, and defaults to this project. May
+    /// be repeated
     #[arg(long = "link", value_name = "[FSM:]LINK[=TO]", value_parser = links::to_machine)]
     links: Vec<Wanted<String>>,
-    /// A link to your server on this machine, or else to one that prints each request; may be repeated
+    /// Link to a local HTTP server; without URL, to a built-in server that prints each request. May be repeated
     #[arg(long = "hook", value_name = "[FSM:]LINK[=URL]", value_parser = links::to_hook)]
     hooks: Vec<Wanted<Server>>,
 }
@@ -195,9 +199,9 @@ impl<'a> Session<'a> {
         let (cluster, file) = (self.cluster, &self.sources[0].file);
         let endpoints = Vec::from_iter(cluster.files().map(|it| it.http.as_str())).join(",");
         console::say(&format!(
-            "other programs find the fsm {FSM} with CORACLE_ENDPOINTS={endpoints} CORACLE_TOKEN={}\n\
-             {} runs until you quit; save a file to have it built again, or type `call METHOD NAME=VALUE`, `apply COMMAND`, \
-             `query QUESTION`, or `.help`",
+            "other programs can connect to the fsm {FSM} with CORACLE_ENDPOINTS={endpoints} \
+             CORACLE_TOKEN={}\n{} runs until you quit; save a file to rebuild it, or type \
+             `call METHOD NAME=VALUE`, `apply COMMAND`, `query QUERY`, or `.help`",
             cluster.token(),
             file.display()
         ));
@@ -206,9 +210,9 @@ impl<'a> Session<'a> {
 
     fn place_of(&self, name: &str) -> Result<usize, Failure> {
         let names = Vec::from_iter(self.machines.iter().map(|it| it.name));
-        let unknown = || format!("no machine is named {name:?}, only {}", names.join(", "));
+        let unknown = || format!("no machine is named {name:?}; running machines: {}", names.join(", "));
         let place = names.iter().position(|it| *it == name);
-        place.ok_or_else(|| Failure::usage(unknown()).hint("`.link NAME` starts one"))
+        place.ok_or_else(|| Failure::usage(unknown()).hint("start a machine with `.link NAME`"))
     }
 
     /// Links a machine that runs, or starts one under the link's name. Answers what it has done.
@@ -223,7 +227,7 @@ impl<'a> Session<'a> {
         self.links.link(sender, link, name).await?;
         let file = self.sources[source].file.display();
         Ok(format!(
-            "the link {link} of {sender} leads to the machine {name} ({file}), which `.on {name} call ...` asks"
+            "the link {link} of {sender} leads to the machine {name} ({file}); call it with `.on {name} call ...`"
         ))
     }
 
@@ -244,16 +248,17 @@ impl<'a> Session<'a> {
             .position(|it| path.is_none_or(|path| it.is_at(path)));
         if let Ok(place) = self.place_of(&name) {
             let is_same = known == Some(self.machines[place].source);
-            let text = format!("the machine {name} runs another plugin");
+            let text = format!("the machine {name} already runs a different plugin");
             let hint =
-                format!("start this one with `.link OTHER PATH`, then type `.link {link} OTHER`");
+                format!("start this plugin under another name with `.link OTHER PATH`, then type \
+                     `.link {link} OTHER`");
             return is_same
                 .then_some(place)
                 .ok_or_else(|| Failure::usage(text).hint(&hint));
         }
         if self.machines.len() == MAX_MACHINES {
             return Err(Failure::usage(format!(
-                "{MAX_MACHINES} machines run, and no more can: link one of those"
+                "cannot run more than {MAX_MACHINES} machines: link to a running machine instead"
             )));
         }
         let new = match path.filter(|_| known.is_none()) {
@@ -271,7 +276,7 @@ impl<'a> Session<'a> {
 
     fn prompt(&self) {
         match self.is_asking {
-            true => prompt("Drop the state, and have the new build begin anew? [y/N] "),
+            true => prompt("Discard the state and restart with the new build? [y/N] "),
             false => prompt(FSM),
         }
     }
@@ -289,7 +294,7 @@ impl<'a> Session<'a> {
             let taken = self.take_over(place).await.map(|kept| {
                 let all = began.elapsed().as_secs_f64();
                 format!(
-                    "the new build runs after {all:.1} s ({built:.1} s of them to build it), {kept}"
+                    "the new build runs after {all:.1} s (build time {built:.1} s), {kept}"
                 )
             });
             match (self.machines[place].name, taken) {
@@ -312,7 +317,7 @@ impl<'a> Session<'a> {
         let is_new = matches!(takeover, Takeover::Begun);
         let kept = match takeover {
             Takeover::Kept => "with its state",
-            Takeover::Repeated => "with what it makes of the last commands",
+            Takeover::Repeated => "with a state rebuilt by replaying the last commands",
             Takeover::Begun => "with an empty state",
             Takeover::Refused(failure) => {
                 self.is_asking = io::stdin().is_terminal();
@@ -397,7 +402,7 @@ impl<'a> Session<'a> {
         if let Some(name) = name {
             match members.get("reply").and_then(Value::as_str) {
                 Some(reply) => self.kept.keep(name, reply.as_bytes()),
-                None => console::say(&format!("there is no text to keep as `{name}`")),
+                None => console::say(&format!("cannot set `{name}`: the line returned no text result")),
             }
         }
         show(line, &text, members, self.json)

@@ -121,7 +121,7 @@ impl Global {
 pub(super) fn no_replica(fsm: &str) -> Failure {
     let detail = format!("no node that was asked has a replica of {fsm}");
     let problem = Problem::new(Code::Unavailable, detail);
-    let hint = format!("give --endpoint a node that has one: `coracle fsm show {fsm}` names them");
+    let hint = format!("set --endpoint to a node with a replica: `coracle fsm show {fsm}` lists them");
     Failure::from(ClientError::Problem(Box::new(problem))).hint(&hint)
 }
 

@@ -18,8 +18,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Follows every endpoint until it is interrupted, also over restarts of nodes. With -o json each event
-is an object on a line.
+Streams events from every endpoint until interrupted, and reconnects if a node restarts. With -o json, each
+event is printed as one JSON object per line.
 
 Examples:
   coracle events --kinds leader,membership
@@ -31,12 +31,12 @@ pub(super) struct Events {
     /// Show only events of this fsm
     #[arg(long, value_name = "NAME")]
     fsm: Option<String>,
-    /// Begin after the event with this id instead of now; with a single endpoint
+    /// Start after the event with this id instead of now; use with a single endpoint
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
     #[arg(long, value_name = "ID", hide = true, conflicts_with = "after")]
     from: Option<u64>,
-    /// End after so many events
+    /// Exit after this many events
     #[arg(long, value_name = "COUNT")]
     count: Option<u64>,
 }

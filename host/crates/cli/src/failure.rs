@@ -273,19 +273,20 @@ fn words(error: &ClientError) -> String {
 fn remedy(error: &ClientError) -> Option<String> {
     let text = match error {
         ClientError::Unreachable(_) => {
-            "start a node with `coracle start`, or name one with --endpoint or CORACLE_ENDPOINTS"
+            "start a node with `coracle start`, or specify a running node with --endpoint or CORACLE_ENDPOINTS"
         }
         ClientError::Unknown(_) => {
-            "it may have been applied; look before asking again, or repeat a `coracle apply` with the same --key"
+            "the request may have been applied; check before retrying, or repeat `coracle apply` with the same \
+             --key"
         }
         ClientError::Protocol(_) => {
             "check that --endpoint names the HTTP port of a node, and that `coracle` is not older than the node"
         }
-        ClientError::NoAnswer(_) => "ask again, name more nodes, or raise --timeout",
+        ClientError::NoAnswer(_) => "retry, specify more endpoints, or increase --timeout",
         ClientError::Problem(problem) => match problem.code {
             Code::Unauthorized => {
-                "the token is that in CORACLE_TOKEN, or that of the context: see `coracle context list`; \
-                 `coracle token create access` makes another one"
+                "the token comes from CORACLE_TOKEN, or else from the context (see `coracle context list`); \
+                 create a new token with `coracle token create access`"
             }
             _ if waits_for_queue(problem) => {
                 "the queue of that link is full, so the command had no effect: try again, or call with --wait; \
@@ -296,7 +297,7 @@ fn remedy(error: &ClientError) -> Option<String> {
             Code::NotFound => "see `coracle fsm list` and `coracle plugin list`",
             Code::NotLeader | Code::Unavailable => "see `coracle status`",
             Code::Timeout if problem.outcome == Outcome::Unknown => {
-                "it may have been applied; look before asking again"
+                "the request may have been applied; check before retrying"
             }
             _ => return None,
         },

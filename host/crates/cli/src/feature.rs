@@ -7,21 +7,21 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A new cluster has all of these from the start. `coracle health` says when an upgraded one lacks any.
-All nodes must be up, and none can go back to an earlier release afterwards.
+A new cluster has all of these features enabled. `coracle health` reports features that an upgraded cluster
+has not enabled. All nodes must be running, and no node can be downgraded to an earlier release afterwards.
 
 Features:
-  operations          restores and removals finish by themselves, even while a node is down
+  operations          restores and removals finish automatically, even while a node is down
   progress            more ways to retry, move and report work that would otherwise be stuck
   timer-order         overdue timers fire in the order of their due times
-  verified-backups    `health` and metrics say when a backup was last restored on trial
+  verified-backups    `health` and metrics report when a backup was last test-restored
 
 Examples:
   coracle feature use timer-order")]
 pub(super) enum Feature {
-    /// Bring a feature into use, for good
+    /// Enable a feature permanently
     Use {
-        /// Its name
+        /// The name of the feature
         name: String,
     },
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// The path that was given as an argument or with its former flag, where the parser requires one of them.
 pub(super) fn either<'a>(argument: &'a Option<PathBuf>, flag: &'a Option<PathBuf>) -> &'a Path {
     let given = argument.as_deref().or(flag.as_deref());
-    given.expect("invariant: the parser requires one of them")
+    given.expect("invariant: the parser requires the argument or its former flag")
 }
 
 /// What people read for a check of `coracle test`. Reports for programs keep its name.

@@ -25,7 +25,7 @@ use super::{Failure, Global, console, links, members, placement, plugin, progres
 pub(super) enum Fsm {
     /// Create an fsm from a plugin
     Create(create::Create),
-    /// Create many fsms from one plugin, by a file of their names
+    /// Create many fsms from one plugin and a file of names
     CreateMany(many::CreateMany),
     /// Create an fsm, or update it if its plugin, limits or replicas differ
     Deploy(deploy::Deploy),
@@ -33,38 +33,38 @@ pub(super) enum Fsm {
     List,
     /// Show one fsm, with its replicas, methods, timers and links
     Show {
-        /// The fsm
+        /// The name of the fsm
         name: String,
     },
     /// Show the limits of an fsm, or change them while it runs
     Limits(Limits),
-    /// Let an fsm send to another fsm or to a hook; change that link, retry it, or let a held one go on
+    /// Create, change, retry or resume a link on which an fsm sends messages to another fsm or a webhook
     Link(links::Link),
     /// Remove a link
     Unlink(links::Unlink),
     /// List the links of an fsm in both directions, with their backlogs and last errors
     Links {
-        /// The fsm
+        /// The name of the fsm
         name: String,
     },
-    /// List the upgrades, restores and rollbacks of an fsm, and the ways back that are open
+    /// List the upgrades, restores and rollbacks of an fsm, and its rollback options
     History {
-        /// The fsm
+        /// The name of the fsm
         name: String,
     },
     /// Undo the last upgrade
     Rollback(rollback::Rollback),
-    /// Choose the nodes on which an fsm runs, or their number; it moves there without a stop
+    /// Choose an fsm's nodes or its number of replicas; the fsm moves without downtime
     Place(place::Place),
-    /// Skip an entry of the log at which an fsm stands still on every node
+    /// Skip a log entry that has halted an fsm on every node
     Skip(SkipEntry),
-    /// Choose whose state counts, where the replicas of an fsm have diverged without a majority
+    /// Choose the authoritative replica when the replicas of an fsm have diverged and no majority agrees
     Trust(Trust),
-    /// Continue an fsm that has lost its majority from a surviving replica
+    /// Recover an fsm from a surviving replica after the majority of its replicas is lost
     Recover(recover::Recover),
-    /// Remove an fsm and its data, for good
+    /// Permanently remove an fsm and its data
     Remove {
-        /// The fsm
+        /// The name of the fsm
         name: String,
     },
 }
@@ -72,13 +72,13 @@ pub(super) enum Fsm {
 // What `create`, `create-many` and `deploy` give a new fsm. A doc comment would become their help.
 #[derive(Debug, Args)]
 struct Properties {
-    /// Run it on so many nodes, which the cluster chooses [default: as the cluster's admin has set, or on all]
+    /// The number of replicas; the cluster chooses the nodes [default: the configured default, or all nodes]
     #[arg(long, value_name = "N", value_parser = placement::count)]
     replicas: Option<u8>,
-    /// A setting that the plugin understands; may be repeated
+    /// A configuration value for the plugin; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
-    /// A limit of the sandbox that differs from its default, e.g. memory_bytes; may be repeated
+    /// Override a sandbox limit, e.g. memory_bytes; may be repeated
     #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = limit)]
     limits: Vec<(String, u64)>,
 }
@@ -96,18 +96,18 @@ impl Properties {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without KEY=NUMBER it shows all limits. With some, it returns when the fsm has them, and prints the
-log index from which on it does. All nodes take a snapshot at that index and go on from it under the
-new limits. If that fails, the old ones stay and the exit code is 9. An fsm that is suspended because
-its snapshots fail goes on once they have what they lack.
+Without KEY=NUMBER, shows all limits. Otherwise, waits until the new limits are in effect and prints the log
+index from which they apply. All nodes take a snapshot at that index and resume from it under the new limits.
+If that fails, the old limits remain and the exit code is 9. An fsm that is suspended because its snapshots
+fail resumes once its limits are high enough.
 
 Examples:
   coracle fsm limits kv
   coracle fsm limits kv command_fuel=8000000000 memory_bytes=536870912")]
 pub(super) struct Limits {
-    /// The fsm
+    /// The name of the fsm
     name: String,
-    /// A limit and its new value; others stay
+    /// A limit and its new value; other limits are unchanged
     #[arg(value_name = "KEY=NUMBER", value_parser = limit)]
     limits: Vec<(String, u64)>,
 }
@@ -149,21 +149,20 @@ impl Limits {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-An fsm stands still on a node that cannot apply the next entry of its log: the entry wants more
-memory than the node has, or the node is at fault. If every node stands still there and the cause
-cannot be removed, skip the entry. The fsm then goes on as if it had never been in the log; clients
-who sent a command in it are told that it was skipped. `coracle status` shows the index, for
-instance as `halted at 7`.
+An fsm halts on a node that cannot apply the next log entry, either because the entry needs more memory than
+the node has or because the node is faulty. If every node halts at that entry and you cannot fix the cause,
+skip the entry. The fsm then continues as if the entry had never been logged, and clients are told that their
+commands in it were skipped. `coracle status` shows the index, for example as `halted at 7`.
 
 Example:
   coracle fsm skip kv --index 7")]
 pub(super) struct SkipEntry {
-    /// The fsm
+    /// The name of the fsm
     name: String,
     /// The log index of the entry
     #[arg(long)]
     index: u64,
-    /// Skip it although a node does not answer; if it has applied the entry, that is undone
+    /// Skip the entry even if a node does not respond; if that node has applied the entry, the effect is undone
     #[arg(long)]
     force: bool,
 }
@@ -178,24 +177,24 @@ impl SkipEntry {
         if global.json() {
             return console::json(&skipped);
         }
-        console::say(&format!("fsm {name} goes on without entry {index}"));
+        console::say(&format!("fsm {name} continues without entry {index}"));
         Ok(())
     }
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-An fsm is `diverged` in `coracle status` when its replicas have come to different outcomes and no
-majority of them agrees. Each has left a bundle in the folder `diverged` of its data, and `coracle
-replay BUNDLE` says whether this machine agrees with it. The fsm goes on from the chosen node's newest
-snapshot and the log behind it. The others give their state up.
+`coracle status` shows an fsm as `diverged` when its replicas have produced different outcomes and no majority
+agrees. Each replica saves a diagnostic bundle under `diverged` in its data directory. Run `coracle replay
+BUNDLE` to check whether this machine reproduces that replica's outcomes. The fsm continues from the chosen
+node's newest snapshot and the log entries after it. The other replicas discard their state.
 
 Example:
   coracle fsm trust kv n2")]
 pub(super) struct Trust {
-    /// The fsm
+    /// The name of the fsm
     name: String,
-    /// The node whose state is to count
+    /// The node whose state to keep
     node: String,
 }
 
@@ -207,7 +206,7 @@ impl Trust {
             return console::json(&trusted);
         }
         console::say(&format!(
-            "fsm {} goes on with the state of n{node}",
+            "fsm {} continues with the state of n{node}",
             self.name
         ));
         Ok(())
@@ -217,12 +216,12 @@ impl Trust {
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("want KEY=VALUE".into()),
+        _ => Err("expected KEY=VALUE".into()),
     }
 }
 
 pub(super) fn limit(text: &str) -> Result<(String, u64), String> {
-    let (key, value) = setting(text).map_err(|_| "want KEY=NUMBER")?;
+    let (key, value) = setting(text).map_err(|_| "expected KEY=NUMBER")?;
     let value = value
         .parse()
         .map_err(|_| format!("{value:?} is not a number"))?;

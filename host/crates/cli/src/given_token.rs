@@ -16,7 +16,7 @@ pub(super) const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
 pub(super) fn token_variable() -> Result<Option<String>, Failure> {
     let given = std::env::var_os(TOKEN_VARIABLE);
     let token = given.map(|it| token(TOKEN_VARIABLE, it.as_bytes()));
-    let hint = format!("set it to an access token, or do without it: `unset {TOKEN_VARIABLE}`");
+    let hint = format!("set the variable to an access token, or run `unset {TOKEN_VARIABLE}`");
     token.transpose().map_err(|failure| failure.hint(&hint))
 }
 
@@ -27,7 +27,7 @@ pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
         Ok("") => "it is empty".to_owned(),
         Ok(token) if token.contains(['\r', '\n']) => "it has several lines".to_owned(),
         Ok(token) if token.contains(|it| !matches!(it, ' '..='~')) => {
-            "it has characters that no token has".to_owned()
+            "it contains characters that are not valid in a token".to_owned()
         }
         Ok(token) => return Ok(token.to_owned()),
     };
@@ -58,6 +58,6 @@ pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
 pub(super) fn required_secret() -> Result<ClusterSecret, Failure> {
     secret_variable()?.ok_or_else(|| {
         Failure::usage(format!("{SECRET_VARIABLE} is not set"))
-            .hint("give all nodes the same, as from `openssl rand -hex 32`")
+            .hint("set the same secret on all nodes; you can generate one with `openssl rand -hex 32`")
     })
 }

@@ -16,21 +16,21 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-One node asks all the others, about the fsms of tenants too; that needs no leader. It takes the role
-monitor. The exit code is
+The contacted node checks all other nodes and all fsms, including those of tenants. This works without a
+leader and requires the role `monitor`. The exit codes are:
   0  healthy
-  1  degraded: everything serves, and something is wrong
-  7  unavailable: the directory or an fsm takes no commands
-  3  if no endpoint can be reached
-  4  if the token is not good for it
+  1  degraded: all fsms are serving, but there is a problem
+  7  unavailable: the cluster directory or an fsm cannot accept commands
+  3  no endpoint can be reached
+  4  the token is invalid or lacks the required role
 
 Examples:
   coracle health
   coracle health --wait 5m        after a restart, before the next node is stopped")]
 pub(super) struct Health {
-    /// Look again until the cluster is healthy, at most for so long, e.g. 30s, 5m. Findings about an
-    /// application's work or limits, stalled moves, replicas that lack nodes, failed probations and damaged or
-    /// unverified backups are then shown, and do not count
+    /// Wait up to this long for the cluster to become healthy, e.g. 30s, 5m. Findings about an application's work or
+    /// limits, stalled moves, replicas that lack nodes, failed probations, and damaged or unverified backups are then
+    /// shown but do not affect the exit code
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
     wait: Option<Duration>,
 }
@@ -93,7 +93,7 @@ async fn ask(global: &Global) -> Result<Found, Failure> {
     }
     best.map_err(|error| match error.code() {
         Some(Code::NotFound) => {
-            Failure::from(error).hint("the node runs an earlier release: ask an upgraded one")
+            Failure::from(error).hint("the node runs an earlier release: use --endpoint to contact an upgraded node")
         }
         _ => error.into(),
     })
@@ -124,7 +124,9 @@ fn text(found: &Found) -> String {
         lines.push(format!("  what to do: {}", printable(&finding.remedy)));
     }
     if found.condition == Condition::Healthy && found.survives == 0 {
-        lines.push("to survive one, the cluster and each fsm need three voters, and a zone to spare if commits wait for zones: see `coracle ticket create --help` for more nodes, and `coracle fsm place --replicas` for more replicas".into());
+        lines.push("to survive a failure, the cluster and each fsm need three voters, and a spare zone if \
+             commits wait for zones: see `coracle ticket create --help` to add nodes, and \
+             `coracle fsm place --replicas` to add replicas".into());
     }
     lines.join("\n")
 }

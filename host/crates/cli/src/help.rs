@@ -10,21 +10,21 @@ const MAX_WIDTH: usize = 100;
 /// The commands by who needs them, the most common first.
 const GROUPS: &[(&str, &[&str])] = &[
     (
-        "For authors of plugins",
+        "For plugin authors",
         &["demo", "new", "dev", "build", "test", "sdk", "doctor"],
     ),
     (
-        "For users of an fsm",
+        "For using an fsm",
         &["call", "apply", "query", "watch", "client", "context"],
     ),
     (
-        "For those who deploy fsms",
+        "For deploying fsms",
         &[
             "fsm", "upgrade", "plugin", "snapshot", "table", "timers", "log", "replay",
         ],
     ),
     (
-        "For operators who run a cluster",
+        "For running a cluster",
         &[
             "init",
             "start",
@@ -38,15 +38,15 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "For operators who watch it",
+        "For monitoring a cluster",
         &["health", "status", "ui", "events", "slow"],
     ),
     (
-        "For admins of access",
+        "For access control",
         &["token", "tenant", "audit", "authority"],
     ),
     (
-        "For experts, and rare repairs",
+        "For advanced use and repairs",
         &["leader", "barrier", "feature", "time", "recover", "bench"],
     ),
     ("For your shell", &["completions", "man", "help"]),

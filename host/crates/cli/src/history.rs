@@ -70,7 +70,7 @@ impl History {
         if !snapshot.exists() && !is_whole(&entries) {
             return Err(failed(
                 &snapshot,
-                "it is missing, and the entries begin after it",
+                "the file is missing, and the log entries cannot be replayed without it",
             ));
         }
         Ok(Self {
@@ -101,8 +101,8 @@ pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), F
         from = last.index + 1;
         bytes += page.iter().map(|it| it.payload.len()).sum::<usize>();
         if bytes > MAX_BYTES {
-            let text = format!("the log of {fsm} has more than {MAX_BYTES} bytes");
-            let hint = format!("`coracle snapshot take {fsm}` lets it shrink");
+            let text = format!("the log of {fsm} exceeds the limit of {MAX_BYTES} bytes for a history");
+            let hint = format!("run `coracle snapshot take {fsm}` so that the log can be compacted");
             return Err(Failure::other(text).hint(&hint));
         }
         entries.extend(page);
@@ -112,8 +112,8 @@ pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), F
     let snapshots = client.snapshots(fsm).await?.snapshots;
     let runs = client.get_fsm(fsm).await?.plugin;
     let begin = beginning(&entries, &snapshots, runs).ok_or_else(|| {
-        let text = format!("{fsm} was restored or upgraded, and there is no snapshot since");
-        Failure::other(text).hint(&format!("`coracle snapshot take {fsm}`, and try again"))
+        let text = format!("{fsm} has no snapshot since its last restore or upgrade");
+        Failure::other(text).hint(&format!("run `coracle snapshot take {fsm}`, and try again"))
     })?;
     entries.retain(|entry| begin.is_none_or(|begin| entry.index > begin.index));
     write(client, (fsm, out), &entries, begin).await
@@ -138,7 +138,7 @@ async fn write(
     }
     let created = entries.iter().find_map(created_with);
     let plugin = begin.map(|begin| begin.plugin).or(created);
-    let plugin = plugin.ok_or_else(|| Failure::other(format!("{fsm} was not created yet")))?;
+    let plugin = plugin.ok_or_else(|| Failure::other(format!("{fsm} has not been created yet")))?;
     put(PLUGIN, &client.plugin_file(plugin).await?)?;
     put(ENTRIES, &recording::encode(entries))?;
     fs::rename(folder.keep(), out).map_err(|e| failed(out, e))

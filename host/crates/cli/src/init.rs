@@ -14,20 +14,19 @@ use coracle_node::init::{
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Writes the folders DIR/n1, DIR/n2, ... With --hosts, carry each to its machine and start it
-there; without, all nodes are on this machine and listen on 127.0.0.1. Keep the files
-ca.key secret: whoever has one can act as any node. More nodes can join later, see
-`coracle ticket create --help`.
+Creates the directories DIR/n1, DIR/n2, and so on. With --hosts, copy each directory to its machine and start
+the node there. Without --hosts, all nodes run on this machine and listen on 127.0.0.1. Keep the ca.key files
+secret: anyone who has one can impersonate any node. To add nodes later, see `coracle ticket create --help`.
 
-DIR/admin.token is the access token of the first admin (the one in CORACLE_TOKEN, or a new one). This
-machine's `coracle` uses it from now on: see `coracle context --help`.
+DIR/admin.token contains the first admin's access token, which is taken from CORACLE_TOKEN or generated. The
+token is also saved in a context, so that later commands on this machine use it: see `coracle context --help`.
 
 Examples:
   coracle init cluster
   coracle init cluster --hosts db1,db2,db3
   coracle start cluster/n1")]
 pub(super) struct Init {
-    /// The folder to write; must be empty or not exist
+    /// The directory to create; must be empty or not exist
     #[arg(required = true)]
     dir: Option<PathBuf>,
     #[arg(long = "dir", value_name = "DIR", hide = true, conflicts_with = "dir")]
@@ -35,7 +34,7 @@ pub(super) struct Init {
     /// Number of nodes, 1 to 9
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
-    /// The names or addresses of the machines, one for each node, with commas
+    /// The host name or address of each node, separated by commas
     #[arg(
         long,
         alias = "host",
@@ -44,10 +43,10 @@ pub(super) struct Init {
         conflicts_with = "nodes"
     )]
     hosts: Vec<String>,
-    /// The first port; each node takes two
+    /// The first port; each node uses two ports
     #[arg(long, value_name = "PORT", default_value_t = 7400)]
     base_port: u16,
-    /// The cluster's name [default: a random one]
+    /// The cluster's name [default: a random name]
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
 }
@@ -90,7 +89,7 @@ pub(super) fn addresses(
         .find(|its| is_local && !super::ports::is_free(its));
     if let Some(its) = used {
         console::say(&format!(
-            "{} or {} is in use, perhaps by another cluster; --base-port chooses other ports",
+            "{} or {} is in use, perhaps by another cluster; choose other ports with --base-port",
             its.quic, its.http
         ));
     }
@@ -136,8 +135,8 @@ pub(super) fn announce(
         &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
     ))?;
     console::say(match is_local {
-        true => "next: start each node with `coracle start FOLDER`",
-        false => "next: carry each folder to its machine, and run `coracle start FOLDER` there",
+        true => "next: start each node with `coracle start DIR`",
+        false => "next: copy each directory to its machine, and run `coracle start DIR` there",
     });
     match kept {
         Ok(_) => console::say(&format!(
@@ -145,7 +144,7 @@ pub(super) fn announce(
             laid_out.cluster
         )),
         Err(failure) => console::say(&format!(
-            "`coracle` does not know this cluster: {}; set CORACLE_TOKEN to the token in {}",
+            "cannot save a context for this cluster: {}; set CORACLE_TOKEN to the token in {}",
             failure.message(),
             token_file.display()
         )),

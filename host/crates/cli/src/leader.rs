@@ -15,25 +15,25 @@ const REMAINING_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-Every fsm has a leader of its own; without --fsm the commands are about the leader of the cluster's
-directory. `campaign` and `forget` act on the node that --endpoint names.
+Each fsm has its own leader. Without --fsm, these commands act on the leader of the cluster directory, which
+stores the cluster's metadata. `campaign` and `forget` act on the node given by --endpoint.
 
 Examples:
   coracle leader show
   coracle leader transfer n2 --fsm kv
   coracle leader spread")]
 pub(super) enum Leader {
-    /// Show the leader of each fsm, as the asked node knows it
+    /// Show the leader of each fsm, as seen by the contacted node
     Show(Which),
-    /// Hand leadership over to another node; returns when it leads
+    /// Transfer leadership to another node, and wait until that node is the leader
     Transfer(Transfer),
-    /// Hand leadership over to the node that is best placed
+    /// Transfer leadership to the most suitable node
     StepDown(Which),
-    /// Have the asked node stand for election; returns when it leads
+    /// Start an election on the contacted node, and wait until that node is the leader
     Campaign(Which),
-    /// Have the asked node forget its leader until one speaks again; for tests
+    /// Make the contacted node forget its leader until a leader contacts it again; for testing
     Forget(Which),
-    /// Ask a majority whether the leader still leads
+    /// Confirm with a majority that the leader is still current
     Verify(Which),
     /// Distribute the leaders of all fsms evenly over the nodes
     Spread,
@@ -42,14 +42,14 @@ pub(super) enum Leader {
 /// The group whose leadership is meant.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// The fsm [default: the directory of the cluster]
+    /// The name of the fsm [default: the cluster directory]
     #[arg(long, value_name = "NAME")]
     fsm: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Transfer {
-    /// The new leader, by its id (2 or n2) or name [default: the node that is best placed]
+    /// The id (2 or n2) or name of the new leader [default: the most suitable node]
     node: Option<String>,
     #[command(flatten)]
     which: Which,
@@ -156,7 +156,7 @@ fn print(
 fn print_spread(global: &Global, spread: &coracle_client::Spread) -> Result<(), Failure> {
     for failed in &spread.failed {
         console::say(&format!(
-            "{} stays where it is: {}",
+            "cannot move the leader of {}: {}",
             failed.fsm, failed.reason
         ));
     }
@@ -174,25 +174,27 @@ fn print_spread(global: &Global, spread: &coracle_client::Spread) -> Result<(), 
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-All but `list` act on the node that --endpoint names. A drained node hands its leaderships over and its
-/readyz says 503, but it answers whoever still asks it. It stays drained until `undrain` or a restart.
-`coracle members` adds and removes nodes.
+All commands except `list` act on the node given by --endpoint. A drained node transfers its leaderships and
+returns 503 from /readyz, but still serves requests. The node stays drained until `undrain` or a restart. Use
+`coracle members` to add and remove nodes.
 
 Example:
   coracle node drain --endpoint http://127.0.0.1:7403")]
 pub(super) enum Node {
     /// List the nodes: the same as `coracle members list`
     List,
-    /// Hand over all leaderships, let replicas move away, and take no new ones
+    /// Move leaderships and replicas off the node, and accept no new ones
     #[command(after_help = "\
-Returns when the leaderships are handed over. Fsms with a number of replicas then move theirs to
-other nodes, where one can take them. Other fsms stay. The command names the replicas that are still on
-the node, and why; `coracle placement show` repeats that list.
-A restart needs no drain: a node that is stopped hands its leaderships over, and nothing is copied.")]
+Waits until the node has transferred its leaderships. Fsms with a replica count then move their replicas to
+other nodes where possible. Other fsms stay on the node. The command lists the remaining replicas with the
+reasons, as does `coracle placement show`.
+
+You do not need to drain a node before a restart: a node transfers its leaderships when it stops, and no data
+is copied.")]
     Drain,
-    /// Let the node take part again
+    /// Return a drained node to service
     Undrain,
-    /// Succeed if /readyz does, as the health check of a container; needs no token
+    /// Exit with 0 if /readyz succeeds, for container health checks; needs no token
     Ready,
 }
 
@@ -220,13 +222,13 @@ impl Node {
                 .iter()
                 .for_each(|replicas| console::say(&placement::remaining(replicas))),
             Err(reason) => console::say(&format!(
-                "the replicas that remain on the node are unknown: {reason}"
+                "cannot list the replicas that remain on the node: {reason}"
             )),
         }
         if !drained.still_leads.is_empty() {
             let groups = Vec::from_iter(drained.still_leads.iter().copied().map(words::group));
             console::say(&format!(
-                "it still leads {}: nobody could take over",
+                "the node still leads {}: no other node could take over",
                 groups.join(", ")
             ));
         }
@@ -242,7 +244,7 @@ impl Node {
 async fn remaining_on(client: &Client, node: u64) -> Result<Vec<RemainingReplicas>, String> {
     let answer = tokio::time::timeout(REMAINING_TIMEOUT, client.placement()).await;
     let mut placement = answer
-        .map_err(|_| "the directory does not answer")?
+        .map_err(|_| "the cluster directory did not respond")?
         .map_err(|error| error.to_string())?;
     if placement.capacity.is_empty() {
         return Err("the node runs an older release".into());
@@ -269,13 +271,13 @@ async fn ready(client: &Client, global: &Global) -> Result<(), Failure> {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Returns when the asked node has applied everything that was acknowledged before the call, and prints
-the log index. After that, `coracle query --stale` at this node reflects all of it.
+Waits until the contacted node has applied all previously acknowledged commands, and prints the log index.
+Afterwards, `coracle query --stale` on that node reflects all of those commands.
 
 Example:
   coracle barrier kv --endpoint http://127.0.0.1:7405")]
 pub(super) struct Barrier {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
 }
 

@@ -107,12 +107,12 @@ struct Cli {
 }
 
 const EXAMPLES: &str = "\
-A node is one process of a cluster. An fsm (finite state machine) is a running plugin with its data;
-it runs on several nodes at once.
+A node is one process of a cluster. An fsm (replicated state machine) is a running plugin with its data,
+replicated across several nodes.
 
 Examples:
   coracle demo                      three nodes in this process, and a shell
-  coracle init cluster              a folder with certificates and configuration for each node
+  coracle init cluster              create certificates and configuration for each node
   coracle start cluster/n1
   coracle plugin examples           writes kv.wasm, a key-value store
   coracle fsm create kv kv.wasm
@@ -129,10 +129,10 @@ Exit codes:
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Options of all commands")]
 struct Global {
-    /// Print results as text for people, or as JSON documents, one a line
+    /// The output format: text, or one JSON document per line
     #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t = Format::Text, global = true)]
     output: Format,
-    /// The HTTP address of a node, or several with commas [default: those of the context, or
+    /// The HTTP addresses of one or more nodes, separated by commas [default: from the context, or
     /// http://127.0.0.1:7401]
     #[arg(
         long = "endpoint",
@@ -143,10 +143,10 @@ struct Global {
         global = true
     )]
     endpoints: Vec<Endpoint>,
-    /// The cluster to use, see `coracle context --help` [default: the selected one]
+    /// The saved cluster to use; see `coracle context --help` [default: the selected context]
     #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = tidy::<String>(), global = true)]
     context: Option<String>,
-    /// The certificate by which nodes at https:// are known, ca.crt of the cluster [default: that of the context]
+    /// The cluster's CA certificate (ca.crt), for verifying https:// endpoints [default: from the context]
     #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
     #[arg(value_parser = OsStringValueParser::new().map(text::path))]
     ca: Option<PathBuf>,
@@ -156,7 +156,7 @@ struct Global {
     /// Whether the command has asked for a client of the cluster.
     #[arg(skip)]
     has_asked: Arc<AtomicBool>,
-    /// Time for a request with all its attempts, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
+    /// The timeout for a request, including retries, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
     #[arg(long, value_name = "DURATION", value_parser = time_limit, global = true)]
     timeout: Option<Duration>,
 }
@@ -175,7 +175,7 @@ where
 fn time_limit(text: &str) -> Result<Duration, String> {
     let limit = parse_duration(text).map_err(|e| e.to_string())?;
     if limit.is_zero() || limit > MAX_TIMEOUT {
-        return Err(format!("want more than 0 and at most {MAX_TIMEOUT:?}"));
+        return Err(format!("must be greater than 0 and at most {MAX_TIMEOUT:?}"));
     }
     Ok(limit)
 }
@@ -189,24 +189,24 @@ enum Format {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run three nodes in this process, with a shell in which to use and break them
+    /// Run three nodes in this process, with a shell for sending commands and killing nodes
     Demo(demo::Demo),
-    /// Begin a plugin, in any of eight languages
+    /// Create a plugin project in any of eight languages
     New(build::New),
-    /// Work on a plugin: it is built and takes over whenever you save a file
+    /// Run a plugin locally, and rebuild and reload it whenever you save a file
     Dev(dev::Dev),
-    /// Build the plugin in this folder
+    /// Build the plugin in this directory
     Build(build::Build),
-    /// Prove that a plugin can be replicated, without a cluster
+    /// Test a plugin's behaviour, determinism and snapshots without a cluster
     Test(test::Test),
     /// Update the copy of the SDK in a project
     #[command(subcommand)]
     Sdk(sdk::Sdk),
-    /// Show which tools of languages are installed, and how to get the others
+    /// Check which language toolchains are installed, and show how to install the others
     Doctor(build::Doctor),
-    /// Lay out a new cluster: a folder for each node, with certificate and configuration
+    /// Create a new cluster: a directory with a certificate and configuration for each node
     Init(init::Init),
-    /// Run a node, of a new cluster or one that joins
+    /// Run a node, or join a new node to a cluster
     Start(start::Start),
     /// Apply a command, which may change the data of an fsm
     Apply(apply::Apply),
@@ -216,7 +216,7 @@ enum Command {
     Call(call::Call),
     /// Follow the events of an fsm
     Watch(watch::Watch),
-    /// Write a typed client for an fsm, in Python, TypeScript or Go
+    /// Generate a typed Python, TypeScript or Go client for an fsm
     Client(client::Client),
     /// Upload, list and sign plugins, or write the examples
     #[command(subcommand)]
@@ -226,27 +226,27 @@ enum Command {
     Fsm(fsm::Fsm),
     /// Replace the plugin of a running fsm
     Upgrade(fsm::Upgrade),
-    /// Back up the cluster, a tenant or an fsm, to a folder or to S3
+    /// Back up the cluster, a tenant or an fsm, to a directory or to S3
     Backup(backup::Backup),
-    /// Bring a backup back, into a running cluster or as a new one
+    /// Restore a backup into a running cluster, or as a new cluster
     Restore(restore::Restore),
     /// Save the data of an fsm to a file, and restore it
     Snapshot(snapshot::Snapshot),
-    /// Show what an fsm was given: the entries of its log
+    /// Show the entries of an fsm's log
     Log(log::Log),
     /// Read or export the rows of an fsm's tables
     #[command(subcommand)]
     Table(table::Table),
     /// List the pending timers of an fsm
     Timers(timers::Timers),
-    /// Give another build of a plugin what an fsm was given, and show where their answers differ
+    /// Replay an fsm's log with another build of its plugin, and compare the outcomes
     Replay(replay::Replay),
-    /// Repair a cluster that has lost the majority of its nodes for good
+    /// Recover a cluster that has permanently lost the majority of its nodes
     Recover(recover::Recover),
-    /// Show which nodes lead, and hand leadership over
+    /// Show leaders and transfer leadership
     #[command(subcommand)]
     Leader(leader::Leader),
-    /// List the nodes; ask whether one is ready, or drain it before it is stopped
+    /// List nodes, check a node's readiness, or drain a node
     #[command(subcommand)]
     Node(leader::Node),
     /// Wait until a node has applied everything that was acknowledged
@@ -258,47 +258,47 @@ enum Command {
     Config(config::Config),
     /// Show the state of nodes and fsms
     Status(status::Status),
-    /// Say whether all is well, how many more failures the cluster survives, and what to do
+    /// Check the cluster's health and failure tolerance, and suggest fixes
     Health(health::Health),
-    /// Show the commands that were slow, and where their time went
+    /// Show slow commands with a breakdown of their latency
     Slow(slow::Slow),
-    /// Print a link to the console, for a browser
+    /// Print a login link for the web console
     Ui(ui::Ui),
-    /// Change which nodes the cluster has: add, promote, demote, replace and remove them
+    /// Add, promote, demote, replace and remove nodes
     #[command(subcommand)]
     Members(members::Members),
-    /// Choose how many replicas fsms get, and show which of them move
+    /// Configure replica counts, and show replicas that are moving
     #[command(subcommand)]
     Placement(placement::Placement),
-    /// Choose the cluster that commands use, and who you are there
+    /// Manage the saved addresses and credentials of clusters
     #[command(subcommand)]
     Context(context::Contexts),
-    /// Make, list and revoke access tokens for clients
+    /// Create, list and revoke access tokens for clients
     #[command(subcommand)]
     Token(token::Token),
-    /// Make, list and revoke tickets, with which new nodes join
+    /// Create, list and revoke the tickets that let new nodes join
     #[command(subcommand)]
     Ticket(ticket::Ticket),
-    /// Create tenants, who own fsms, and choose how much each may have
+    /// Manage tenants, which own fsms, and their quotas
     #[command(subcommand)]
     Tenant(tenant::Tenant),
-    /// Show who has changed what
+    /// Show the audit trail of administrative changes
     Audit(audit::Audit),
-    /// Show and replace the authority that signs the certificates of nodes, and renew those
+    /// Show or replace the certificate authority, and renew node certificates
     #[command(subcommand)]
     Authority(authority::Authority),
-    /// Bring a feature into use in a cluster that was upgraded
+    /// Enable a feature in an upgraded cluster
     #[command(subcommand)]
     Feature(feature::Feature),
-    /// Accept a jump of the clocks, and bring back a time that has run ahead
+    /// Accept a clock jump, or rewind fsm time that is ahead of the clocks
     #[command(subcommand)]
     Time(time::Time),
     /// Measure commands and queries per second
     #[command(subcommand)]
     Bench(bench::Bench),
-    /// Print the script with which a shell completes commands
+    /// Print a shell completion script
     Completions(manuals::Completions),
-    /// Write the man pages into a folder
+    /// Write the man pages into a directory
     Man(manuals::Man),
 }
 
@@ -313,7 +313,7 @@ impl Global {
         }
         let default = DEFAULT_ENDPOINT.parse();
         Ok(vec![
-            default.expect("invariant: the default endpoint is one"),
+            default.expect("invariant: the default endpoint is valid"),
         ])
     }
 

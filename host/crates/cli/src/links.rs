@@ -14,14 +14,16 @@ use super::{Failure, Global, console, progress};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Returns when the link is open. It takes the role `deploy` on the fsm, and `write` on the receiver.
-Run it again to change a link: what you leave out keeps its value.
+Waits until the link is open. Requires the role `deploy` on the sender and `write` on the receiver. Run the
+command again to change a link; omitted options keep their values.
 
-After a restore or a copy, links are held. Linking again lets one go on if nothing is lost or doubled
-by that. Otherwise it says what may be, and you choose --resend or --give-up.
+After an fsm is restored or copied, its links are held (paused). Running this command resumes a held link if
+no message would be lost or duplicated. Otherwise, the command explains the risk, and you must choose --resend
+or --give-up.
 
-A hook's host must be listed by `coracle tenant hooks`. Its secret is `whsec_` and 24 to 64 random
-bytes in base64, and is never shown again. A new one signs beside the old one for 24 hours.
+A webhook's host must be allowed with `coracle tenant hooks`. The signing secret is `whsec_` followed by 24 to
+64 random bytes in base64, and cannot be read back. After you change the secret, requests are signed with both
+the old and the new secret for 24 hours.
 
 Examples:
   coracle fsm link bank savings
@@ -29,38 +31,39 @@ Examples:
   coracle fsm link shop billing --url https://pay.example/charge --secret-file billing.secret
   coracle fsm link shop billing --retry")]
 pub(super) struct Link {
-    /// The fsm that sends
+    /// The sending fsm
     name: String,
-    /// The name by which its machine sends on the link
+    /// The name of the link, as used in the sender's code
     link: String,
-    /// The fsm that receives, of the same tenant [default: the one that is named like the link]
+    /// The receiving fsm, which must belong to the same tenant [default: the fsm with the link's name]
     #[arg(long, value_name = "FSM", conflicts_with_all = ["url", "secret_file", "ordered", "retry_not_found"])]
     to: Option<String>,
-    /// Make it a hook, which posts each message to this address
+    /// Create a webhook, which posts each message to this URL
     #[arg(long)]
     url: Option<String>,
-    /// The file with the secret that signs a hook's requests; `-` for stdin
+    /// The file that contains the webhook's signing secret; `-` for stdin
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
-    /// Send a hook one request at a time, in order
+    /// Send webhook requests one at a time, in order
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     ordered: Option<bool>,
-    /// How long a hook retries 404, 405, 407 and 421 before the message is refused, from 0s to 3d [default: 15m]
+    /// How long a webhook retries after 404, 405, 407 and 421 before the message counts as refused, from 0s to 3d
+    /// [default: 15m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     retry_not_found: Option<Duration>,
-    /// The size of its queue, from 1KiB to 256MiB [default: 16MiB]
+    /// The size of the link's queue, from 1KiB to 256MiB [default: 16MiB]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     queue_bytes: Option<u64>,
-    /// Send the backlog of a held link, even if some of it may be applied twice
+    /// Send the queued messages of a held link, even if some may be applied twice
     #[arg(long, conflicts_with = "give_up")]
     resend: bool,
-    /// Answer the backlog `unknown`, and go on without it
+    /// Discard the queued messages and resume the link; the sender receives the outcome `unknown` for each
     #[arg(long)]
     give_up: bool,
-    /// Only try its messages and dormant answers again at once
+    /// Retry queued messages and dormant answers (whose callback failed) now, without changing the link
     #[arg(long, conflicts_with_all = CHANGES)]
     retry: bool,
-    /// Only drop its dormant answers; the machine never gets them
+    /// Discard dormant answers (whose callback failed) without changing the link; the sender never receives them
     #[arg(long, conflicts_with_all = CHANGES, conflicts_with = "retry")]
     drop_answers: bool,
 }
@@ -83,8 +86,8 @@ impl Link {
         let (mut links, done) = if self.retry {
             let links = client.retry_link(name, link).await?;
             let done = match links.link(link).map(|it| it.state) {
-                Some(LinkState::Held) => "stays held: only its dormant answers are tried again",
-                _ => "is tried again",
+                Some(LinkState::Held) => "stays held: only its dormant answers are being retried",
+                _ => "is being retried",
             };
             (links, done)
         } else if self.drop_answers {
@@ -110,9 +113,9 @@ impl Link {
 
     fn result(&self, was_held: bool) -> &'static str {
         match was_held {
-            _ if self.give_up => "is open, and its backlog is answered `unknown`",
-            true if self.resend => "goes on, and sends its backlog",
-            true => "goes on, with nothing lost or doubled",
+            _ if self.give_up => "is open; its queued messages were discarded and answered `unknown`",
+            true if self.resend => "has resumed, and is sending its backlog",
+            true => "has resumed, with no message lost or duplicated",
             false => "is open",
         }
     }
@@ -130,21 +133,21 @@ impl Link {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-From then on, a command that sends on the link fails. A link with a backlog stays, unless you say
---give-up. Either end can remove a link, with the role `deploy` on that end.
+Afterwards, a command that sends on the link fails. A link with queued messages is removed only with
+--give-up. You can remove a link from either end if you have the role `deploy` on that end.
 
 Examples:
   coracle fsm unlink bank savings
   coracle fsm unlink ledger audit --from bank")]
 pub(super) struct Unlink {
-    /// The fsm that sends; with --from, the one that receives
+    /// The sending fsm; with --from, the receiving fsm
     name: String,
     /// The name of the link at its sender
     link: String,
-    /// Remove a link on which this fsm sends to the other
+    /// Remove an incoming link from this sender
     #[arg(long, value_name = "FSM")]
     from: Option<String>,
-    /// Answer its backlog `unknown`
+    /// Discard the queued messages; the sender receives the outcome `unknown` for each
     #[arg(long)]
     give_up: bool,
 }
@@ -182,7 +185,7 @@ pub(super) async fn list(client: &Client, name: &str, global: &Global) -> Result
     }
     let Some(text) = listing::of_fsm(&links) else {
         console::say(&format!(
-            "{name} has no links; `coracle fsm link` makes one"
+            "{name} has no links; create one with `coracle fsm link`"
         ));
         return Ok(());
     };
@@ -191,7 +194,7 @@ pub(super) async fn list(client: &Client, name: &str, global: &Global) -> Result
 
 /// Parses a number of bytes, which may have a binary unit.
 fn size(text: &str) -> Result<u64, &'static str> {
-    const WANTED: &str = "want a whole number of bytes, KiB or MiB, such as 16MiB";
+    const WANTED: &str = "expected a whole number of bytes, KiB or MiB, such as 16MiB";
     let number = text.trim_end_matches(char::is_alphabetic);
     let unit = match text[number.len()..].to_ascii_lowercase().as_str() {
         "" | "b" => 1,

@@ -67,7 +67,7 @@ impl LocalCluster {
             None => builder.tempdir(),
         };
         let folder =
-            folder.map_err(|e| Failure::other(format!("cannot make a temporary folder: {e}")))?;
+            folder.map_err(|e| Failure::other(format!("cannot create a temporary directory: {e}")))?;
         let laid_out = init::init(&folder.path().join("cluster"), None, ports.addresses(), "")?;
         let nodes = laid_out
             .nodes
@@ -121,7 +121,7 @@ impl LocalCluster {
         let node = self.node(id)?;
         let mut handle = node.handle.lock().await;
         if handle.is_some() {
-            return Err(Failure::usage(format!("n{id} is running")));
+            return Err(Failure::usage(format!("n{id} is already running")));
         }
         let mut config = Config::load(&node.files.config)?;
         config.for_author = self.for_author;
@@ -207,7 +207,7 @@ impl LocalCluster {
                 return Ok(found);
             }
             if Instant::now() > deadline {
-                return Err(Failure::other(format!("no {what} within {WAIT_TIMEOUT:?}")));
+                return Err(Failure::other(format!("timed out after {WAIT_TIMEOUT:?} waiting for {what}")));
             }
             sleep(POLL).await;
         }

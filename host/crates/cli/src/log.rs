@@ -16,23 +16,23 @@ use coracle_node::entries::{self, Content};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Shows the log index, the time, who gave the command if the plugin wants to know that, and the command. Commands
-that came at the same time share an index. What is in parentheses came from Coracle itself. Older entries than
-those are only in snapshots; `snapshot.retained_entries` says how many are kept.
+Each line shows the log index, the time, the caller (if the plugin uses callers) and the command. Commands
+that arrived together share an index. Entries in parentheses were created by Coracle. Older entries are
+replaced by snapshots; the setting `snapshot.retained_entries` controls how many are kept.
 
-The log has no answers, and it also has commands that were sent again or out of turn, which have no effect. With
---outcomes the entries run once more, on a copy on this machine, and those are marked. It then also names
-the timers that have fired, and shows the events and timers that each command or timer has caused.
+The log contains no replies. It does contain duplicate and out-of-order commands, which have no effect.
+--outcomes replays the entries on a local copy, marks such commands, lists the timers that fired, and shows
+the events and timers that each command or timer produced.
 
 Examples:
   coracle log kv
   coracle log kv --from 1200 --outcomes
-  coracle log kv --save kv.history           for `coracle replay`, also without the cluster")]
+  coracle log kv --save kv.history           for `coracle replay`, which then needs no cluster")]
 pub(super) struct Log {
-    /// The fsm, or a folder that --save has written
+    /// The name of the fsm, or a directory written by --save
     #[arg(value_name = "FSM|HISTORY")]
     source: PathBuf,
-    /// The first log index to show [default: the first there is]
+    /// The first log index to show [default: the oldest available]
     #[arg(
         long,
         value_name = "INDEX",
@@ -40,13 +40,13 @@ pub(super) struct Log {
         hide_default_value = true
     )]
     from: Index,
-    /// The last log index to show [default: the last there is]
+    /// The last log index to show [default: the newest]
     #[arg(long, value_name = "INDEX", default_value_t = Index::MAX, hide_default_value = true)]
     to: Index,
-    /// Show what came out of each command and timer
+    /// Show the outcome of each command and timer
     #[arg(long)]
     outcomes: bool,
-    /// Write the entries to a new folder, with the plugin and the snapshot that they begin with
+    /// Save the entries, the plugin and the preceding snapshot to a new directory
     #[arg(long, value_name = "FOLDER", conflicts_with_all = ["from", "to", "outcomes"])]
     save: Option<PathBuf>,
 }
@@ -96,25 +96,25 @@ impl Log {
             (Some(first), Some(last)) => format!("entries {first} to {last} of {fsm}"),
             _ => format!("a snapshot of {fsm}, and no later entries"),
         };
-        console::say(&format!("{} holds {text}", folder.display()));
+        console::say(&format!("{} contains {text}", folder.display()));
         Ok(())
     }
 }
 
 fn repeat(history: &History, from: Index, to: Index, json: bool) -> Result<(), Failure> {
     let Some(plugin) = &history.plugin else {
-        return Err(Failure::usage("a snapshot has no entries"));
+        return Err(Failure::usage("a snapshot file contains no log entries"));
     };
     let plugin = sides::stage(&sides::engine()?, plugin)?;
     let mut side = Side::begin(&plugin, history, to)?;
     let first = history.entries.first().map(|it| it.index);
     if first.is_none_or(|first| from < first && from > 0) {
         let text = match first {
-            Some(first) => format!("{first} is the first entry that can be run again"),
-            None => "no entry can be run again".to_owned(),
+            Some(first) => format!("{first} is the first entry that can be replayed"),
+            None => "no entry can be replayed".to_owned(),
         };
         console::say(&format!(
-            "{text}; what came before is only in a snapshot, of this plugin or an older one"
+            "{text}; the entries that came before are covered only by a snapshot of this or an older plugin"
         ));
     }
     for entry in &history.entries {

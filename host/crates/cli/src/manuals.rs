@@ -10,7 +10,8 @@ use super::{Failure, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Save it where your shell looks, such as ~/.local/share/bash-completion/completions/coracle.
+Save the script in your shell's completion directory, for example as
+~/.local/share/bash-completion/completions/coracle.
 
 Example:
   coracle completions bash")]
@@ -33,7 +34,7 @@ impl Completions {
 Example:
   coracle man ~/.local/share/man/man1")]
 pub(super) struct Man {
-    /// The folder, which gets a page for each command
+    /// The output directory, which receives one page per command
     dir: PathBuf,
 }
 

@@ -12,21 +12,21 @@ use super::{Failure, Global, console, ticket};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Members {
-    /// List the nodes, as one of them sees the cluster; needs no leader
+    /// List the nodes, as seen by the contacted node; needs no leader
     List,
-    /// Make a ticket for a new node: the same as `coracle ticket create`
+    /// Create a join ticket for a new node; the same as `coracle ticket create`
     Add(ticket::Create),
-    /// Give a node a vote, once it has caught up
+    /// Make a node a voting member once it has caught up
     Promote(Promote),
-    /// Take the vote of a node, which goes on following as a learner
+    /// Make a node a learner, which replicates data but does not vote
     Demote(Target),
-    /// Remove a node from the cluster, for good
+    /// Permanently remove a node from the cluster
     Remove(Remove),
-    /// Let a new node take the place of an old one, which is removed
+    /// Give an old node's role to a new node, and remove the old node
     Replace(Replace),
     /// Change the addresses of a node that is going to move
     SetAddress(SetAddress),
-    /// Change which nodes should rather lead than others; the default is 4
+    /// Set a node's priority for becoming leader; the default is 4
     SetPriority(SetPriority),
 }
 
@@ -40,10 +40,10 @@ pub(super) struct Target {
 
 #[derive(Debug, Args)]
 struct How {
-    /// Refuse if the members were changed after this index of `coracle members list`
+    /// Fail if the membership has changed since this index, which `coracle members list` shows
     #[arg(long, value_name = "INDEX")]
     if_index: Option<u64>,
-    /// Return when the change is recorded, and do not wait until every fsm has followed
+    /// Return once the change is recorded, without waiting for every fsm to apply it
     #[arg(long)]
     no_wait: bool,
 }
@@ -59,34 +59,34 @@ pub(super) struct Promote {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Its fsms move to the other nodes; then the node stops by itself. Its id is never used again. The
-change is refused if a majority of the voters that would be left does not answer.
+The node's fsms move to the other nodes, and then the node stops automatically. Its id is never reused. The
+change is refused unless a majority of the remaining voters responds.
 
-It waits for as long as replicas keep leaving the node, and gives up after five minutes in which none
-has, or after --timeout. The removal goes on by itself then.
+The command waits as long as replicas keep moving off the node. It stops waiting after five minutes without
+progress, or after --timeout. The removal then continues in the background.
 
 Example:
   coracle members remove n3")]
 pub(super) struct Remove {
     #[command(flatten)]
     target: Target,
-    /// Record the change although no majority of the others answers; it is made once one does. If the node is
-    /// down, also place the fsms that name no other voter on all nodes
+    /// Record the change even if a majority of the other nodes does not respond; it takes effect once they do. If the
+    /// node is down, fsms whose placement names no other voter are placed on all nodes
     #[arg(long)]
     force: bool,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-NEW must have joined already: `coracle ticket create --role learner` makes its ticket. As soon
-as it has caught up it takes the role of OLD, which is removed for good.
+NEW must already have joined the cluster; create its ticket with `coracle ticket create --role learner`. Once
+NEW has caught up, it takes over the role of OLD, which is permanently removed.
 
 Example:
   coracle members replace n2 n4")]
 pub(super) struct Replace {
-    /// The node that is removed
+    /// The node to remove
     old: String,
-    /// The node that takes its place
+    /// The replacement node
     new: String,
     #[command(flatten)]
     how: How,
@@ -96,10 +96,10 @@ pub(super) struct Replace {
 pub(super) struct SetAddress {
     #[command(flatten)]
     target: Target,
-    /// Its address for the other nodes, e.g. db4:7400 or 10.0.0.4:7400
+    /// The address that other nodes connect to, e.g. db4:7400 or 10.0.0.4:7400
     #[arg(long, value_name = "HOST:PORT")]
     quic: String,
-    /// Its address for clients, e.g. db4:7401
+    /// The address that clients connect to, e.g. db4:7401
     #[arg(long, value_name = "HOST:PORT")]
     http: String,
 }
@@ -108,7 +108,7 @@ pub(super) struct SetAddress {
 pub(super) struct SetPriority {
     #[command(flatten)]
     target: Target,
-    /// 0 to 255; among nodes that are equally up to date the highest leads
+    /// 0 to 255; among equally up-to-date nodes, the node with the highest priority becomes leader
     priority: u8,
 }
 
@@ -166,7 +166,7 @@ pub(super) fn resolve(list: &MemberList, text: &str) -> Result<u64, Failure> {
     let named = members.find(|member| member.name.as_deref() == Some(text));
     named.map(|member| member.node).ok_or_else(|| {
         Failure::usage(format!(
-            "{text:?} is no node: want an id, as n4 or 4, or a name of `coracle members list`"
+            "unknown node {text:?}: expected an id, such as n4 or 4, or a name from `coracle members list`"
         ))
     })
 }
@@ -234,7 +234,7 @@ fn summary(list: &MemberList) -> String {
     let tolerance = match list.tolerance {
         Some(1) => "1 voter may fail".to_owned(),
         Some(n) => format!("{n} voters may fail"),
-        None => "nothing can be decided".to_owned(),
+        None => "no quorum".to_owned(),
     };
     let pending = match list.pending.as_slice() {
         [] => String::new(),

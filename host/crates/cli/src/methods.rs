@@ -89,7 +89,7 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
     );
     if timers.dormant > 0 {
         text += &format!(
-            "; {} will be tried again after an upgrade or a change of limits, or when a link that they wait for has room",
+            "; {} will be tried again after an upgrade or a change of limits, or when the link that they wait for has queue space",
             timers.dormant
         );
     }

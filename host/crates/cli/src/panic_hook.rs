@@ -35,10 +35,10 @@ fn text(panic: &panic::PanicHookInfo<'_>) -> String {
 }
 
 fn engine_failed() -> Failure {
-    let message = "the log's engine panicked, and again while it unwound: the log is damaged";
+    let message = "the log's storage engine panicked twice: the log is damaged";
     Failure::other(message).hint(
-        "start the node again, which reads every row; if it refuses, check the disk and replace the node: \
-         see docs/operators/troubleshooting.md",
+        "start the node again, which checks the whole log; if the node refuses to start, check the disk and \
+         replace the node: see docs/operators/troubleshooting.md",
     )
 }
 
@@ -174,7 +174,7 @@ mod tests {
         let said = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(ended.status.code(), Some(1), "{said}");
         assert!(
-            said.contains(r#""message":"the log's engine panicked, and again"#),
+            said.contains(r#""message":"the log's storage engine panicked twice"#),
             "{said}"
         );
         assert!(said.contains(r#""hint":"start the node again"#), "{said}");

@@ -18,34 +18,35 @@ const MAX_NAMED_FSMS: usize = 20;
 pub(super) enum Placement {
     /// Show the rules, each node's replicas and free space, and which replicas move or cannot move
     Show,
-    /// Change the default and the bounds for numbers of replicas
+    /// Change the default, minimum and maximum number of replicas
     Set(Set),
 }
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("numbers").required(true).multiple(true))]
 #[command(after_help = "\
-Changes only the numbers that are given; the value `none` removes one. A tenant's rule takes the place
-of the cluster's whole rule. Fsms that exist stay as they are: `coracle fsm place` changes one.
+Changes only the given values; `none` removes a value. A tenant's rule replaces the cluster's rule entirely.
+Existing fsms are not affected: change them with `coracle fsm place`.
 
 Examples:
   coracle placement set --replicas 3 --min 3 --max 5
   coracle placement set --tenant trial --replicas 1 --max 1
   coracle placement set --max none --replace-after 30m")]
 pub(super) struct Set {
-    /// Change the rule of this tenant, and not the cluster's
+    /// Change this tenant's rule instead of the cluster's rule
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
-    /// For new fsms that name no number; without it they get --max, and without both all nodes
+    /// The default number of replicas for new fsms; if unset, --max applies, and if both are unset, fsms run on all
+    /// nodes
     #[arg(long, value_name = "N", group = "numbers", value_parser = count_or_none)]
     replicas: Option<OrNone<u8>>,
-    /// The fewest replicas that an fsm may ask for
+    /// The minimum number of replicas that an fsm may request
     #[arg(long, value_name = "N", group = "numbers", value_parser = count_or_none)]
     min: Option<OrNone<u8>>,
-    /// The most replicas that an fsm may ask for
+    /// The maximum number of replicas that an fsm may request
     #[arg(long, value_name = "N", group = "numbers", value_parser = count_or_none)]
     max: Option<OrNone<u8>>,
-    /// Replace the replicas of a node that has been down for so long, e.g. 30m
+    /// Replace the replicas of a node that has been down for this long, e.g. 30m
     #[arg(long, value_name = "TIME", group = "numbers", value_parser = seconds_or_none, conflicts_with = "tenant")]
     replace_after: Option<OrNone<u64>>,
 }
@@ -58,7 +59,7 @@ struct OrNone<T>(Option<T>);
 pub(super) fn count(text: &str) -> Result<u8, String> {
     let count = text.parse::<u8>().ok();
     let count = count.filter(|it| (1..=MAX_REPLICAS).contains(it));
-    count.ok_or_else(|| format!("want a number from 1 to {MAX_REPLICAS}"))
+    count.ok_or_else(|| format!("expected a number from 1 to {MAX_REPLICAS}"))
 }
 
 fn count_or_none(text: &str) -> Result<OrNone<u8>, String> {

@@ -27,7 +27,8 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-No command removes a plugin: the cluster removes unused ones by itself when they take too much room.")]
+There is no command to remove a plugin. The cluster removes unused plugins automatically when they use too
+much disk space.")]
 pub(super) enum Plugin {
     /// Upload a plugin, and print its digest
     #[command(after_help = "Example:\n  coracle plugin add kv.wasm")]
@@ -35,26 +36,26 @@ pub(super) enum Plugin {
         /// The plugin, a WebAssembly component
         file: PathBuf,
     },
-    /// List the plugins that the cluster has
+    /// List the uploaded plugins
     List,
-    /// Show what a plugin is, and whether nodes can take images of it; a file needs no cluster
+    /// Show a plugin's metadata and whether it supports memory images; needs no cluster for a file
     Show {
-        /// The plugin: a file, or the digest or name of one that the cluster has
+        /// The plugin: a file, or the name or digest of an uploaded plugin
         file: PathBuf,
     },
     /// Write the manual's example plugins: kv.wasm, a key-value store, and its next version
     #[command(after_help = "Example:\n  coracle plugin examples\n  coracle fsm create kv kv.wasm")]
     Examples {
-        /// The folder that gets them
+        /// The output directory
         #[arg(default_value = ".")]
         folder: PathBuf,
     },
-    /// Make a key to sign plugins with, and print its public part
+    /// Generate a key for signing plugins, and print the public key
     Key {
-        /// Where the private key goes
+        /// The file to write the private key to
         file: PathBuf,
     },
-    /// Sign a plugin: the signature stands beside it, in FILE.sig, and is uploaded with it
+    /// Sign a plugin; the signature is written to FILE.sig and uploaded with the plugin
     #[command(after_help = "\
 Examples:
   coracle plugin key alice.pem
@@ -63,11 +64,11 @@ Examples:
     Sign {
         /// The plugin
         file: PathBuf,
-        /// The private key, see `coracle plugin key`
+        /// The private key, from `coracle plugin key`
         #[arg(long, value_name = "FILE")]
         key: PathBuf,
     },
-    /// Show who has signed a plugin; fails if nobody has, or a signature is wrong
+    /// Show a plugin's signers; fails if the plugin is unsigned or a signature is invalid
     Verify {
         /// The plugin
         file: PathBuf,
@@ -121,7 +122,7 @@ impl Plugin {
 
 fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
     let staged = build::engine().and_then(|engine| engine.stage(bytes));
-    let plugin = staged.map_err(|error| Failure::other(format!("the plugin: {error}")))?;
+    let plugin = staged.map_err(|error| Failure::other(format!("cannot load the plugin: {error}")))?;
     let (name, version, digest) = (plugin.name(), plugin.version(), digest(bytes).to_string());
     let obstacle = plugin.obstacle().map(|it| it.to_string());
     if global.json() {
@@ -158,7 +159,7 @@ fn print(plugins: &[PluginInfo]) -> Result<(), Failure> {
 }
 
 fn make_key(file: &Path) -> Result<(), Failure> {
-    let failed = |e: &dyn Display| Failure::other(format!("cannot make {}: {e}", file.display()));
+    let failed = |e: &dyn Display| Failure::other(format!("cannot create {}: {e}", file.display()));
     let key = signature::new_key().map_err(|e| failed(&e))?;
     let mut options = File::options();
     let new = options.write(true).create_new(true).mode(0o600).open(file);
@@ -195,7 +196,7 @@ fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
     std::fs::write(&path, lines.concat())
         .map_err(|e| Failure::other(format!("cannot write {}: {e}", path.display())))?;
     console::say(&format!(
-        "{} is signed in {}",
+        "signed {}; the signature is in {}",
         file.display(),
         path.display()
     ));
@@ -276,7 +277,7 @@ pub(super) fn read(file: &Path) -> Result<Bytes, Failure> {
     source.read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         let text = format!(
-            "{} is larger than a plugin, which has at most {MAX_FILE_BYTES} bytes",
+            "{} is too large: a plugin may have at most {MAX_FILE_BYTES} bytes",
             file.display()
         );
         return Err(Failure::other(text));

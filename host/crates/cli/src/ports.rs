@@ -30,8 +30,8 @@ impl Ports {
             return Self::draw(nodes);
         };
         Self::guard(init::local_addresses(nodes, base)?).map_err(|Addresses { quic, http }| {
-            let text = format!("{quic} or {http} is in use, or not open to this user");
-            Failure::usage(text).hint("choose another --base-port, or leave it out")
+            let text = format!("{quic} or {http} is in use, or you lack permission to listen there");
+            Failure::usage(text).hint("choose another --base-port, or omit the option")
         })
     }
 
@@ -54,7 +54,7 @@ impl Ports {
         }
         let count = 2 * nodes;
         Err(Failure::other(format!(
-            "no {count} free ports in {RANGE:?}"
+            "cannot find {count} free ports in {RANGE:?}"
         )))
     }
 

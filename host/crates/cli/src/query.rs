@@ -10,35 +10,35 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints the answer of the fsm; with -o json {\"index\":I,\"node\":N,\"term\":T,\"reply\":TEXT}, or
-reply_base64 where the answer is not UTF-8.
+Prints the fsm's reply. With -o json, the output is {\"index\":I,\"node\":N,\"term\":T,\"reply\":TEXT}, with
+reply_base64 instead of reply if the reply is not UTF-8.
 
 Consistency:
-  linearizable   reflects everything that was acknowledged before
-  leader         the same, answered by the leader
-  lease          the same and faster, as long as the clocks of the nodes run alike
-  stale          what the asked node has applied so far; needs no leader
+  linearizable   reflects all previously acknowledged commands
+  leader         linearizable, and served by the leader
+  lease          faster; linearizable as long as the nodes' clocks run at the same rate
+  stale          reflects what the contacted node has applied so far; needs no leader
 
 Examples:
   coracle query kv get boat
   coracle query kv get boat --stale --min-index 7
   coracle query kv get boat --stale --max-staleness 500ms")]
 pub(super) struct Query {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
-    /// The words of the query, joined by single spaces; after `--` they may begin with a dash
+    /// The query; its words are joined by single spaces. Put `--` before words that start with a dash
     #[arg(allow_negative_numbers = true)]
     command: Vec<String>,
-    /// How fresh the answer must be
+    /// The required consistency level
     #[arg(long, value_enum, default_value_t = Freshness::Linearizable)]
     consistency: Freshness,
     /// Short for --consistency stale
     #[arg(long, conflicts_with = "consistency")]
     stale: bool,
-    /// Refuse a stale answer that may be older, e.g. 500ms
+    /// Allow a stale read, but fail if the data may be older than this, e.g. 500ms
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     max_staleness: Option<Duration>,
-    /// Wait until this log index is applied: read what you have written
+    /// Wait until this log index is applied, so that you read your own writes
     #[arg(long, value_name = "INDEX")]
     min_index: Option<u64>,
 }

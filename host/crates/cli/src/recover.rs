@@ -19,23 +19,23 @@ use coracle_node::recover::{
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Only for a cluster that has lost the majority of its nodes FOR GOOD. If they can come back, bring
-them back instead. Stop all nodes first. Without --yes nothing is written.
+Use this command only if a cluster has PERMANENTLY lost the majority of its nodes. If the lost nodes can be
+restarted, restart them instead. Stop all nodes first. Without --yes, nothing is written.
 
-The survivors become the only nodes. They continue from the best log among them; what only the lost
-nodes had acknowledged is gone. Never start a lost node again. Each folder is copied before it is
+The survivors become the only members and continue from the most up-to-date log among them. Commands that only
+the lost nodes had stored are gone. Never start a lost node again. Each directory is copied before it is
 changed.
 
-Name the folders of all nodes that are left, also of learners: an fsm that is in none of them waits
-for a restore. Each survivor gets a copy of every fsm; those with a number of replicas return to that
-number once the nodes run.
+List the directories of all remaining nodes, including learners. An fsm that none of them contains is
+unavailable until you restore it. Each survivor gets a copy of every fsm. Fsms with a replica count return to
+that count once the nodes are running.
 
 Examples:
   coracle recover cluster/n2                                  show what would happen
   coracle recover cluster/n2 --yes --copies /backup
   coracle recover cluster/n2 cluster/n3 --survivors n2,n3 --yes")]
 pub(super) struct Recover {
-    /// The folder, data folder or configuration file of every node that is left
+    /// The directory, data directory or configuration file of each remaining node
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<PathBuf>,
     #[arg(
@@ -52,13 +52,13 @@ pub(super) struct Recover {
         conflicts_with = "nodes"
     )]
     configs: Vec<PathBuf>,
-    /// The nodes that continue, e.g. n2,n3 [default: the one with the best log]
+    /// The nodes to keep as members, e.g. n2,n3 [default: the node with the most up-to-date log]
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     survivors: Vec<Name>,
-    /// Folder for the copies [default: beside each folder]
+    /// Where to store the safety copies [default: next to each original directory]
     #[arg(long, value_name = "DIR")]
     copies: Option<PathBuf>,
-    /// Do it; without --yes nothing is written
+    /// Perform the recovery; without --yes, nothing is written
     #[arg(long)]
     yes: bool,
 }
@@ -72,7 +72,7 @@ impl FromStr for Name {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let number = node_id(text).filter(|number| *number > 0);
-        let number = number.ok_or_else(|| "want a node such as n2".to_owned())?;
+        let number = number.ok_or_else(|| "expected a node such as n2".to_owned())?;
         Ok(Self(NodeId(number)))
     }
 }
@@ -102,7 +102,7 @@ impl Recover {
         let configs = configs.collect::<Result<Vec<_>, _>>()?;
         if let Some([one, other]) = configs.windows(2).find(|it| it[0].cluster != it[1].cluster) {
             let (one, other) = (&one.cluster, &other.cluster);
-            let text = format!("the configurations are of clusters {one} and {other}");
+            let text = format!("the configuration files belong to different clusters, {one} and {other}");
             return Err(Failure::usage(text));
         }
         let configured = configs.into_iter().map(|config| config.data_dir);
@@ -266,7 +266,7 @@ fn about_backups(backups: &ScheduleReport) -> String {
 
 fn closing(report: &Report) -> String {
     if !report.written {
-        return "nothing was written; add --yes to do it".to_owned();
+        return "nothing was written; add --yes to perform the recovery".to_owned();
     }
     let backups = match report.backups {
         Some(_) => "\nwarning: no backup is pruned until you run `coracle backup schedule` again",

@@ -22,19 +22,19 @@ use coracle_node::entries::{self, Content};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Both builds run on this machine, on a copy: the fsm notices nothing. The new build takes over the state that the
-old one had before the first entry. Then both get the same entries, with the same time and the same random numbers
-as in the cluster. At the end the new build has to take over the old one's state once more, as an upgrade would
-have it. The exit code is 1 if it cannot, if it silently ignores a field of that state, or if any outcome differs.
-The events and timers that a command causes are part of its outcome, and timers that fire are compared as commands are.
+Both builds run on a local copy, so the fsm is not affected. The new build starts from the state that the old
+build had before the first entry. Both then apply the same entries, with the same time and random numbers as
+in the cluster. Finally, the new build must restore the old build's final state, as in an upgrade. The exit
+code is 1 if that restore fails or silently ignores a field, if any outcome differs, or if the final table
+rows differ.
 
-The exit code is also 1 if the rows of their tables differ at the end.
+A command's outcome includes its events and timers. Timers that fire are compared like commands.
 
-A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
-replay shows whether the new build can restore it.
+A cluster keeps only recent entries, which `coracle log FSM` shows. A saved snapshot contains no entries, so
+replaying it only checks that the new build can restore it.
 
-A replica that has diverged leaves a bundle, which is a history with what came out of it there.
-Without --plugin the replay shows the first entry of which this machine makes something else.
+A diverged replica saves a diagnostic bundle, which contains its history and hashes of its outcomes. Replay a
+bundle without --plugin to find the first entry for which this machine produces a different outcome.
 
 Examples:
   coracle replay kv --plugin kv-v2.wasm
@@ -42,16 +42,16 @@ Examples:
   coracle replay kv.snapshot --plugin kv-v2.wasm
   coracle replay n3/data/diverged/g9-1200")]
 pub(super) struct Replay {
-    /// The fsm; or a folder of `coracle log --save`, or a saved snapshot, which need no cluster
+    /// The name of the fsm, a directory from `coracle log --save`, or a saved snapshot; the last two need no cluster
     #[arg(value_name = "FSM|HISTORY|SNAPSHOT")]
     source: PathBuf,
-    /// The new build: a file, or the digest of a plugin that the cluster has; a bundle needs none
+    /// The new build: a file, or the digest of an uploaded plugin; not needed for a bundle
     #[arg(long, value_name = "FILE")]
     plugin: Option<PathBuf>,
-    /// The log index of the first entry for the new build [default: the first there is]
+    /// The first log index to replay with the new build [default: the oldest available]
     #[arg(long, value_name = "INDEX", requires = "plugin")]
     from: Option<Index>,
-    /// The log index of the last entry [default: the last there is]
+    /// The last log index to replay [default: the newest]
     #[arg(long, value_name = "INDEX", requires = "plugin")]
     to: Option<Index>,
 }
@@ -107,7 +107,7 @@ impl Replay {
         let (Some(first), Some(last)) = (history.entries.first(), history.entries.last()) else {
             return match (self.from, self.to) {
                 (None, None) => Ok((0, 0)),
-                _ => Err(Failure::usage("there are no entries to choose from")),
+                _ => Err(Failure::usage("cannot use --from or --to: the source contains no log entries")),
             };
         };
         let (from, to) = (self.from, self.to);
@@ -116,7 +116,7 @@ impl Replay {
             return Ok((from, to));
         }
         let (first, last) = (first.index, last.index);
-        let text = format!("there are entries {first} to {last}, not {from} to {to}");
+        let text = format!("cannot replay entries {from} to {to}: only entries {first} to {last} are available");
         Err(Failure::usage(text))
     }
 }
@@ -289,11 +289,11 @@ impl Found {
     fn verdict(&self) -> Result<(), Failure> {
         match (self.differences, &self.cannot_restore) {
             (0, None) if self.rows.count > 0 => {
-                Err(Failure::other("the new build writes other rows"))
+                Err(Failure::other("the new build writes different rows"))
             }
             (0, None) => Ok(()),
             (_, Some(_)) => Err(Failure::other("the new build cannot replace the old one")),
-            (_, None) => Err(Failure::other("the new build answers otherwise")),
+            (_, None) => Err(Failure::other("the new build produces different outcomes")),
         }
     }
 }

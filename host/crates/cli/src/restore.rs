@@ -27,10 +27,10 @@ use super::{Failure, Global};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Into a running cluster, it creates the fsms that are missing there, and leaves the others alone. For
-the cluster's admin, missing tenants come back too, with signatures, placement and settings. Tokens
-come back only into a new cluster. Linked fsms are restored together or not at all, even if this
-command is interrupted. Run it again for the fsms that it had not reached.
+In a running cluster, this command creates the missing fsms and leaves existing fsms unchanged. If you are a
+cluster admin, it also restores missing tenants, signatures, placement and settings. Tokens are restored only
+into a new cluster. Linked fsms are restored together or not at all, even if this command is interrupted.
+After an interruption, run the command again to restore the remaining fsms.
 
 Examples:
   coracle restore backups --fsm kv --as kv-yesterday
@@ -60,7 +60,7 @@ impl Restore {
             return Ok(());
         }
         let failure = missing::failure(&self.choice, &id, &lacking).await;
-        Err(failure.then("the new cluster has all other fsms: start it, and restore these into it"))
+        Err(failure.then("the new cluster has all other fsms: start it, and then restore the missing fsms into it"))
     }
 
     async fn restore_running(&self, global: &Global) -> Result<(), Failure> {

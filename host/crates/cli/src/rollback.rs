@@ -21,26 +21,27 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without --code or --replay it shows what each way would lose, and changes nothing. With one of them it
-shows that too, asks if anything is lost, and prints the log index from which the old plugin serves.
+Without --code or --replay, shows what each rollback option would lose, and changes nothing. With either flag,
+shows the losses, asks for confirmation if there are any, and prints the log index at which the old plugin
+takes over.
 
-Commands and timers wait during the last part of a replay. Losses that you accept at the prompt hold
-only if nothing was written meanwhile, so use --yes for a busy fsm.
+Commands and timers are paused during the last part of a replay. A confirmation at the prompt is valid only if
+nothing was written in the meantime, so use --yes for a busy fsm.
 
 Examples:
   coracle fsm rollback kv
   coracle fsm rollback kv --code
   coracle fsm rollback kv --replay --yes")]
 pub(super) struct Rollback {
-    /// The fsm
+    /// The name of the fsm
     pub(super) name: String,
-    /// Run the old code with today's state
+    /// Run the old plugin on the current state
     #[arg(long, group = "way")]
     code: bool,
-    /// Go back to the old state, and have the old code apply the commands since
+    /// Return to the state before the upgrade, and replay the later commands with the old plugin
     #[arg(long, group = "way")]
     replay: bool,
-    /// Accept what is lost, without a question
+    /// Accept any losses without asking for confirmation
     #[arg(long, requires = "way")]
     yes: bool,
 }
@@ -74,7 +75,7 @@ impl Rollback {
     }
 
     async fn plan(&self, client: &Client, way: Way) -> Result<RollbackPlan, ClientError> {
-        let label = format!("trying --{way} beside {}", self.name);
+        let label = format!("testing --{way} on a copy of {}", self.name);
         progress::during(&label, client.plan_rollback(&self.name, way)).await
     }
 
@@ -111,11 +112,11 @@ impl Rollback {
             )?;
         }
         if plans.is_empty() {
-            return Err(Failure::new(Exit::Conflict, "no way back is open"));
+            return Err(Failure::new(Exit::Conflict, "no rollback option is available"));
         }
         let flags = Vec::from_iter(plans.iter().map(|plan| format!("--{}", plan.way)));
         console::say(&format!(
-            "nothing has changed: choose a way with {}",
+            "nothing has changed: choose a rollback option with {}",
             flags.join(" or ")
         ));
         Ok(())
@@ -134,8 +135,8 @@ async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
         if client.endpoints().len() == 1 {
             let nodes = Vec::from_iter(kept.nodes.iter().map(|node| format!("n{node}")));
             console::say(&format!(
-                "warning: n{} lacks the state from before the upgrade, so a replay looks for {}; if it only waits, give \
-                 that node's --endpoint",
+                "warning: n{} lacks the state from before the upgrade, so the replay needs {}; if the command \
+                 hangs, pass that node's address with --endpoint",
                 status.node,
                 nodes.join(" or ")
             ));
@@ -165,7 +166,7 @@ async fn ask(plan: &RollbackPlan) -> Result<Order, Failure> {
             return Ok(plan.accept());
         }
     }
-    Err(Failure::new(Exit::Conflict, "nothing has changed").hint("--yes accepts these losses"))
+    Err(Failure::new(Exit::Conflict, "nothing has changed").hint("add --yes to accept these losses"))
 }
 
 fn text(plan: &RollbackPlan) -> String {

@@ -23,7 +23,7 @@ Examples:
   coracle sdk update --dry-run
   coracle sdk update shop")]
 pub(super) struct Update {
-    /// The folder of the project
+    /// The project directory
     #[arg(default_value = ".", value_name = "PATH")]
     folder: PathBuf,
     /// List the files and the changes in behaviour, and write nothing

@@ -67,8 +67,8 @@ async fn wait_within(
             // Waiting brings back no token that has ended or lacks the role.
             Err(error) if matches!(error.code(), Some(Code::Unauthorized | Code::Forbidden)) => {
                 let failure =
-                    Failure::from(error).at("the change is recorded, but cannot be watched");
-                return Err(failure.then(&format!("the change goes on by itself, see {see}")));
+                    Failure::from(error).at("the change is recorded, but its progress cannot be checked");
+                return Err(failure.then(&format!("the change continues in the background; see {see}")));
             }
             // Whoever led may have been the one that goes.
             Err(error) => (error.to_string(), None),
@@ -81,7 +81,8 @@ async fn wait_within(
         if deadline.has_passed(waited, replicas) {
             let waited = timeout.unwrap_or(waited);
             let text = format!(
-                "the change is recorded, but {what} has not followed within {waited:.0?}; it goes on by itself, see {see}"
+                "the change is recorded, but waiting for {what} timed out after {waited:.0?}; the change \
+                 continues in the background, see {see}"
             );
             return Err(Failure::new(Exit::TimedOut, text));
         }

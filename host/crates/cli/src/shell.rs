@@ -14,14 +14,14 @@ use coracle_node::api::http::ui::demo::DemoConsole;
 
 const HELP: &str = "\
 apply COMMAND...     change the state:  apply put boat coracle
-query [QUESTION...]  ask:               query get boat
-.kill nN             end a node as a crash does
-.restart nN          start it again
+query [QUERY...]     read the state:    query get boat
+.kill nN             stop a node, simulating a crash
+.restart nN          restart a stopped node
 .upgrade FSM FILE    replace the plugin
-.status              how each node sees the cluster
-.ui                  a new link to the console
-.help                this
-.quit                end it all";
+.status              show how each node sees the cluster
+.ui                  print a new link to the web console
+.help                show this help
+.quit                stop all nodes and exit";
 
 /// A line of input.
 #[derive(Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl<'a> Shell<'a> {
     pub(super) async fn show_link(&self) {
         match self.link().await {
             Ok(link) => console::say(&format!("console: {link}")),
-            Err(failure) => failure.at("the console").print(false),
+            Err(failure) => failure.at("cannot create a console link").print(false),
         }
     }
 
@@ -155,7 +155,7 @@ impl<'a> Shell<'a> {
         }
         let started = Instant::now();
         let fsm = self.fsm;
-        let leader = self.cluster.wait_for("new leader", |views| {
+        let leader = self.cluster.wait_for("a new leader", |views| {
             leader(views, fsm).filter(|leader| *leader != node)
         });
         let leader = leader.await?;
@@ -177,7 +177,7 @@ impl<'a> Shell<'a> {
             return Ok(said(text, &[("restarted", node.into())]));
         }
         let fsm = self.fsm;
-        let caught_up = self.cluster.wait_for("node that has caught up", |views| {
+        let caught_up = self.cluster.wait_for("the node to catch up", |views| {
             leader(views, fsm)?;
             let mine = applied(views, node, fsm)?;
             let best = views
@@ -226,7 +226,7 @@ fn parse(line: &str) -> Result<Line, Failure> {
     let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let rest = rest.trim();
     let some = |what: &str| match rest {
-        "" => Err(Failure::usage(format!("{word}: want {what}"))),
+        "" => Err(Failure::usage(format!("{word}: expected {what}"))),
         rest => Ok(rest.to_owned()),
     };
     match word {
@@ -236,21 +236,21 @@ fn parse(line: &str) -> Result<Line, Failure> {
         ".restart" => node(word, rest).map(Line::Restart),
         ".upgrade" => match rest.split_once(char::is_whitespace) {
             Some((fsm, file)) => Ok(Line::Upgrade(fsm.to_owned(), file.trim().into())),
-            None => Err(Failure::usage("want .upgrade FSM FILE")),
+            None => Err(Failure::usage("usage: .upgrade FSM FILE")),
         },
         ".status" => Ok(Line::Status),
         ".ui" => Ok(Line::Ui),
         ".help" => Ok(Line::Help),
         ".quit" | ".exit" => Ok(Line::Quit),
         other => Err(Failure::usage(format!(
-            "{other:?} is no command of this shell, see .help"
+            "unknown command {other:?}; see .help"
         ))),
     }
 }
 
 fn node(word: &str, text: &str) -> Result<u64, Failure> {
     let id = text.strip_prefix('n').and_then(|id| id.parse().ok());
-    id.ok_or_else(|| Failure::usage(format!("{word} {text:?}: want a node, like n1")))
+    id.ok_or_else(|| Failure::usage(format!("{word} {text:?}: expected a node, such as n1")))
 }
 
 #[cfg(test)]

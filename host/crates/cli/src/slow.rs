@@ -8,22 +8,22 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Asks all nodes, and shows the fsms that you may read. Nodes forget their records when they stop, but also write
-them into their log. Times are in milliseconds:
+Collects records from all nodes, for the fsms that you may read. Nodes keep the records until they stop, and
+also write them to their logs. Times are in milliseconds:
 
-  QUEUE   waiting for a leader, a quota or earlier commands, and the way to the leader
-  LOG     the leader's disk
-  QUORUM  after that, the network and the disks of a majority
-  GUEST   the plugin, for all commands of the entry (SHARED); FUEL is theirs too
+  QUEUE   waiting for a leader, a quota or earlier commands, and forwarding to the leader
+  LOG     writing to the leader's disk
+  QUORUM  the additional time for replicating to a majority
+  GUEST   running the plugin; GUEST and FUEL cover all SHARED commands of the log entry
 
 Examples:
   coracle slow
   coracle slow kv --limit 5
   coracle config set metrics.slow_command_ms 100 --all-nodes")]
 pub(super) struct Slow {
-    /// Only those of this fsm
+    /// Show only the commands of this fsm
     fsm: Option<String>,
-    /// How many of the newest to show
+    /// The number of most recent records to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
     limit: u16,
 }
@@ -39,7 +39,7 @@ impl Slow {
         }
         for node in &slow.missing {
             console::say(&format!(
-                "the records of n{node} are missing: it does not answer, or runs an older release"
+                "the records of n{node} are missing: the node does not respond, or runs an older release"
             ));
         }
         match (slow.threshold_ms, slow.commands.len()) {

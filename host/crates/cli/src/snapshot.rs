@@ -26,7 +26,7 @@ Examples:
 pub(super) struct Snapshot {
     #[command(subcommand)]
     command: Option<Command>,
-    /// The fsm
+    /// The name of the fsm
     #[arg(required = true)]
     fsm: Option<String>,
 }
@@ -35,35 +35,34 @@ pub(super) struct Snapshot {
 enum Command {
     /// Take a snapshot on every node now, and print the last log index in it
     Take {
-        /// The fsm
+        /// The name of the fsm
         fsm: String,
     },
-    /// List the snapshots that the asked node has
+    /// List the snapshots on the contacted node
     List {
-        /// The fsm
+        /// The name of the fsm
         fsm: String,
     },
     /// Save the state of an fsm to a file
     Save(Save),
-    /// Check a saved snapshot against its digest, and show what is in it; needs no cluster
+    /// Verify a saved snapshot's digest and describe its contents; needs no cluster
     Inspect {
         /// The saved snapshot
         file: PathBuf,
     },
-    /// Replace the state of a running fsm by that of a saved snapshot
+    /// Replace the state of a running fsm with a saved snapshot
     #[command(after_help = "\
-Every replica takes over the snapshot's state, and the idempotency keys remembered in it, at the
-same log index. Plugin, config and limits stay as they are. If the plugin cannot restore the
-snapshot, nothing changes and the exit code is 9. The state until then is lost: to keep it, save it
-first with `coracle snapshot save`.
+Every replica switches to the snapshot's state, including its idempotency keys, at the same log index. The
+plugin, config and limits do not change. If the plugin cannot restore the snapshot, nothing changes and the
+exit code is 9. The current state is lost: to keep it, run `coracle snapshot save` first.
 
-The fsm keeps its own log index. If that is below the snapshot's, there is a warning: only `coracle
-fsm create --from-snapshot` begins above it.
+The fsm keeps its own log index. If that is lower than the snapshot's index, the command warns that fencing
+tokens may repeat. To start above the snapshot's index, use `coracle fsm create --from-snapshot` instead.
 
-A file that has only an image of another plugin is converted first, by that plugin. If the cluster
-does not have it any more, upload it with `coracle plugin add`.")]
+If the file contains only a memory image of another plugin, that plugin first converts the image. If the
+cluster no longer has that plugin, upload it with `coracle plugin add`.")]
     Restore {
-        /// The fsm
+        /// The name of the fsm
         fsm: String,
         /// The saved snapshot
         #[arg(required = true)]
@@ -75,35 +74,35 @@ does not have it any more, upload it with `coracle plugin add`.")]
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file holds everything that was acknowledged before the call: a new snapshot is taken if there
-is any change since the newest one. The file is durable when the command returns. If it is
-interrupted, the same command goes on where it stopped. Prints the snapshot's digest.
+The file includes all previously acknowledged commands: a new snapshot is taken if anything has changed since
+the last one. The file is durable when the command returns. Rerun an interrupted command to resume the
+download. Prints the snapshot's digest.
 
-It is `verified` if the node has restored it in a fresh instance, which gave the same state back. If
-that fails, or gives other JSON, nothing is saved and the exit code is 9.
+The snapshot is `verified` if the node restored it in a fresh plugin instance and got the same state back. If
+that restore fails or produces different JSON, nothing is saved and the exit code is 9.
 
-Other plugins can restore the file too. With --last or --index it may have only an image, which a
-cluster can restore only if it has the plugin that wrote it; that also works for a plugin without a
-`snapshot` function.
+Other plugins can restore the file too. However, with --last or --index the file may contain only a memory
+image, which a cluster can restore only if it has the plugin that wrote it. Memory images also work for
+plugins without a `snapshot` function.
 
 Examples:
   coracle snapshot save kv kv.snapshot
   coracle snapshot save kv old.snapshot --last       works without a leader, too")]
 struct Save {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
     /// The file to write; must not exist
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[arg(long, value_name = "FILE", hide = true, conflicts_with = "file")]
     out: Option<PathBuf>,
-    /// Take no new snapshot: save the newest one that the asked node has, however old it is
+    /// Save the contacted node's newest snapshot, regardless of its age, instead of taking a new one
     #[arg(long)]
     last: bool,
-    /// Take no new snapshot: save the one of this log index, see `coracle snapshot list`
+    /// Save the existing snapshot at this log index; see `coracle snapshot list`
     #[arg(long, value_name = "INDEX", conflicts_with = "last")]
     index: Option<u64>,
-    /// Save it without verifying it, also if its plugin cannot restore it
+    /// Skip verification, and save the snapshot even if its plugin cannot restore it
     #[arg(long)]
     force: bool,
 }
@@ -118,7 +117,7 @@ impl Snapshot {
             (Some(Command::Restore { fsm, file, from }), _) => {
                 restore(global, fsm, former::either(file, from)).await
             }
-            (None, None) => Err(Failure::usage("name an fsm")),
+            (None, None) => Err(Failure::usage("specify an fsm")),
         }
     }
 }
@@ -192,7 +191,7 @@ impl Save {
         ));
         if wanted.image_only {
             console::say(&format!(
-                "it has only an image: to restore it, a cluster needs plugin {}",
+                "the file contains only a memory image: to restore it, a cluster needs plugin {}",
                 wanted.plugin
             ));
         }
@@ -212,7 +211,8 @@ impl Save {
     async fn current(&self, client: &Client) -> Result<Checked<SnapshotInfo>, Failure> {
         let fsm = &self.fsm;
         let acknowledged = client.barrier(fsm).await.map_err(|error| {
-            let hint = format!("`coracle snapshot save {fsm} FILE --last` saves what a node has");
+            let hint = format!("`coracle snapshot save {fsm} FILE --last` saves a node's newest snapshot \
+                 without a leader");
             Failure::from(error).hint(&hint)
         })?;
         let newest = client.snapshots(fsm).await?.snapshots.pop();
@@ -226,8 +226,8 @@ impl Save {
         let found = self.find(client, Some(taken.done.index)).await?;
         if found.image_only {
             let text =
-                format!("the node has saved only an image of {fsm}, for want of memory or disk");
-            let hint = "try again; `--last` saves the image, which is of no use without its plugin";
+                format!("the node saved only a memory image of {fsm}, because it lacks memory or disk space");
+            let hint = "try again, or save the image with `--last`; restoring an image requires its plugin";
             return Err(Failure::other(text).hint(hint));
         }
         Ok(Checked::new(found, taken.verification))
@@ -255,7 +255,7 @@ impl Save {
                 Some(index) => format!("n{node} has no snapshot of {fsm} at log index {index}"),
                 None => format!("n{node} has no snapshot of {fsm}"),
             };
-            let hint = format!("`coracle snapshot list {fsm}` shows those of a node");
+            let hint = format!("list the node's snapshots with `coracle snapshot list {fsm}`");
             Failure::new(Exit::NotFound, text).hint(&hint)
         })
     }
@@ -283,7 +283,7 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
     if restored.index <= image.index {
         console::say(&format!(
             "warning: the log index of {fsm} is {}, and the snapshot was saved at {}, so fencing tokens may repeat.\n\
-             If they must not, {}.",
+             To prevent that, {}.",
             restored.index,
             image.index,
             raise_index_advice(fsm, image.index)
@@ -300,7 +300,8 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
 pub(crate) fn raise_index_advice(fsm: &str, index: u64) -> String {
     let file = format!("{}-current.snapshot", fsm.replace('/', "-"));
     format!(
-        "stop its clients and run `coracle snapshot save {fsm} {file}`. If that succeeds, run `coracle fsm remove \
-         {fsm}` and `coracle fsm create {fsm} --from-snapshot {file} --index-above {index}`, then link and place it again"
+        "stop the fsm's clients and run `coracle snapshot save {fsm} {file}`. If that succeeds, run \
+         `coracle fsm remove {fsm}` and `coracle fsm create {fsm} --from-snapshot {file} --index-above \
+         {index}`, then set up its links and placement again"
     )
 }

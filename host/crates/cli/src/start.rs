@@ -29,16 +29,15 @@ const LOG_VARIABLE: &str = "CORACLE_LOG";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Runs until SIGTERM or SIGINT; the node then hands its work over and stops. Logs go to stderr;
-CORACLE_LOG (e.g. debug) overrides log.level of the configuration. SIGHUP reads the configuration
-again.
+Runs until SIGTERM or SIGINT, and then hands its work over to other nodes and stops. Logs go to stderr.
+CORACLE_LOG (e.g. debug) overrides the setting log.level. SIGHUP reloads the configuration.
 
-With --join the node first asks the cluster of the ticket to let it in, and writes its folder. Later
-starts need no ticket. The node is a learner, without a vote, until it has caught up.
+With --join, the node first joins the cluster that issued the ticket, and creates its directory. Later starts
+need no ticket. The node is a non-voting learner until it has caught up.
 
-With --peers, nodes that have the same secret in CORACLE_SECRET become a cluster by themselves. The
-first of the list founds it once all have said that their folders are empty. A node whose folder is
-lost joins under a new id. They ask each other over TCP, two ports above the announced one.
+With --peers, nodes that share the secret in CORACLE_SECRET form a cluster automatically. The first node in
+the list creates the cluster once all nodes have reported empty directories. A node that has lost its
+directory rejoins with a new id. The nodes coordinate over TCP, on the announced port plus two.
 
 Examples:
   coracle start cluster/n1
@@ -47,14 +46,14 @@ Examples:
   coracle start node4")]
 #[command(group = ArgGroup::new("new").args(["join", "peers"]))]
 pub(super) struct Start {
-    /// The folder of the node, which contains coracle.toml; or a configuration file
+    /// The node's directory, which contains coracle.toml, or a configuration file
     #[arg(value_name = "NODE", required = true)]
     path: Option<PathBuf>,
     #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["path", "new"])]
     config: Option<PathBuf>,
     #[arg(long, value_name = "DIR", hide = true, conflicts_with = "path")]
     data_dir: Option<PathBuf>,
-    /// Join a running cluster with this ticket; NODE is a new folder
+    /// Join a running cluster with this ticket; NODE is a new directory
     #[arg(
         long,
         value_name = "TICKET",
@@ -62,11 +61,11 @@ pub(super) struct Start {
         hide_env_values = true
     )]
     join: Option<OsString>,
-    /// Found or join the cluster of these nodes, with commas; the same list on each
+    /// Create or join a cluster of these nodes, separated by commas; use the same list on every node
     #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = tidy::<String>())]
     #[arg(requires = "announce", conflicts_with_all = ["quic", "http", "announce_http", "name", "zone"])]
     peers: Vec<String>,
-    /// With --peers: settings that go before those of coracle.toml, e.g. 'zone = "a"'
+    /// With --peers: settings that override coracle.toml, e.g. 'zone = "a"'
     #[arg(
         long,
         value_name = "TOML",
@@ -81,19 +80,20 @@ pub(super) struct Start {
     /// Where a new node listens for clients [default: the port after that of --quic]
     #[arg(long, value_name = "HOST:PORT", requires = "join")]
     http: Option<Address>,
-    /// Where the others reach a new node, by a name or through NAT [default: where it listens]
+    /// The address at which other nodes reach a new node, such as a DNS name or NAT address [default: its listen
+    /// address]
     #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE", value_parser = tidy::<String>(), requires = "new")]
     announce: Option<String>,
-    /// The same for clients [default: the host of --announce, the port of --http]
+    /// The address at which clients reach a new node [default: the host of --announce, the port of --http]
     #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
     announce_http: Option<String>,
     /// Rewrite the log file first, so that no compacted entry remains readable in it
     #[arg(long)]
     rewrite_log: bool,
-    /// Append what the node does to this file, for `coracle-trace` to judge (docs/internals/testing.md)
+    /// Append trace events to this file, for checking with `coracle-trace` (docs/internals/testing.md)
     #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
     trace_events: Option<PathBuf>,
-    /// How the lines of the log look
+    /// The format of log output
     #[arg(
         long,
         value_name = "FORMAT",
@@ -101,20 +101,20 @@ pub(super) struct Start {
         default_value = "text"
     )]
     log_format: LogFormat,
-    /// Name of a new node, beside its id
+    /// A name for a new node, in addition to its id
     #[arg(long, value_name = "NAME", requires = "join")]
     name: Option<String>,
     /// The zone of a new node
     #[arg(long, value_name = "NAME", requires = "join", value_parser = zone_name)]
     zone: Option<String>,
-    /// Its setting raft.commit_zones, which should be that of the others
+    /// The raft.commit_zones setting of a new node, which should match the other nodes
     #[arg(long, value_name = "COUNT", requires = "zone", value_parser = clap::value_parser!(u64).range(..=15))]
     commit_zones: Option<u64>,
 }
 
 impl Start {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        output::detach(self.log_format).map_err(|e| Failure::other(format!("cannot log: {e}")))?;
+        output::detach(self.log_format).map_err(|e| Failure::other(format!("cannot set up logging: {e}")))?;
         let path = self.node();
         if let Some(ticket) = &self.join {
             return join::run(self, given_token::ticket(ticket)?, path).await;
@@ -151,7 +151,7 @@ impl Start {
         if let Some(folder) = &self.data_dir {
             let folder = folder.display();
             console::say(&format!(
-                "{folder} is not used: the configuration says where the data is"
+                "{folder} is not used: the configuration file sets the data directory"
             ));
         }
         config
@@ -177,7 +177,7 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     // Earlier releases started with it.
     let fallback = typo.as_ref().map_or("", |_| "info,");
     let filter = EnvFilter::try_new(output::filter_of(&format!("{fallback}{directives}")))
-        .map_err(|e| Failure::usage(format!("log level {directives:?}: {e}")))?;
+        .map_err(|e| Failure::usage(format!("invalid log level {directives:?}: {e}")))?;
     let (filter, handle) = reload::Layer::new(filter);
     // Without its `ansi` feature the crate panics if it is told to colour, and it does so if it cannot tell of an error.
     let lines = fmt::layer().with_ansi(false).log_internal_errors(false);
@@ -192,10 +192,10 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     let subscriber = tracing_subscriber::registry().with(lines).with(filter);
     subscriber
         .try_init()
-        .map_err(|e| Failure::other(format!("cannot log: {e}")))?;
+        .map_err(|e| Failure::other(format!("cannot set up logging: {e}")))?;
     coracle_store::forward_library_warnings();
     if let Some(typo) = typo {
-        tracing::warn!(target: "coracle::cli::start", "the log has the level info: {typo}");
+        tracing::warn!(target: "coracle::cli::start", "falling back to log level info: {typo}");
     }
     let mut control = LogControl::new(move |directives| {
         check_levels(directives)?;
@@ -217,7 +217,7 @@ fn check_levels(directives: &str) -> Result<(), String> {
     match directives.split(',').any(is_meant) {
         true => Ok(()),
         false => Err(format!(
-            "{directives:?} is none of error, warn, info, debug and trace; for a module write MODULE=LEVEL"
+            "invalid log level {directives:?}: expected error, warn, info, debug, trace or MODULE=LEVEL"
         )),
     }
 }

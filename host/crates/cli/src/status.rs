@@ -19,15 +19,16 @@ use super::{Failure, Global, console, links, placement};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Asks every endpoint and the other members that they name, and shows what each node says; needs no
-leader. Nodes that have the same
-APPLIED must have the same CHAIN. With -o json it prints the status of the first node that answers,
-and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
-for which nodes the others wait. Below the fsms it names those that move, with the reason, and those
-whose state cannot be exported. A replica is `unknown` if its node does not answer. Unavailable and
-under-replicated fsms are counted and explained.
-Restores and removals in progress are listed with the fsms that they wait for.
-Links are listed with their backlogs, and with their last errors if the sender's leader answers.
+Shows the status reported by every endpoint and every discovered member. Works without a leader. CHAIN is a
+hash of an fsm's outcomes: replicas with the same APPLIED index must have the same CHAIN. With -o json, prints
+the status of the first node that responds, with each endpoint's response in `nodes`.
+
+The node table is followed by the features in use and the nodes that do not support a feature yet. The fsm
+table is followed by the fsms that are moving, unavailable, under-replicated or cannot be exported, with the
+reasons. A replica is `unknown` if its node does not respond.
+
+Restores and removals in progress are listed with the fsms that they wait for. Links are listed with their
+backlogs, and with their last errors if the sender's leader responds.
 
 Example:
   coracle status --endpoint http://127.0.0.1:7401")]

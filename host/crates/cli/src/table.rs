@@ -13,7 +13,7 @@ use super::{Failure, Global, console};
 pub(super) enum Table {
     /// List the tables and indexes of an fsm
     List {
-        /// The fsm
+        /// The name of the fsm
         fsm: String,
     },
     /// Show one row
@@ -33,7 +33,7 @@ Examples:
   coracle table get shop orders '\"ann\",7'
   coracle table get shop 'orders[\"ann\", 7]'")]
 pub(super) struct Get {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
     /// The table, or the table and key as the error of an upgrade shows them
     table: String,
@@ -50,7 +50,7 @@ Examples:
   coracle table scan shop orders
   coracle table scan shop orders --after '\"ann\",7' --limit 10")]
 pub(super) struct Scan {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
     /// The table or index
     table: String,

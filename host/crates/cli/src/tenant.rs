@@ -14,50 +14,51 @@ use super::{Failure, Global, console};
 pub(super) enum Tenant {
     /// Create a tenant
     Create(Change),
-    /// List the tenants that you may see, and what each may have
+    /// List the tenants visible to you, with their quotas
     List,
-    /// Show what a tenant may have and what it has
+    /// Show a tenant's quotas and usage
     Show {
-        /// The tenant
+        /// The name of the tenant
         name: String,
     },
     /// Change some quotas of a tenant
     Quota(Change),
-    /// Show what tenants have and use
+    /// Show the resource usage of tenants
     Usage {
-        /// The tenant [default: all that you may see]
+        /// The name of the tenant [default: all tenants visible to you]
         name: Option<String>,
     },
-    /// Have a tenant run only plugins that one of these has signed
+    /// Restrict a tenant to plugins signed by one of the given keys
     Trust {
-        /// The tenant
+        /// The name of the tenant
         name: String,
-        /// The public keys of signers, see `coracle plugin key`; without any, it runs all plugins
+        /// The signers' public keys, from `coracle plugin key`; with no keys, any plugin is allowed
         #[arg(value_name = "SIGNER")]
         signers: Vec<String>,
     },
-    /// Show or change the hosts to which the hooks of a tenant may lead
+    /// Show or change the hosts that a tenant's webhooks may contact
     Hooks(Hosts),
-    /// Remove a tenant that has no fsm, with its access tokens
+    /// Remove a tenant and its access tokens; the tenant must have no fsms
     Remove {
-        /// The tenant
+        /// The name of the tenant
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The fsms of the tenant `shop` are called shop/NAME. What names no tenant belongs to `default`. The quotas:
+The fsms of the tenant `shop` are named shop/NAME. Names without a tenant prefix belong to the tenant
+`default`. A tenant can have these quotas:
   fsms                 the number of its fsms
-  plugins              plugins that its own tokens have uploaded
-  memory_bytes         the limits memory_bytes of its fsms together
-  snapshot_bytes       the limits snapshot_bytes of its fsms together
-  store_bytes          the limits store_bytes of its fsms together
-  message_bytes        the sizes of the queues of its links together
+  plugins              the number of plugins uploaded with its tokens
+  memory_bytes         the sum of its fsms' memory_bytes limits
+  snapshot_bytes       the sum of its fsms' snapshot_bytes limits
+  store_bytes          the sum of its fsms' store_bytes limits
+  message_bytes        the sum of its links' queue sizes
   commands_per_second  commands and queries, on each node
-  fuel_per_second      what they cost, on each node
+  fuel_per_second      the fuel that commands and queries consume, on each node
   connections          open connections, watches and waits, on each node
-  weight               its part of a busy node: with 2 it gets twice as much as others
+  weight               its share of a busy node: 2 gives twice the default share
 
 Example:
   coracle tenant create shop fsms=10 memory_bytes=2684354560
@@ -66,13 +67,13 @@ Example:
 pub(super) struct Change {
     /// The tenant: a-z, 0-9, '-', '_', beginning with a letter
     name: String,
-    /// How much it may have; `none`: as much as there is
+    /// A quota and its value; `none` means unlimited
     #[arg(value_name = "QUOTA=NUMBER", value_parser = quota)]
     quotas: Vec<(String, Option<u64>)>,
 }
 
 fn quota(text: &str) -> Result<(String, Option<u64>), String> {
-    let (quota, most) = text.split_once('=').ok_or("want QUOTA=NUMBER")?;
+    let (quota, most) = text.split_once('=').ok_or("expected QUOTA=NUMBER")?;
     let most = match most {
         "none" => None,
         number => {
@@ -94,7 +95,7 @@ impl Tenant {
                     Err(error) => return Err(error.into()),
                     Ok(_) => {
                         let text = format!(
-                            "there is a tenant {name} already; `coracle tenant quota` changes it"
+                            "tenant {name} already exists; change its quotas with `coracle tenant quota`"
                         );
                         return Err(Failure::new(Exit::Conflict, text));
                     }
@@ -163,8 +164,8 @@ fn too_small(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
         let (fsms, room) = (*quotas.get("fsms")?, quotas.get(quota)? / each);
         (room < fsms).then(|| {
             format!(
-                "warning: {quota} has room for {room} of the {fsms} fsms at the built-in limit of {each} each; raise it, or \
-                 create them with `--limit {quota}=...`"
+                "warning: the quota {quota} allows only {room} of the {fsms} fsms at the built-in limit of \
+                 {each} each; raise the quota, or create the fsms with `--limit {quota}=...`"
             )
         })
     })
@@ -239,7 +240,7 @@ mod tests {
         let quotas = quotas.map(|(name, most)| (name.to_owned(), most)).into();
         let warnings: Vec<_> = too_small(&quotas).collect();
         assert!(
-            matches!(&warnings[..], [one] if one.contains("snapshot_bytes has room for 1 of the 10"))
+            matches!(&warnings[..], [one] if one.contains("snapshot_bytes allows only 1 of the 10"))
         );
     }
 

@@ -24,7 +24,7 @@ const GUESSES: &str = include_str!("test/guesses.txt");
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Runs the plugin without a cluster. First it plays a script, which is a text like this:
+Runs the plugin without a cluster. The test first runs a script such as this:
 
   call push job='wash the sails'
     = 1
@@ -37,23 +37,26 @@ Runs the plugin without a cluster. First it plays a script, which is a text like
     ! too late: ...
   fill 1000 call push job=number-%n
 
-`call` takes arguments as `coracle call` does in a shell. `NAME =` keeps its answer, and `$NAME` or `$NAME.field` uses it in later
-lines. An indented line is what is expected: = an answer, ! a refusal, ? \"not yet\" with its topic; `...` at its end stands for any
-rest. Without it, the answer may be anything. The `~` lines of a step are all of its events; `~` alone says that it has none.
+`call` takes the same arguments as `coracle call`. `NAME =` saves the result, which later lines can use as
+`$NAME` or `$NAME.field`. An indented line states an expectation: `=` for a result, `!` for a refusal, and `?`
+for \"not yet\" with its topic. A trailing `...` matches any remaining text. A step without an expectation
+accepts any result. The `~` lines of a step list all of its events; a lone `~` expects no events.
 
-`fill` lets the state grow, `wait 30` or `wait 15m` lets time pass and timers fire, `snapshot` shows the state, and `restore` goes
-on from it. A machine without methods is given its commands and queries as they stand:
+`fill` repeats a step to grow the state. `wait 30` or `wait 15m` advances time and fires timers. `snapshot`
+shows the state, and `restore` continues from it. For a machine without methods, write raw commands and
+queries:
 
   apply put boat coracle
     = null
   query get ship
     ! no such key: ship
 
-There and in what is expected, JSON stands for itself. Elsewhere \\n, \\r, \\t, \\\\ and \\xNN stand for bytes; a blank at the end of a
-line is \\x20.
+In raw commands and in expectations, JSON is taken literally. Outside JSON, \\n, \\r, \\t, \\\\ and \\xNN are
+byte escapes. Write a trailing space as \\x20.
 
-`>` lines are all messages of a step. `answer` answers the oldest one of a link: with ok [JSON], refused REASON, failed, unknown, or
-a hook's STATUS [BODY]. Or `join LINK [FILE.wasm]` starts a machine that gets them at each `deliver`:
+The `>` lines of a step list all messages that it sends. `answer` responds to the oldest message on a link
+with ok [JSON], refused REASON, failed, unknown, or a webhook's STATUS [BODY]. Alternatively, `join LINK
+[FILE.wasm]` starts a machine that receives the messages at each `deliver`:
 
   call checkout id=3
     > billing charge {\"order\":3}
@@ -62,29 +65,30 @@ a hook's STATUS [BODY]. Or `join LINK [FILE.wasm]` starts a machine that gets th
   on savings call open id=bob
   deliver
 
-Then it gives the same commands again as a cluster might: after a restore at every point, in batches, with ten times the state.
+The test then repeats the commands under conditions that occur in a cluster: with a restore at every point, in
+batches, and with ten times as much state.
 
 Examples:
   coracle test                              build the project in this folder, and test it
   coracle test kv.wasm --script kv.txt
-  coracle test kv.wasm --from kv-1.0.wasm   an upgrade from an older build, too
+  coracle test kv.wasm --from kv-1.0.wasm   also test an upgrade from an older build
   coracle test --junit reports/coracle.xml")]
 pub(super) struct Test {
-    /// The component, or the folder of a project, which is built first [default: this folder]
+    /// The plugin file, or a project directory, which is built first [default: the current directory]
     plugin: Option<PathBuf>,
-    /// The commands and the answers that are expected [default: script.txt beside the plugin]
+    /// The script of commands and expected results [default: script.txt next to the plugin]
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
-    /// An older build, from which this one takes over
+    /// Also test an upgrade from this older build
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// A setting that the plugin can read; may be repeated
+    /// A configuration value for the plugin; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = fsm::setting)]
     settings: Vec<(String, String)>,
-    /// A limit of the sandbox that differs from its default; may be repeated
+    /// Override a sandbox limit; may be repeated
     #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = fsm::limit)]
     limits: Vec<(String, u64)>,
-    /// Write the results as JUnit's XML, too
+    /// Also write the results to this file as JUnit XML
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
 }
@@ -116,7 +120,7 @@ impl Test {
         }
         worker
             .join()
-            .map_err(|_| Failure::other("the test ended in a panic: this is a bug of Coracle"))??;
+            .map_err(|_| Failure::other("the test panicked: this is a bug in Coracle"))??;
         if let Some(path) = &self.junit {
             fs::write(path, junit(&file, &done)).map_err(build::not_written(path))?;
         }
@@ -137,7 +141,7 @@ impl Test {
             .map(|it| Ok((it.to_owned(), component(&beside.with_file_name(it))?)));
         let joined = joined.collect::<Result<_, Failure>>();
         let joined = joined.map_err(|it| {
-            it.hint("`join` takes a built plugin, by its path from the script's folder")
+            it.hint("`join` expects the path of a built plugin, relative to the script's directory")
         })?;
         let limits = coracle_node::config::new_fsm_limits().with(&fsm::given_limits(&self.limits)?);
         let limits = limits.map_err(|error| Failure::usage(error.to_string()))?;
@@ -165,7 +169,7 @@ impl Test {
             None if beside.is_file() => &beside,
             None => {
                 let text = format!(
-                    "there is no {SCRIPT} beside the plugin, so it is asked what many plugins understand; see `coracle test --help`"
+                    "there is no {SCRIPT} next to the plugin, so a generic script is used; see `coracle test --help`"
                 );
                 console::say(&text);
                 return parse("the built-in script", GUESSES);
@@ -184,8 +188,8 @@ fn component(file: &Path) -> Result<Bytes, Failure> {
     if bytes.starts_with(b"\0asm") {
         return Ok(bytes);
     }
-    let failure = Failure::other(format!("{} is no WebAssembly", file.display()));
-    Err(failure.hint("`coracle build` makes a plugin; a script is given with --script"))
+    let failure = Failure::other(format!("{} is not a WebAssembly file", file.display()));
+    Err(failure.hint("build a plugin with `coracle build`, or pass a script with --script"))
 }
 
 /// Makes the folder of a report, and sees that it can be written.
@@ -210,7 +214,7 @@ impl Subject {
         let lab = |bytes: &[u8]| {
             let plugin = engine.stage(bytes);
             let plugin =
-                plugin.map_err(|error| Failure::other(format!("it cannot be used: {error}")))?;
+                plugin.map_err(|error| Failure::other(format!("the plugin cannot be used: {error}")))?;
             let spec = MachineSpec {
                 plugin: plugin::digest(bytes),
                 config: self.settings.clone(),

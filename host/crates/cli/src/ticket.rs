@@ -17,16 +17,16 @@ use coracle_node::ticket::TicketError;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Ticket {
-    /// Make a ticket with which new nodes join the cluster
+    /// Create a ticket that lets new nodes join the cluster
     Create(Create),
     /// List the tickets that have not expired
     List,
-    /// Revoke a ticket: no node can join with it any more
+    /// Revoke a ticket, so that no more nodes can join with it
     Revoke {
         /// The id of the ticket; see `coracle ticket list`
         id: String,
     },
-    /// Show what is in a ticket; needs no cluster and hides the secret
+    /// Show a ticket's contents, except its secret; needs no cluster
     Show {
         /// The ticket
         ticket: OsString,
@@ -35,17 +35,17 @@ pub(super) enum Ticket {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The ticket is shown once. Whoever has it can become a node of the cluster until it expires or is
-used up. Only the first start of the new node needs it.
+The ticket is shown only once. Anyone who has it can add a node to the cluster until the ticket expires or is
+used up. A new node needs the ticket only for its first start.
 
 Example:
   coracle ticket create --ttl 1h
   coracle start node4 --join crc1...")]
 pub(super) struct Create {
-    /// Time until it expires, e.g. 30m, 1h, 2d
+    /// The ticket's lifetime, e.g. 30m, 1h, 2d
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = ttl)]
     ttl: Duration,
-    /// Number of nodes that may join with it
+    /// The number of nodes that may join with the ticket
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = uses())]
     uses: u32,
     /// The role of the new node once it has caught up: voter, learner or witness
@@ -113,8 +113,8 @@ fn hint(made: &TicketCreated, ttl: Duration) -> String {
         uses => format!("{uses} times"),
     };
     format!(
-        "ticket {}: good {times}, for {}; its bearer becomes a {}. On the new machine:\n  \
-         coracle start NEW_FOLDER --join {}",
+        "ticket {}: usable {times} within {}; the new node becomes a {}. On the new machine:\n  coracle start \
+         NEW_DIR --join {}",
         made.id,
         span(ttl),
         made.role,

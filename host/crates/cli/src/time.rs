@@ -13,25 +13,26 @@ use super::{Failure, Global, console, status};
 const MAX_NAMED: usize = 5;
 
 const MEANING: &str = "\
-A machine whose time is brought back sees it run backwards once, also on its monotonic clock. What it has stored
-stays as it is: a lock or lease that has ended stays ended, and one that it gave out meanwhile lasts until the wrong date,
-unless a command ends it. Tokens and tickets that had ended by the wrong time are gone; others keep the time that they had left.";
+After a rewind, an fsm sees its time run backwards once, even on its monotonic clock. Stored data does not
+change: expired locks and leases stay expired, and those granted while the time was ahead last until their
+incorrect expiry date, unless a command releases them. Tokens and tickets that expired under the incorrect
+time are gone. All others keep their remaining lifetime.";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-Nodes compare their clocks, and one that is wrong does no harm. These commands are for what no
-majority can tell. `coracle status` says when one of them is needed.
+Nodes compare their clocks, so a single incorrect clock does no harm. These commands handle the cases that a
+majority of the nodes cannot resolve. `coracle status` tells you when to run them.
 
 Examples:
   coracle time accept           the clocks have jumped, and are right now
-  coracle time rewind           show where time has run ahead, and what bringing it back means
+  coracle time rewind           show which fsms are ahead, and the effects of a rewind
   coracle time rewind --yes")]
 pub(super) enum Time {
-    /// Let nodes go by clocks that have jumped
+    /// Make nodes trust their clocks again after a jump
     Accept,
-    /// Bring back the time of fsms and the directory that has run ahead of the clocks
+    /// Rewind the time of fsms and of the cluster directory where it is ahead of the clocks
     Rewind {
-        /// Do it; without --yes nothing is written
+        /// Perform the rewind; without --yes, nothing is written
         #[arg(long)]
         yes: bool,
     },
@@ -57,7 +58,7 @@ async fn accept(global: &Global) -> Result<(), Failure> {
     } = &done;
     say_accepted(accepted);
     if accepted.is_empty() {
-        console::say("no node holds a jump back");
+        console::say("no node is ignoring a clock jump");
     }
     for node in silent {
         console::say(&format!("warning: n{node} does not answer"));
@@ -77,7 +78,7 @@ async fn foresee(global: &Global) -> Result<(), Failure> {
         console::data(&Vec::from_iter(reports().flat_map(warnings)).join("\n"))?;
     }
     console::say(MEANING);
-    console::say("Nothing was written. Once the clocks are right: coracle time rewind --yes");
+    console::say("Nothing was written. Once the clocks are correct, run: coracle time rewind --yes");
     Ok(())
 }
 
@@ -93,7 +94,7 @@ async fn rewind(global: &Global) -> Result<(), Failure> {
         }
     }
     console::say(match done.groups.is_empty() {
-        true => "no time is ahead of the clocks",
+        true => "nothing to rewind: no time is ahead of the clocks",
         false => MEANING,
     });
     Ok(())
@@ -101,7 +102,7 @@ async fn rewind(global: &Global) -> Result<(), Failure> {
 
 fn say_accepted(nodes: &[u64]) {
     for node in nodes {
-        console::say(&format!("n{node} goes by its clock again"));
+        console::say(&format!("n{node} trusts its clock again"));
     }
 }
 

@@ -7,13 +7,13 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Timers are listed in firing order. A dormant timer waits for an upgrade, new limits or room on a link. Long arguments
-are shortened, except with `-o json`.
+Timers are listed in firing order. A dormant timer has failed, and is retried after an upgrade, after a change
+of limits, or when its link has queue space. Long arguments are shortened, except with `-o json`.
 
 Example:
   coracle timers billing --limit 10")]
 pub(super) struct Timers {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
     /// Continue after an earlier page, which prints this value
     #[arg(long, value_name = "CURSOR")]

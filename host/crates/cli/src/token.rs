@@ -17,18 +17,18 @@ use coracle_node::text;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Token {
-    /// Make an access token
+    /// Create an access token
     #[command(subcommand)]
     Create(Create),
-    /// Turn access tokens on, for good, in a cluster that was migrated from 461fb13
+    /// Permanently enable access tokens in a cluster that was migrated from release 461fb13
     Enable(enable::Enable),
-    /// Get a new token for an admin when the last one is lost; takes the folder of a node
+    /// Create a new admin token after the last one was lost; requires access to a node's directory
     Recover(recover::Recover),
     /// List access tokens, and the tickets that have not expired
     List,
-    /// Revoke a token: no request comes in with it any more
+    /// Revoke a token, so that requests with it are rejected
     Revoke {
-        /// The id of the token, or whom it names if no other does; see `coracle token list`
+        /// The token's id, or its caller name if that is unique; see `coracle token list`
         id: String,
     },
     /// The former name of `coracle ticket show`
@@ -41,7 +41,7 @@ pub(super) enum Token {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Create {
-    /// Make an access token for a client of the cluster
+    /// Create an access token for a client of the cluster
     Access(Access),
     /// The former name of `coracle ticket create`
     #[command(hide = true)]
@@ -50,33 +50,34 @@ pub(super) enum Create {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The token is shown once. It may do no more than your own. The roles, each with all before it:
-  monitor  metrics, health and status, and no data of any fsm
-  read     look, and query fsms
+The token is shown only once, and cannot have more permissions than your own token. Each role includes the
+roles listed before it:
+  monitor  metrics, health and status, but no fsm data
+  read     inspect and query fsms
   write    apply commands
   deploy   create, upgrade, restore and remove fsms
-  admin    everything, also nodes and their settings
+  admin    everything, including nodes and their settings
 
 Example:
   coracle token create access alice --role write --fsm kv --ttl 30d
   CORACLE_TOKEN=cra1... coracle apply kv put boat coracle")]
 pub(super) struct Access {
-    /// The caller whom it names, for instance a program
+    /// The name of the user or program that the token identifies
     #[arg(value_name = "CALLER")]
     principal: String,
-    /// What it lets its bearer do: monitor, read, write, deploy or admin
+    /// The token's role: monitor, read, write, deploy or admin
     #[arg(long)]
     role: AccessRole,
-    /// The only fsm for which it is good [default: the whole cluster]
+    /// Restrict the token to this fsm [default: the whole cluster]
     #[arg(long, value_name = "NAME", conflicts_with = "tenant")]
     fsm: Option<String>,
-    /// The only tenant for whose fsms it is good
+    /// Restrict the token to this tenant's fsms
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
-    /// Time until it ends, e.g. 30m, 1h, 2d [default: it does not end]
+    /// The token's lifetime, e.g. 30m, 1h, 2d [default: no expiry]
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     ttl: Option<Duration>,
-    /// Make a client certificate for the key of this certificate request (PEM) instead of a token
+    /// Issue a client certificate for this certificate signing request (PEM) instead of a token
     #[arg(long, value_name = "FILE")]
     csr: Option<PathBuf>,
 }
@@ -109,18 +110,20 @@ impl Access {
             && error.code() == Some(Code::NotFound)
         {
             console::say(&format!(
-                "warning: there is no fsm {fsm}, so the token is of no use until one is created; see `coracle fsm list`"
+                "warning: there is no fsm {fsm}, so the token cannot be used until that fsm is created; see \
+                 `coracle fsm list`"
             ));
         }
         if global.json() {
             return console::json(&made);
         }
         let (shown, use_it) = match (&made.token, &made.certificate) {
-            (Some(token), _) => (token.as_str(), "to use it, set CORACLE_TOKEN to it"),
-            (None, Some(certificate)) => (certificate.trim_end(), "to use it, show it at https://"),
+            (Some(token), _) => (token.as_str(), "to use the token, put it in CORACLE_TOKEN"),
+            (None, Some(certificate)) => (certificate.trim_end(), "present it as the TLS client certificate at \
+                 an https:// endpoint"),
             (None, None) => {
                 return Err(Failure::other(
-                    "the node has made neither token nor certificate",
+                    "the node returned neither a token nor a certificate",
                 ));
             }
         };
@@ -185,8 +188,8 @@ async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
         ),
         [id] => Ok(id.clone()),
         _ => Err(
-            Failure::usage(format!("several tokens name {text}: {}", ids.join(", ")))
-                .hint("give one of these ids"),
+            Failure::usage(format!("several tokens have the caller {text}: {}", ids.join(", ")))
+                .hint("specify one of these ids"),
         ),
     }
 }

@@ -11,8 +11,9 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The link is good once, at the first node that answers, also without a quorum. It begins a session with the
-rights of your token. The session ends with the token, and when that node stops.
+The link can be used once. It points to the first node that responds, and works even without a quorum. Opening
+the link starts a session with your token's permissions. The session ends early if the token expires or is
+revoked, or if that node stops.
 
 Examples:
   coracle ui
@@ -35,7 +36,7 @@ impl Ui {
         }
         let [within, ttl] = [within, ttl].map(|it| span(Duration::from_secs(it)));
         console::say(&format!(
-            "open this link within {within}; it is good once, for a session of {ttl}"
+            "open this link within {within}; it works once, and starts a session of {ttl}"
         ));
         console::data(&url)
     }
@@ -58,7 +59,7 @@ pub(super) async fn link(
         }
     }
     Err(match last.has_code(Code::NotFound) {
-        true => last.hint("the node's release has no console: upgrade it"),
+        true => last.hint("the node's release has no console: upgrade the node"),
         false => last,
     })
 }

@@ -22,12 +22,12 @@ pub(crate) async fn to_one_node(
             // The node with the parts has gone since the last one.
             Err(ClientError::Problem(problem)) if problem.code == Code::NotFound => {}
             Err(ClientError::Problem(problem)) if problem.code == Code::DigestMismatch => {
-                let text = "what arrived is not the state that was sent; try again";
+                let text = "the uploaded state does not match its digest; try again";
                 return Err(Failure::other(text).at(&problem.detail));
             }
             finished => return Ok(finished.map(drop)?),
         }
     }
-    let text = "no node takes the whole state; name one with --endpoint";
+    let text = "no single node received the whole state; select one node with --endpoint";
     Err(Failure::other(text))
 }

@@ -13,7 +13,7 @@ pub(super) fn words(verification: Option<&Verification>) -> String {
             "not verified: {}",
             printable(it.reason.as_deref().unwrap_or_default())
         ),
-        None => "not verified: the node runs a release that checks nothing".to_owned(),
+        None => "not verified: the node's release does not support verification".to_owned(),
     }
 }
 

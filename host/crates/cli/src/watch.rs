@@ -19,28 +19,28 @@ use super::{Failure, Global, console, exact};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints a line for each event: its log index, its topic and its data. With -o json each line also has the
-cursor, for --after. It goes on at another node if one fails, without a gap or a repeat. Where that
-cannot be, it ends with `reset` or `compacted`. While no node answers, the command keeps trying and
-prints a warning to stderr. For what happens to nodes, see `coracle events`.
+Prints one line per event, with its log index, topic and data. With -o json, each line also contains a cursor
+for --after. If a node fails, the watch continues on another node without gaps or duplicates. If that is
+impossible, the watch ends with the error `reset` or `compacted`. While no node responds, the command keeps
+retrying and prints a warning to stderr. For node events, see `coracle events`.
 
 Examples:
   coracle watch jobs
-  coracle watch settings key/db. --index 0     all that is kept of the topics that begin so
+  coracle watch settings key/db. --index 0     all retained events with this topic prefix
   coracle watch jobs dead --count 1 -o json")]
 pub(super) struct Watch {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
-    /// Only events whose topic begins with one of these
+    /// Show only events whose topic starts with one of these prefixes
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Go on behind the event with this cursor
+    /// Resume after the event with this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
-    /// Go on behind this log index, which a query has seen
+    /// Start after this log index, such as the index that a query returned
     #[arg(long, value_name = "INDEX", conflicts_with = "after")]
     index: Option<u64>,
-    /// End after so many events
+    /// Exit after this many events
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
     /// Fail if no node serves the watch for this long [default: no limit]
@@ -112,7 +112,7 @@ pub(super) fn document(event: &FsmEvent) -> Result<String, Failure> {
         }
         serde_json::to_string(&members)
     };
-    written().map_err(|error| Failure::other(format!("an event cannot be shown: {error}")))
+    written().map_err(|error| Failure::other(format!("cannot format an event: {error}")))
 }
 
 /// With all digits of its numbers.

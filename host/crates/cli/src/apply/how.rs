@@ -7,19 +7,19 @@ use super::super::Failure;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct How {
-    /// Go on after lines that fail, which is also faster; the exit code is that of the first
+    /// Continue after lines that fail, which is also faster; the first failure determines the exit code
     #[arg(long, conflicts_with = "command")]
     pub(super) keep_going: bool,
-    /// Print the answer to each line; with -o json also its number, and those that fail
+    /// Print the reply to each line; -o json adds line numbers and failed lines
     #[arg(long, conflicts_with = "command")]
     pub(super) answers: bool,
-    /// Split at LF or CRLF, and leave all other bytes as they are, also blanks at the ends of lines
+    /// Split lines at LF or CRLF and preserve all other bytes, including whitespace at the ends of lines
     #[arg(long, conflicts_with = "command")]
     pub(super) verbatim: bool,
-    /// Go on with an interrupted load; the lines must be the same, and the fsm not restored since
+    /// Resume an interrupted load; the input must be unchanged, and the fsm must not have been restored since
     #[arg(long, value_name = "SESSION", value_parser = begun, conflicts_with = "command")]
     pub(super) resume: Option<Begun>,
-    /// Leave out the lines before this one
+    /// Skip the lines before this line number
     #[arg(
         long,
         value_name = "N",
@@ -27,7 +27,7 @@ pub(super) struct How {
         conflicts_with = "command"
     )]
     pub(super) from_line: u64,
-    /// The most lines that are on their way at once
+    /// The maximum number of commands in flight
     #[arg(
         long, value_name = "N", default_value_t = SessionOptions::default().window,
         conflicts_with = "command", value_parser = clap::value_parser!(u16).range(1..)
@@ -61,8 +61,8 @@ impl How {
             return Ok(self);
         };
         if ![1, from_line].contains(&self.from_line) || (self.keep_going && !keep_going) {
-            let hint = "leave out --from-line and --keep-going to go on with it, or --resume to begin a new load";
-            return Err(Failure::usage("this load was begun with other options").hint(hint));
+            let hint = "omit --from-line and --keep-going to resume the load, or omit --resume to start a new load";
+            return Err(Failure::usage("the interrupted load was started with different options").hint(hint));
         }
         Ok(Self {
             keep_going,

@@ -45,8 +45,9 @@ pub(super) async fn run(
     let session = client.session(fsm, how.options()).await?;
     let name = session.id().map(|id| how.name(id));
     console::say(&match &name {
-        Some(id) => format!("if this is interrupted, go on with --resume {id}"),
-        None => "no session can be had (a proxy, or a node that is old or was never seen): one line at a time".into(),
+        Some(id) => format!("if this load is interrupted, continue with --resume {id}"),
+        None => "cannot open a session (there is a proxy, or a node runs an older release or has never \
+             connected): sending one line at a time".into(),
     });
     let unit = total.map_or(Unit::Commands, |_| Unit::Bytes);
     // A bar would be drawn among the answers.
@@ -177,12 +178,12 @@ impl Load<'_> {
         }
         Err(match &self.summary.session {
             _ if had_its_turn => failure.then(&format!(
-                "no later line was applied: mend it and go on with --from-line {number}"
+                "no later line was applied: fix this line and continue with --from-line {number}"
             )),
             Some(id) if !is_certain => failure.hint(&format!(
-                "this line and later ones may have been applied; go on with --resume {id}"
+                "this line and later ones may have been applied; continue with --resume {id}"
             )),
-            Some(id) if !has_ended => failure.then(&format!("{mend}go on with --resume {id}")),
+            Some(id) if !has_ended => failure.then(&format!("{mend}continue with --resume {id}")),
             _ => failure,
         })
     }

@@ -17,9 +17,9 @@ use coracle_node::text;
 
 #[derive(Debug, Args)]
 pub(crate) struct Place {
-    /// Where the backups are: a folder on this machine, or s3://BUCKET/PREFIX
+    /// The backup location: a local directory, or s3://BUCKET/PREFIX
     pub(super) location: String,
-    /// The file with the key that encrypts them, from `coracle backup key`
+    /// The encryption key file, from `coracle backup key`
     #[arg(long, value_name = "FILE", value_parser = OsStringValueParser::new().map(text::path))]
     pub(super) key: Option<PathBuf>,
 }
@@ -38,10 +38,10 @@ pub(crate) struct Part {
 pub(crate) struct Choice {
     #[command(flatten)]
     pub(crate) place: Place,
-    /// The backup, see `coracle backup list` [default: the newest that holds what is asked for]
+    /// The backup's id, from `coracle backup list` [default: the newest backup that contains the requested data]
     #[arg(long, value_name = "ID")]
     id: Option<String>,
-    /// The cluster whose newest backup is meant, as `coracle backup list` names it
+    /// Use the newest backup of this cluster, named as in `coracle backup list`
     #[arg(long, value_name = "NAME")]
     pub(super) cluster: Option<String>,
     #[command(flatten)]
@@ -58,8 +58,8 @@ impl Place {
     pub(super) async fn create(&self) -> Result<Repository, Failure> {
         let text = &self.location;
         if text.starts_with("s3:") && !text.starts_with("s3://") && !Path::new(text).exists() {
-            return Err(Failure::usage("a bucket is written s3://BUCKET/PREFIX")
-                .hint("for a folder, begin with ./"));
+            return Err(Failure::usage("invalid S3 location: expected s3://BUCKET/PREFIX")
+                .hint("for a local directory, start the path with ./"));
         }
         let key = read_key(self.key.as_deref())?;
         Ok(Repository::create(&self.location.parse()?, key).await?)
@@ -99,7 +99,7 @@ impl Choice {
         if let Some(why) = chosen.and_then(super::list::flaw) {
             let instead = contents.instead(&wanted);
             console::say(&format!(
-                "warning: the backup is hurt: {}; {instead}",
+                "warning: the backup is damaged: {}; {instead}",
                 printable(why)
             ));
         }
@@ -112,11 +112,12 @@ impl Choice {
         ));
         for name in saved.uncut.keys() {
             console::say(&format!(
-                "warning: {name} was saved apart from the fsms linked with it, so messages may be lost or doubled"
+                "warning: {name} was backed up separately from its linked fsms, so messages may be lost or \
+                 duplicated"
             ));
         }
         for (name, why) in &saved.missing {
-            console::say(&format!("warning: it lacks {name}: {}", printable(why)));
+            console::say(&format!("warning: the backup lacks {name}: {}", printable(why)));
         }
         Ok(saved)
     }
@@ -125,13 +126,13 @@ impl Choice {
 pub(super) fn warn_of_strays(contents: &Contents) {
     for id in contents.survey.missing().map(|id| printable(id)) {
         console::say(&format!(
-            "warning: the manifest of backup {id} is missing, so its chunks are kept: put backups/{id}.backup back, \
-             or give the backup up with `coracle backup prune LOCATION --id {id}`"
+            "warning: the manifest of backup {id} is missing, so its chunks are kept: restore the file \
+             backups/{id}.backup, or remove the backup with `coracle backup prune LOCATION --id {id}`"
         ));
     }
     for name in &contents.survey.strays {
         console::say(&format!(
-            "note: {}.backup is no backup, and is passed over",
+            "note: ignoring {}.backup, which is not a backup",
             printable(name)
         ));
     }
@@ -149,7 +150,7 @@ impl From<BackupError> for Failure {
         let failure = Self::new(exit, error.to_string());
         match &error {
             BackupError::Repository(it) if it.is_of_a_file() => failure.hint(
-                "`coracle backup verify --all` says which backups are sound; name one with --id",
+                "run `coracle backup verify --all` to find an intact backup, and select it with --id",
             ),
             _ => failure,
         }

@@ -19,9 +19,10 @@ use coracle_node::backup::catalog::{Contents, catalog_of};
 #[command(
     group(ArgGroup::new("what").required(true).args(["keep", "id", "all"])),
     after_help = "\
-Backups of each cluster, tenant and fsm are counted apart, and so are scheduled ones and those that
-lack an fsm. Hurt ones and copies do not count. Before any goes, the newest is verified; the newest
-that restores always stays. What killed runs have left goes too, in S3 after a day.
+--keep applies separately to the backups of each cluster, tenant and fsm. Scheduled backups and backups that
+lack an fsm are also counted separately. Damaged backups and copies are not counted. The newest backup is
+verified before any is removed, and the newest restorable backup is always kept. Files left by interrupted
+runs are removed too (in S3, after one day).
 
 Examples:
   coracle backup prune backups --keep 7 --dry-run
@@ -31,22 +32,22 @@ Examples:
 pub(super) struct Prune {
     #[command(flatten)]
     place: Place,
-    /// How many of the newest stay
+    /// The number of most recent backups to keep
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroU32>,
-    /// Remove this backup, whatever else there is; may be repeated
+    /// Remove this backup, even if it is the only one; may be repeated
     #[arg(long, value_name = "ID", conflicts_with = "cluster")]
     id: Vec<String>,
-    /// Only those of this cluster, as `coracle backup list` names it
+    /// Prune only the backups of this cluster, named as in `coracle backup list`
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// Remove all backups of that cluster
+    /// Remove all backups of the cluster given by --cluster
     #[arg(long, requires = "cluster")]
     all: bool,
-    /// Do so even if another cluster was restored from it
+    /// Allow --all even if another cluster was restored from these backups
     #[arg(long, requires = "all")]
     ancestor: bool,
-    /// Only say what would go, and change nothing
+    /// Show what would be removed, and change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -80,11 +81,12 @@ impl Prune {
         self.show(global, &pruned)?;
         spared.first().map_or(Ok(()), |id| {
             let words = format!(
-                "neither {} nor any earlier backup of its kind restores here, so they all stay",
+                "neither {} nor any earlier backup in its series can be restored on this machine, so all of \
+                 them were kept",
                 printable(id)
             );
             Err(Failure::other(words)
-                .hint("take a new one, or remove those that you give up with --id"))
+                .hint("take a new backup, or remove unwanted backups with --id"))
         })
     }
 
@@ -139,7 +141,7 @@ impl Prune {
             .ok_or_else(|| absent(format!("backups of {cluster}")))?;
         if self.all && its.iter().any(|it| it.owner != first.owner) {
             let words = format!("several clusters are called {}", printable(cluster));
-            return Err(Failure::usage(words).hint("name one as `coracle backup list` does"));
+            return Err(Failure::usage(words).hint("specify the cluster exactly as `coracle backup list` shows it"));
         }
         let is_successor = |it: &&OwnedBackup| {
             let ancestors = contents.catalog.ancestors(&it.owner);
@@ -152,10 +154,11 @@ impl Prune {
         {
             let [named, successor] = [*first, successor].map(|it| Contents::label(&it.owner));
             let words = format!(
-                "{named} is the cluster from which {successor} was restored; nothing is removed"
+                "{named} is the cluster from which {successor} was restored; nothing was removed"
             );
             return Err(Failure::usage(words).hint(&format!(
-                "to clean up after a drill, name {successor}; if {named} is gone for good, add --ancestor"
+                "to clean up after a restore drill, specify {successor}; if {named} no longer exists, add \
+                 --ancestor"
             )));
         }
         Ok(its.iter().map(|it| it.listing.id.clone()).collect())
@@ -185,7 +188,7 @@ impl Prune {
                 let error = verifier.verify(id, None).fsms.err();
                 let warn = |it: &_| {
                     console::say(&format!(
-                        "warning: {} does not restore: {it}",
+                        "warning: cannot restore {}: {it}",
                         printable(id)
                     ))
                 };

@@ -17,34 +17,35 @@ const DEFAULT_KEEP: u32 = 7;
 #[command(
     group(ArgGroup::new("what").required(true).args(["location", "now", "off"])),
     after_help = "\
-The node that leads the directory takes the backup, so LOCATION and --key are seen from the nodes:
-each needs the same shared folder or the variables of S3, and the key's file. The first backup
-begins at once. A failure is tried again soon, and shows in `coracle health`. Old files are read
-back in turns, and the newest backup is restored on trial, in memory, every --verify-every.
+The leader of the cluster directory takes the backup, so LOCATION and --key are resolved on the nodes. Every
+node needs the key file, and either the same shared directory or the S3 environment variables. The first
+backup starts immediately. A failed backup is retried shortly and is reported by `coracle health`. Existing
+files are checked in rotation, and the newest backup is test-restored in memory at the interval set by
+--verify-every.
 
 Examples:
   coracle backup schedule s3://bucket/prod --every 1h --keep 48 --key /etc/coracle/backup.key
   coracle backup status"
 )]
 pub(super) struct Schedule {
-    /// s3://BUCKET/PREFIX, or the whole path of a folder that all nodes share
+    /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     location: Option<String>,
-    /// Time between two backups
+    /// The interval between backups
     #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = lifetime, conflicts_with_all = ["now", "off"])]
     every: Duration,
-    /// How many of its backups stay [default: 7, or as many as now if that is more]
+    /// The number of scheduled backups to keep [default: 7, or the current setting if it is higher]
     #[arg(long, value_name = "N", conflicts_with_all = ["now", "off"])]
     keep: Option<NonZeroU32>,
-    /// The whole path of the file with the key, on every node
+    /// The absolute path of the encryption key file on every node
     #[arg(long, value_name = "FILE", conflicts_with_all = ["now", "off"])]
     key: Option<String>,
-    /// Time between two trial restores [default: 1d]
+    /// The interval between test restores [default: 1d]
     #[arg(long, value_name = "DURATION", value_parser = lifetime, conflicts_with_all = ["now", "off"])]
     verify_every: Option<Duration>,
-    /// Begin a run of the schedule now
+    /// Run the scheduled backup now
     #[arg(long)]
     now: bool,
-    /// End the schedule; its backups stay
+    /// Disable the schedule; existing backups are kept
     #[arg(long)]
     off: bool,
 }
@@ -73,8 +74,8 @@ impl Schedule {
             return console::json(&status);
         }
         console::say(match self.off {
-            true => "the cluster takes no more backups by itself",
-            false => "a backup begins now: `coracle backup status` says how it went",
+            true => "scheduled backups are disabled",
+            false => "a backup is starting: run `coracle backup status` to see the result",
         });
         Ok(())
     }

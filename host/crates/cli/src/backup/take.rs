@@ -57,13 +57,14 @@ impl Source for Remote {
             }
         };
         let then = match upload.await {
-            Ok(()) => "the cluster has it again".to_owned(),
+            Ok(()) => "the plugin was uploaded to the cluster again".to_owned(),
             Err(error) => {
-                format!("upload it again with `coracle plugin add`, which has failed here: {error}")
+                format!("upload it again with `coracle plugin add`, because the automatic upload failed: {error}")
             }
         };
         console::say(&format!(
-            "warning: no node gave a sound file of plugin {digest}, so it comes from an earlier backup; {then}"
+            "warning: no node returned an intact copy of plugin {digest}, so it comes from an earlier backup; \
+             {then}"
         ));
     }
 
@@ -90,7 +91,7 @@ pub(super) async fn run(
         remote.progress.add(0);
         let waits = repository.waits_for_lock();
         waits.then(|| {
-            "waiting for the lock of another backup or prune; a dead one's ends after a minute"
+            "waiting for the lock of another backup or prune; the lock of a dead process expires after a minute"
                 .to_owned()
         })
     };
@@ -115,7 +116,7 @@ pub(super) async fn run(
         console::json(&summary)?;
     } else {
         console::say(&format!(
-            "{} holds {}: fsms {} ({}), plugins {}, tenants {}, tokens {}; {} written",
+            "{} contains a backup of {}: fsms {} ({}), plugins {}, tenants {}, tokens {}; {} written",
             repository.location(),
             manifest.inventory.scope,
             manifest.states.len(),
@@ -134,7 +135,8 @@ pub(super) async fn run(
         .filter(|it| !it.1.is_readable)
     {
         console::say(&format!(
-            "note: plugin {digest} is the cluster's and not in the backup; a restore needs it there"
+            "note: plugin {digest} belongs to the cluster and is not in the backup; a restore requires that the \
+             cluster has this plugin"
         ));
     }
     for link in manifest
@@ -150,11 +152,12 @@ pub(super) async fn run(
             true => "is not open in the backup",
             false => "has only one end in the backup",
         };
-        console::say(&format!("note: {link} {how}, so a restore leaves it held"));
+        console::say(&format!("note: {link} {how}, so it will be held (paused) after a restore"));
     }
     for digest in &taken.lost_plugins {
         console::say(&format!(
-            "warning: no node has a sound file of plugin {digest}, so the backup lacks it: upload it again with `coracle plugin add`"
+            "warning: no node has an intact copy of plugin {digest}, so the backup lacks it: upload it again \
+             with `coracle plugin add`"
         ));
     }
     let lacks = taken.lacks().map(|words| Failure::other(printable(&words)));

@@ -25,17 +25,18 @@ use coracle_node::backup::verify::{Scratch, Verdict, Verifier};
 /// Compiled plugins that are kept for the next fsm or backup.
 const MAX_STAGED: usize = 8;
 
-const HEALS: &str = "the next backup writes again what it can of the damaged files";
+const HEALS: &str = "the next backup rewrites damaged files where possible";
 
-const NEVER_HEALS: &str = "no later backup heals a damaged manifest: `coracle backup prune` removes its backup, with --id";
+const NEVER_HEALS: &str = "later backups cannot repair a damaged manifest: remove its backup with \
+     `coracle backup prune` and --id";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Reads every byte, compiles each plugin, and starts it with its state. The memory that it then has is
-compared with the digest that the cluster computed. This takes the memory of the largest fsm twice.
+Reads the whole backup, compiles each plugin, and starts it with the saved state. The plugin's memory is then
+compared with the digest that the cluster computed. This needs twice the memory of the largest fsm.
 
-What it finds is noted beside the backups: the next one writes damaged files again, and pruning keeps
-the newest that is known to restore.
+The results are stored with the backups, so that the next backup rewrites damaged files and pruning keeps the
+newest backup that is known to be restorable.
 
 Examples:
   coracle backup verify backups
@@ -43,7 +44,8 @@ Examples:
 pub(super) struct Verify {
     #[command(flatten)]
     choice: Choice,
-    /// Read the files of all backups, restore each that has not been restored before, and say which are hurt
+    /// Check the files of all backups, restore each backup that is not verified yet, and report damaged (`hurt`)
+    /// backups
     #[arg(long, conflicts_with_all = ["id", "tenant", "fsm"])]
     all: bool,
 }
@@ -153,7 +155,7 @@ async fn verify_all(
                         ..
                     } => {
                         return Err(Failure::from(error)
-                            .at("not tried, for a reason of this machine or release"));
+                            .at("the backup cannot be verified on this machine or with this release"));
                     }
                     verdict => verdict.fsms.err().map(|it| it.to_string()),
                 },
@@ -209,12 +211,12 @@ fn show_all(
         return Ok(());
     };
     let words = format!(
-        "hurt backups: {} of {}, the last of them {}",
+        "damaged backups: {} of {}, the last of them {}",
         hurt.len(),
         results.len(),
         printable(newest)
     );
-    let files = (hurt.len() > unread).then(|| format!("{HEALS}; take one, and verify again"));
+    let files = (hurt.len() > unread).then(|| format!("{HEALS}; take a backup, and verify again"));
     let manifests = (unread > 0).then(|| NEVER_HEALS.to_owned());
     let hints = Vec::from_iter(files.into_iter().chain(manifests));
     Err(Failure::other(words).hint(&hints.join("; ")))
@@ -223,7 +225,8 @@ fn show_all(
 fn warn_if_unnoted(error: Option<&coracle_backup::Error>) {
     if let Some(error) = error {
         console::say(&format!(
-            "warning: the result is not noted for later backups ({error}); if anything is damaged, take the next with --read-all"
+            "warning: cannot record the result for later backups ({error}); if anything is damaged, take the \
+             next backup with --read-all"
         ));
     }
 }
@@ -271,7 +274,7 @@ impl Scratch for Compiler {
             self.staged.clear();
         }
         let plugin = SolePlugin::stage(Arc::clone(&self.engine), file.to_vec());
-        let plugin = Arc::new(plugin.map_err(|it| format!("the plugin: {it}"))?);
+        let plugin = Arc::new(plugin.map_err(|it| format!("cannot load the plugin: {it}"))?);
         self.staged.insert(fsm.plugin(), Arc::clone(&plugin));
         Ok(Some(plugin))
     }

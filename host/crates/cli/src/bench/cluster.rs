@@ -12,7 +12,7 @@ use super::super::{Failure, Global, fsm, progress, start};
 /// Arguments that choose the cluster.
 #[derive(Debug, Args)]
 pub(super) struct Where {
-    /// The plugin from which fsms are created where they do not exist; required without --endpoint
+    /// The plugin for fsms that do not exist yet; required without --endpoint
     #[arg(value_name = "PLUGIN")]
     plugin: Option<PathBuf>,
     #[arg(
@@ -22,10 +22,10 @@ pub(super) struct Where {
         conflicts_with = "plugin"
     )]
     former_plugin: Option<PathBuf>,
-    /// How many nodes run in this process, without --endpoint
+    /// The number of nodes to run in this process if --endpoint is not given
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
-    /// Folder in which nodes of this process keep their data [default: the temporary one]
+    /// The data directory for nodes in this process [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,
 }
@@ -44,7 +44,7 @@ impl Where {
             return Ok((global.endpoints.clone(), None));
         }
         if self.plugin().is_none() {
-            let text = "want a plugin for nodes in this process, or --endpoint URL";
+            let text = "specify a plugin to run on nodes in this process, or --endpoint URL";
             return Err(Failure::usage(text));
         }
         start::log_to_stderr("error")?;

@@ -19,9 +19,9 @@ const SETTLE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Creates the fsms bench-1 to bench-N where they do not exist, measures the nodes while nothing is
-asked of them, and then applies commands to all of them. The fsms are not removed. CPU and memory
-are those of a process, so with nodes in this process they are those of all nodes together.
+Creates the fsms bench-1 to bench-N if they do not exist, measures the idle nodes, and then applies commands
+to all of the fsms. The fsms are not removed afterwards. CPU and memory are measured per process, so for nodes
+in this process the figures cover all nodes together.
 
 Example:
   coracle bench groups kv.wasm --groups 100")]
@@ -110,7 +110,7 @@ impl Groups {
         let created_per_second = self.groups as f64 / began.elapsed().as_secs_f64();
         tokio::time::sleep(SETTLE).await;
         let idle = self.idle(global, nodes);
-        let idle = progress::during("measuring while nothing happens", idle).await?;
+        let idle = progress::during("measuring idle nodes", idle).await?;
         let load = self.load(&client);
         let (commands, errors) = progress::during("applying commands", load).await?;
         Ok(Report {

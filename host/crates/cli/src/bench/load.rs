@@ -142,7 +142,7 @@ async fn send(
 /// `put kNNNN xxx...`, `size` bytes in all.
 fn command(key: u64, size: u64) -> Bytes {
     let mut text = Vec::with_capacity(size as usize);
-    write!(text, "put k{key:04} x").expect("invariant: a Vec takes everything");
+    write!(text, "put k{key:04} x").expect("invariant: writing to a Vec cannot fail");
     text.resize(text.len().max(size as usize), b'x');
     text.into()
 }

@@ -26,12 +26,12 @@ const MODES: [(&str, Consistency); 4] = [
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each client sends one query after the other (`get bench`) to the leader. They share a connection.
+Each client sends one query at a time (`get bench`) to the leader. The clients share a connection.
 
 Example:
   coracle bench reads kv.wasm --clients 1,64")]
 pub(crate) struct Reads {
-    /// Numbers of clients to measure with
+    /// The client counts to measure
     #[arg(
         long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 16, 64],
         value_parser = clap::value_parser!(u64).range(1..=MAX_CLIENTS)

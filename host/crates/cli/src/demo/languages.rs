@@ -19,12 +19,12 @@ pub(super) async fn relay(
     json: bool,
 ) -> Result<(), Failure> {
     let folder = tempfile::tempdir();
-    let folder = folder.map_err(|e| Failure::other(format!("cannot make a folder: {e}")))?;
+    let folder = folder.map_err(|e| Failure::other(format!("cannot create a temporary directory: {e}")))?;
     let mut written: Vec<&str> = Vec::new();
     for language in LANGUAGES {
         if let Some(tool) = missing(language) {
             let (name, tool, install) = (language.name, tool.name, tool.install);
-            console::say(&format!("{name} is left out: {tool} is missing; {install}"));
+            console::say(&format!("skipping {name}: {tool} is missing; {install}"));
             continue;
         }
         let label = format!("building a plugin in {}", language.name);
@@ -56,8 +56,8 @@ pub(super) async fn relay(
         ))?;
     }
     match written.is_empty() {
-        true => Err(Failure::other("there are no tools of any language")
-            .hint("`coracle doctor` shows how to install them")),
+        true => Err(Failure::other("no language toolchain is installed")
+            .hint("run `coracle doctor` for installation instructions")),
         false => Ok(()),
     }
 }
@@ -80,7 +80,7 @@ async fn build(folder: &Path, language: &'static Language) -> Result<PathBuf, Fa
     });
     built
         .await
-        .map_err(|_| Failure::other("building ended in a panic: this is a bug of Coracle"))?
+        .map_err(|_| Failure::other("the build panicked: this is a bug in Coracle"))?
 }
 
 /// Reads what every language has written.
@@ -94,7 +94,7 @@ async fn read_all(client: &Client, written: &[&str]) -> Result<(), Failure> {
         if answer != number.to_string().as_bytes() {
             let answer = String::from_utf8_lossy(&answer);
             return Err(Failure::other(format!(
-                "{name} is {answer}, not {number}: this is a bug of Coracle"
+                "key {name} has the value {answer} instead of {number}: this is a bug in Coracle"
             )));
         }
     }
@@ -103,7 +103,7 @@ async fn read_all(client: &Client, written: &[&str]) -> Result<(), Failure> {
 
 /// The hash of all outcomes, once every node has the same.
 async fn same_chain(cluster: &LocalCluster) -> Result<String, Failure> {
-    let same = cluster.wait_for("equal chain on all nodes", |views| {
+    let same = cluster.wait_for("all nodes to have the same outcome hash", |views| {
         let mut chains = views.iter().map(|view| {
             let fsms = &view.status.as_ref().ok()?.fsms;
             let fsm = fsms.iter().find(|fsm| fsm.name == FSM)?;

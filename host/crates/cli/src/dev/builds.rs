@@ -125,7 +125,7 @@ async fn retry_while_slow<T>(
         }
         if std::mem::take(&mut is_first) {
             console::say(&format!(
-                "the plugin is not ready yet, so the wait goes on ({})",
+                "the plugin is not ready yet; still waiting ({})",
                 failure.message()
             ));
         }

@@ -47,7 +47,8 @@ impl Server {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "{url:?}: want a server on this machine with its port, as in http://127.0.0.1:8000/charge"
+                "invalid URL {url:?}: expected a server on this machine with a port, such as \
+                 http://127.0.0.1:8000/charge"
             )
         };
         let rest = url.strip_prefix("http://").ok_or_else(wrong)?;
@@ -74,7 +75,7 @@ pub(super) struct Printer {
 
 impl Printer {
     pub(super) async fn start(json: bool) -> Result<Self, Failure> {
-        let failed = |error| Failure::other(format!("the built-in hook cannot listen: {error}"));
+        let failed = |error| Failure::other(format!("cannot start the built-in webhook server: {error}"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
             .map_err(failed)?;

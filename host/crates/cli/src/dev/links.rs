@@ -32,7 +32,7 @@ fn wanted<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<Wanted<T
     let (sender, link) = name.split_once(':').unwrap_or((FSM, name));
     if !is_link_name(link) {
         return Err(format!(
-            "{name:?}: want the name of a link first, such as savings, or savings:bank for one of the machine savings"
+            "invalid link name {name:?}: expected LINK or FSM:LINK, such as savings or savings:bank"
         ));
     }
     Ok(Wanted {
@@ -53,8 +53,8 @@ pub(super) fn remedy(fsm: &str, words: &str) -> Option<String> {
         _ => format!("{fsm}:{link}"),
     };
     is_link_name(link).then(|| format!(
-        "type `.link {name}` for another machine of this project, `.link {name} PATH` for another project or plugin, \
-         `.hook {name}` to have the requests printed, or `.hook {name} URL` for your own server"
+        "type `.link {name}` for another machine of this project, `.link {name} PATH` for another project or \
+         plugin, `.hook {name}` to print the requests, or `.hook {name} URL` for your own server"
     ))
 }
 

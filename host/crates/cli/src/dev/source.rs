@@ -56,7 +56,7 @@ impl Source {
         }
         let folder = self.path.clone();
         let built = tokio::task::spawn_blocking(move || build::build(&folder, build::For::Dev));
-        let panicked = |_| Failure::other("building ended in a panic: this is a bug of Coracle");
+        let panicked = |_| Failure::other("the build panicked: this is a bug in Coracle");
         self.file = built.await.map_err(panicked)??;
         Ok(())
     }

@@ -67,11 +67,11 @@ fn news(before: &OutgoingLink, now: &OutgoingLink) -> Vec<String> {
         .as_ref()
         .filter(|_| now.last_error != before.last_error)
     {
-        lines.push(format!("{error}; it is tried again"));
+        lines.push(format!("{error}; retrying"));
     }
     if now.dormant_answers > before.dormant_answers {
         lines.push(
-            "the method of an answer has not succeeded; the next build gets that answer again"
+            "the callback for an answer failed; the answer will be delivered again to the next build"
                 .into(),
         );
     }
@@ -89,7 +89,7 @@ mod tests {
         (first.last_reason, first.last_error) = (Some("closed".into()), Some("no response".into()));
         let told = [
             "answered 2 ok, 1 refused (closed)",
-            "no response; it is tried again",
+            "no response; retrying",
         ];
         assert_eq!(news(&OutgoingLink::default(), &first), told);
         let mut second = first.clone();

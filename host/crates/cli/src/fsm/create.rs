@@ -18,11 +18,11 @@ use crate::{Failure, console, progress, snapshot};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Returns when the fsm serves. A plugin that is a file is uploaded first. A snapshot may come from
-another cluster; without a PLUGIN this cluster must have the one that wrote it.
+Waits until the fsm is serving requests. If PLUGIN is a file, it is uploaded first. A snapshot may come from
+another cluster. If you omit PLUGIN, this cluster must already have the plugin that wrote the snapshot.
 
-The log of an fsm that is made from a snapshot begins above the snapshot's index, so that fencing
-tokens go on growing. If higher ones may have been handed out after the backup, say --index-above.
+The log of an fsm created from a snapshot starts above the snapshot's index, so that fencing tokens keep
+increasing. If higher fencing tokens may have been issued after the snapshot was taken, use --index-above.
 
 Examples:
   coracle fsm create kv kv.wasm
@@ -33,7 +33,7 @@ Examples:
 pub(crate) struct Create {
     /// The name of the new fsm: a-z, 0-9, '-', '_', beginning with a letter
     name: String,
-    /// The plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
+    /// The plugin: a file, or the name, digest or digest prefix of an uploaded plugin
     #[arg(value_name = "PLUGIN", required_unless_present_any = ["from_snapshot", "former_plugin"])]
     plugin: Option<PathBuf>,
     #[arg(
@@ -43,10 +43,10 @@ pub(crate) struct Create {
         conflicts_with = "plugin"
     )]
     former_plugin: Option<PathBuf>,
-    /// Begin with the data of a saved snapshot; plugin, config and limits are its own unless given
+    /// Start with the state of a saved snapshot; the plugin, config and limits default to the snapshot's
     #[arg(long, value_name = "FILE")]
     from_snapshot: Option<PathBuf>,
-    /// Begin the log above this index, if that is higher than the snapshot's; at most 2^52
+    /// Start the log above this index, if it is higher than the snapshot's index; at most 2^52
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=MAX_INDEX_ABOVE))]
     index_above: Option<u64>,
     #[command(flatten)]
@@ -85,7 +85,7 @@ impl Create {
                 low_index.iter().for_each(|warning| console::say(warning));
                 Ok(info)
             }
-            (None, None) => Err(Failure::usage("name a plugin")),
+            (None, None) => Err(Failure::usage("specify a plugin")),
         }
     }
 
@@ -118,8 +118,8 @@ impl Create {
         options.index_above = None;
         let info = progress::during(&label, client.create_fsm_with(name, spec, options)).await?;
         let low_index = Some(format!(
-            "warning: the log index of {name} does not begin above {index}, so fencing tokens may repeat: {why}\n\
-             If they must not, wait until all nodes are up and run this release. Then {}.",
+            "warning: the log index of {name} does not begin above {index}, so fencing tokens may repeat: \
+             {why}\nTo prevent that, wait until all nodes are up and run this release. Then {}.",
             snapshot::raise_index_advice(name, index)
         ));
         Ok(Created { info, low_index })
@@ -182,7 +182,7 @@ impl Create {
                     .create_and_restore(client, (file, &image), &spec)
                     .await?;
                 console::say(&format!(
-                    "warning: limits of the snapshot were above the cluster's ceilings, and were lowered: see \
+                    "warning: the snapshot's limits exceeded the cluster's maximums and were lowered: see \
                      `coracle fsm limits {name}`"
                 ));
                 info
@@ -233,7 +233,7 @@ impl Create {
             return client.get_fsm(name).await.map_err(|error| {
                 Failure::new(
                     Exit::TimedOut,
-                    format!("{name} is created and restored, but cannot be shown: {error}"),
+                    format!("{name} was created and restored, but its status cannot be fetched: {error}"),
                 )
             });
         }
@@ -281,16 +281,16 @@ async fn known_plugin(client: &Client, digest: DigestHex) -> Result<DigestHex, F
         return Ok(digest);
     }
     let text = format!(
-        "the snapshot is of plugin {digest}, which this cluster does not have: upload it with \
-         `coracle plugin add FILE`, or name another plugin"
+        "the snapshot was written by plugin {digest}, which this cluster does not have: upload it with \
+         `coracle plugin add FILE`, or specify another plugin"
     );
     Err(Failure::new(Exit::NotFound, text))
 }
 
 fn staying(failure: Failure, name: &str) -> Failure {
     failure.then(&format!(
-        "the fsm {name} stays, since it may have a state by now: see `coracle fsm show {name}`, and `coracle fsm remove \
-         {name}` if nobody has used it"
+        "fsm {name} was not removed, because it may already contain data: check `coracle fsm show {name}`, and \
+         run `coracle fsm remove {name}` if it is unused"
     ))
 }
 
@@ -316,9 +316,8 @@ async fn clean_up(
         return failure;
     }
     let text = format!(
-        "fsm {name} exists already and stays as it was: {}; name another, or put \
-         the snapshot in place of its state with `coracle snapshot restore {name} \
-         {}`",
+        "fsm {name} already exists and was not changed: {}; choose another name, or overwrite its state with \
+         `coracle snapshot restore {name} {}`",
         failure.message(),
         file.display()
     );

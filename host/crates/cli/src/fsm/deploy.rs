@@ -26,9 +26,9 @@ change: if --config differs from them, nothing changes and the exit code is 6.
 Example:
   coracle fsm deploy jobs queue.wasm --config retries=3 --limit memory_bytes=67108864")]
 pub(crate) struct Deploy {
-    /// The fsm
+    /// The name of the fsm
     name: String,
-    /// The plugin: a file, or the digest or name of a plugin that the cluster has
+    /// The plugin: a file, or the name or digest of an uploaded plugin
     plugin: PathBuf,
     #[command(flatten)]
     properties: Properties,
@@ -167,7 +167,7 @@ fn report_kept_limits(current: &FsmInfo, wanted: &BTreeMap<String, u64>) {
     let kept = list_limits(kept);
     if !kept.is_empty() {
         console::say(&format!(
-            "note: {} keeps limits that no --limit names: {kept}",
+            "note: {} keeps these limits, although they were not given with --limit: {kept}",
             current.name
         ));
     }

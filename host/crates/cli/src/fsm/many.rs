@@ -26,19 +26,20 @@ const SHOWN_FAILURES: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Returns when all serve, and prints their number. All get the same plugin, settings and limits. The
-names are checked before anything is sent; blank lines and repeated names are skipped.
+Waits until all fsms are serving requests, and prints their number. All fsms get the same plugin, settings and
+limits. The names are validated before any request is sent. Blank lines and duplicate names are skipped.
 
-Each fsm succeeds or fails alone, and one that exists as it is asked for counts as created. So after a
-failure, run the same command again. The exit code is 8 if the outcome for any fsm is unknown, and
-else that of the first failure. With -o json it lists each name as `created`, `failed` or `untried`.
+Each fsm succeeds or fails independently, and an existing fsm that matches the request counts as created.
+After a failure, you can therefore run the same command again. The exit code is 8 if the outcome for any fsm
+is unknown; otherwise the first failure determines it. With -o json, each name is listed as `created`,
+`failed` or `untried`.
 
 Example:
   coracle fsm create-many rooms.txt lobby.wasm --replicas 3")]
 pub(crate) struct CreateMany {
     /// A file with a name on each line, such as room-1 or shop/cart-1; - is stdin
     file: PathBuf,
-    /// The plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
+    /// The plugin: a file, or the name, digest or digest prefix of an uploaded plugin
     plugin: PathBuf,
     #[command(flatten)]
     properties: Properties,
@@ -81,12 +82,12 @@ async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
         }
         if names.len() > MAX_NAMES {
             return Err(Failure::usage(format!(
-                "there are more than {MAX_NAMES} names: split the file"
+                "the file exceeds the limit of {MAX_NAMES} names: split the file"
             )));
         }
     }
     if names.is_empty() {
-        return Err(Failure::usage("there is no name: put one on each line"));
+        return Err(Failure::usage("the file contains no names: put one name on each line"));
     }
     let mut names = Vec::from_iter(names);
     names.sort_by(|a, b| tenant_of(a).cmp(tenant_of(b)));
@@ -95,14 +96,14 @@ async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
 
 /// None if the line has nothing that can be seen.
 fn name_in(line: &[u8]) -> Result<Option<&str>, String> {
-    let name = text::value(line).map_err(|_| "it is not UTF-8: save it as UTF-8")?;
+    let name = text::value(line).map_err(|_| "the file is not UTF-8: save it as UTF-8")?;
     if name.is_empty() {
         return Ok(None);
     }
     check_fsm_name(name).map_err(|it| it.to_string())?;
     match name.split_once('/') {
         Some((DEFAULT_TENANT, bare)) => {
-            Err(format!("{name} is written without its tenant, as {bare}"))
+            Err(format!("omit the default tenant: write {name} as {bare}"))
         }
         _ => Ok(Some(name)),
     }
@@ -177,7 +178,7 @@ impl Tally {
         let text =
             format!("of {total} fsms, created: {created}, failed: {failed}, not tried: {untried}");
         Err(Failure::new(exit, text)
-            .hint("it is safe to run the same command again; -o json names each fsm"))
+            .hint("it is safe to run the same command again; -o json lists the result for each fsm"))
     }
 }
 

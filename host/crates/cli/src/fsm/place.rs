@@ -9,19 +9,19 @@ use crate::{Failure, Global, console, members, placement};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Returns when the fsm has moved. With --replicas the cluster chooses the nodes, and moves the replicas
-when its nodes change. Only the cluster's admin may use --node and --all.
+Waits until the fsm has moved. With --replicas, the cluster chooses the nodes and moves replicas when its
+membership changes. Only a cluster admin may use --node and --all.
 
 Examples:
   coracle fsm place kv --replicas 3
   coracle fsm place kv --node n1,n2,n4")]
 pub(crate) struct Place {
-    /// The fsm
+    /// The name of the fsm
     name: String,
-    /// Run it on so many nodes, which the cluster chooses
+    /// The number of replicas; the cluster chooses the nodes
     #[arg(long, value_name = "N", value_parser = placement::count, conflicts_with_all = ["nodes", "all"])]
     replicas: Option<u8>,
-    /// The nodes on which it is to run, separated by commas
+    /// The nodes to run the fsm on, separated by commas
     #[arg(
         long = "node",
         value_name = "NODE",
@@ -29,7 +29,7 @@ pub(crate) struct Place {
         required_unless_present_any = ["all", "replicas"]
     )]
     nodes: Vec<String>,
-    /// Run it on all nodes, also on those that join later
+    /// Run the fsm on all nodes, including nodes that join later
     #[arg(long, conflicts_with = "nodes")]
     all: bool,
 }

@@ -9,8 +9,9 @@ use crate::{Failure, Global, console, progress};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For an fsm that has lost its majority FOR GOOD while the cluster still has one. If its nodes can
-come back, start them instead. Begin their removal first; the recovery makes it final.
+Use this command only if an fsm has PERMANENTLY lost the majority of its replicas while the cluster
+still has a majority. If the lost nodes can be restarted, restart them instead. Otherwise, start
+removing them first; the recovery makes their removal final.
 
 The fsm continues from its most recent surviving replica. Commands that only the lost nodes had
 stored are gone. Log indexes jump ahead, so fencing tokens keep increasing, and the fsm's links are
@@ -21,9 +22,9 @@ Examples:
   coracle fsm recover kv
   coracle fsm recover kv --yes")]
 pub(crate) struct Recover {
-    /// The fsm
+    /// The name of the fsm
     name: String,
-    /// Do it; without --yes the command only shows what may be lost
+    /// Perform the recovery; without --yes, the command only shows what may be lost
     #[arg(long)]
     yes: bool,
 }
@@ -48,7 +49,7 @@ impl Recover {
                 "fsm {name} is recovered; `coracle health` shows what is left to do"
             ));
         } else {
-            console::say("nothing was changed; add --yes to do it");
+            console::say("nothing was changed; add --yes to perform the recovery");
         }
         Ok(())
     }

@@ -14,13 +14,12 @@ use crate::{
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Returns when the new plugin serves, and prints the log index from which on it does. All nodes change
-at that index.
+Waits until the new plugin is serving requests, and prints the log index at which all nodes switched to it.
 
-The upgrade is rehearsed on a copy first, while commands go on. If the new plugin cannot restore the
-data, or is the same build and does not give it back as it was, nothing changes and the exit code is
-9. --plan shows which rollbacks remain possible. A file that was built from the same source as the
-running plugin counts as the same build, so the previous version stays available for a rollback.
+The upgrade is first tested on a copy of the state, while commands continue. If the new plugin cannot restore
+the state, or if it is the same build and the state changes when restored and saved again, nothing changes and
+the exit code is 9. --plan shows which rollbacks remain possible. A file that was built from the same source
+as the running plugin counts as the same build, so the previous version stays available for a rollback.
 
 If tables change, the old plugin serves until all rows are converted and all indexes are built. The
 cluster continues that work if this command is interrupted. `coracle fsm show` reports the progress,
@@ -31,27 +30,27 @@ Examples:
   coracle upgrade kv kv-v2.wasm
   coracle upgrade jobs queue.wasm --probation 5% --probation-for 1h")]
 pub(crate) struct Upgrade {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
-    /// The new plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
+    /// The new plugin: a file, or the name, digest or digest prefix of an uploaded plugin
     #[arg(required_unless_present = "cancel")]
     plugin: Option<PathBuf>,
     /// Cancel the upgrade or code rollback that is converting tables
     #[arg(long, conflicts_with_all = ["plugin", "force", "plan", "probation"])]
     cancel: bool,
-    /// Do not rehearse it
+    /// Skip the dry run on a copy of the state
     #[arg(long)]
     force: bool,
     /// Only show what would change: methods, fields, use of limits, and the answers to the latest commands
     #[arg(long, conflicts_with_all = ["force", "probation"])]
     plan: bool,
-    /// Go back to the old code if more than this share of the calls trap or exceed a limit
+    /// Roll back automatically if more than this percentage of calls trap or exceed a limit during the probation period
     #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with = "force")]
     probation: Option<u8>,
-    /// How long the probation lasts [default: 10m]
+    /// The length of the probation period [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = times::lifetime, requires = "probation")]
     probation_for: Option<Duration>,
-    /// The fewest calls on which the probation decides [default: 20]
+    /// The minimum number of calls before the probation can trigger a rollback [default: 20]
     #[arg(long, value_name = "N", requires = "probation")]
     probation_calls: Option<u64>,
 }
@@ -60,7 +59,7 @@ fn percent(text: &str) -> Result<u8, String> {
     let share = text.strip_suffix('%').unwrap_or(text).parse().ok();
     share
         .filter(|it| *it < 100)
-        .ok_or_else(|| "want a whole number from 0% to 99%".into())
+        .ok_or_else(|| "expected a whole number from 0% to 99%".into())
 }
 
 impl Upgrade {
@@ -99,7 +98,8 @@ impl Upgrade {
         let upgraded = with_warnings(&client, &self.fsm, running, upgrade).await?;
         if self.probation.is_some() && running != Some(plugin) {
             console::say(&format!(
-                "it is on probation: `coracle fsm history {}` says how that ends",
+                "the upgrade is on probation and may be rolled back automatically: see `coracle fsm history {}` \
+                 for the result",
                 self.fsm
             ));
         }
@@ -151,8 +151,9 @@ pub(super) async fn with_warnings(
     {
         for name in methods::stranded(&old, &new) {
             console::say(&format!(
-                "warning: the timer method `{name}` is gone or takes other arguments. Timers that were set for it \
-                 may be dormant until an upgrade takes their arguments again; see `coracle status`"
+                "warning: the timer method `{name}` was removed or takes different arguments. Its existing \
+                 timers may fail and stay dormant until you upgrade to a plugin that accepts their arguments; \
+                 see `coracle status`"
             ));
         }
     }
@@ -202,8 +203,8 @@ pub(super) async fn upgrade_with(
     if let Some(why) = &upgraded.done.unsaved {
         let why = console::printable_lines(why, "  ");
         console::say(&format!(
-            "warning: the old plugin could not save its state: {why}\n\
-             The new one has repeated all commands since the last snapshot. Where it treats them otherwise, the state is another one."
+            "warning: the old plugin could not save its state: {why}\nThe new plugin replayed all commands \
+             since the last snapshot. If it handles them differently, the state has changed."
         ));
     }
     let verification = upgraded.verification.as_ref();

@@ -98,8 +98,8 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["put", "set", "exec", "invoke", "send"],
-        "`coracle call FSM METHOD` and `coracle apply FSM COMMAND` change the data of an fsm, and \
-         `coracle config set KEY VALUE` a setting",
+        "use `coracle call FSM METHOD` or `coracle apply FSM COMMAND` to change an fsm's data, or \
+         `coracle config set KEY VALUE` to change a setting",
     ),
     (
         &[
@@ -112,20 +112,21 @@ pub(super) const HINTS: Table = &[
             "fsm start",
         ],
         "`coracle fsm create NAME PLUGIN` runs a plugin, `coracle upgrade FSM PLUGIN` replaces it, and \
-         `coracle start FOLDER` runs a node",
+         `coracle start DIR` runs a node",
     ),
     (
         &["remove"],
-        "say what to remove: `coracle fsm remove FSM`, `coracle members remove NODE`, `coracle tenant remove NAME` or \
+        "specify what to remove: `coracle fsm remove FSM`, `coracle members remove NODE`, `coracle tenant remove NAME` or \
          `coracle token revoke ID`",
     ),
     (
         &["plugin remove", "plugin prune"],
-        "a cluster removes unused plugins by itself when they take too much room: see docs/reference/limits.md",
+        "the cluster removes unused plugins automatically when they use too much disk space: see \
+         docs/reference/limits.md",
     ),
     (
         &["snapshot remove", "snapshot prune"],
-        "nodes remove old snapshots by themselves; a saved one is a file like any other",
+        "nodes remove old snapshots automatically; delete a saved snapshot like any other file",
     ),
     (
         &["backup create", "backup take", "backup save", "backup run"],
@@ -137,7 +138,7 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["fsm restore"],
-        "`coracle restore LOCATION` brings a backup back, and `coracle snapshot restore FSM FILE` a saved snapshot",
+        "use `coracle restore LOCATION` for a backup, or `coracle snapshot restore FSM FILE` for a saved snapshot",
     ),
     (
         &[
@@ -149,18 +150,19 @@ pub(super) const HINTS: Table = &[
             "fsm stop",
             "fsm restart",
         ],
-        "a node stops on SIGTERM, and `coracle start FOLDER` runs it again; an fsm runs until `coracle fsm remove FSM` \
+        "a node stops on SIGTERM, and `coracle start DIR` runs it again; an fsm runs until `coracle fsm remove FSM` \
          deletes it with its data",
     ),
     (
         &["join", "node join", "members join"],
-        "`coracle ticket create` makes a ticket, and `coracle start FOLDER --join TICKET` joins with it",
+        "create a join ticket with `coracle ticket create`, then run `coracle start DIR --join TICKET`",
     ),
     (
         &[
             "login", "logout", "whoami", "auth", "acl", "user", "users", "role",
         ],
-        "a token says who you are: see `coracle token --help`, and `coracle context --help` for how to keep one",
+        "clients authenticate with access tokens: see `coracle token --help`, and `coracle context --help` for \
+         saving a token",
     ),
     (
         &[
@@ -174,7 +176,7 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["balance", "rebalance", "placement rebalance"],
-        "fsms with a number of replicas are balanced by themselves: see `coracle placement show`; \
+        "fsms with a replica count are balanced automatically: see `coracle placement show`; \
          `coracle leader spread` balances the leaders",
     ),
     (
@@ -187,11 +189,11 @@ pub(super) const HINTS: Table = &[
 pub(super) const WITHOUT_ARGUMENTS: Table = &[
     (
         &["node drain", "node undrain", "node ready"],
-        "it acts on the node that is asked: give its address with --endpoint, see `coracle node list`",
+        "this command acts on the contacted node: pass its address with --endpoint (see `coracle node list`)",
     ),
     (
         &["status", "health", "fsm list"],
-        "it takes no name and shows everything; `coracle fsm show FSM` shows one fsm",
+        "this command takes no name; use `coracle fsm show FSM` to show one fsm",
     ),
     (
         &["node list", "members list"],

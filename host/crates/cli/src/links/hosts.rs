@@ -10,20 +10,20 @@ use crate::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints the list, which is empty at first. Only the cluster's admin may change it. A name must lead to
-a global address; one that is private or local must be listed as IP:PORT. Messages to a host that you
-remove wait in their queue. Fsms that name no tenant belong to `default`.
+Prints the list of allowed hosts, which is initially empty. Only a cluster admin may change the list. A host
+name must resolve to a public address; list private and local addresses as IP:PORT. If you remove a host, its
+messages stay queued. Fsms without a tenant prefix belong to the tenant `default`.
 
 Examples:
   coracle tenant hooks default --allow pay.example
   coracle tenant hooks shop --allow 10.0.0.8:8080 --remove pay.example")]
 pub(crate) struct Hosts {
-    /// The tenant
+    /// The name of the tenant
     name: String,
-    /// Add these to the list: HOST or HOST:PORT
+    /// The hosts to allow, as HOST or HOST:PORT
     #[arg(long, value_name = "HOST", num_args = 1.., value_delimiter = ',')]
     allow: Vec<HookHost>,
-    /// Take these off the list
+    /// The hosts to remove from the list
     #[arg(long, value_name = "HOST", num_args = 1.., value_delimiter = ',')]
     remove: Vec<HookHost>,
 }
@@ -40,7 +40,7 @@ impl Hosts {
             return console::json(&list);
         }
         if list.hosts.is_empty() {
-            console::say(&format!("no host is listed for the hooks of {name}"));
+            console::say(&format!("no webhook hosts are allowed for tenant {name}"));
         }
         list.hosts
             .iter()
@@ -51,7 +51,7 @@ impl Hosts {
         let removed = Vec::from_iter(self.remove.iter().map(HookHost::to_string));
         // After a typing error, the admin would believe that the host is off the list.
         if let Some(host) = removed.iter().find(|it| !hosts.contains(it)) {
-            let text = format!("{host} is not on the list, which stays as it was");
+            let text = format!("{host} is not on the list of allowed hosts; nothing was changed");
             let hint = format!("see `coracle tenant hooks {}`", self.name);
             return Err(Failure::new(Exit::NotFound, text).hint(&hint));
         }

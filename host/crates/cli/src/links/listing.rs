@@ -98,7 +98,8 @@ fn notes(links: &FsmLinks) -> Vec<String> {
     let held = held.filter_map(|link| {
         let (sender, name) = (link.from.as_ref()?, &link.name);
         Some(format!(
-            "warning: link {name} of {sender} is held by {fsm}; {}; in a copy, `coracle fsm unlink {fsm} {name} --from {sender}` ends it",
+            "warning: link {name} of {sender} is held by {fsm}; {}; if {fsm} is a copy, remove the link with \
+             `coracle fsm unlink {fsm} {name} --from {sender}`",
             relinking(sender, name)
         ))
     });
@@ -109,14 +110,14 @@ fn notes(links: &FsmLinks) -> Vec<String> {
 fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
     let (name, dormant) = (&link.name, link.dormant_answers);
     let why = match link.hold_reason.as_deref() {
-        Some("restored") => ", since its sender may have gone back in time",
-        Some("rejected") => ", since its receiver may have seen other messages",
+        Some("restored") => ", since its sender may have reverted to an earlier state",
+        Some("rejected") => ", since its receiver may have received different messages",
         _ => "",
     };
     // In a copy, linking by the name alone would lead to the original's receiver.
     let remedy = match link.to.is_none() && link.origin.is_none() {
         true => format!(
-            "name its receiver with --to or --url of `coracle fsm link {fsm} {name}`, or unlink it"
+            "run `coracle fsm link {fsm} {name}` with --to or --url to specify the receiver, or remove the link"
         ),
         false => relinking(fsm, name),
     };
@@ -142,7 +143,7 @@ fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
 }
 
 fn relinking(fsm: &str, link: &str) -> String {
-    format!("`coracle fsm link {fsm} {link}` lets it go on, or says what may be lost or doubled")
+    format!("`coracle fsm link {fsm} {link}` resumes the link, or reports which messages may be lost or duplicated")
 }
 
 #[cfg(test)]

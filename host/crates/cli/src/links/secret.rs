@@ -29,7 +29,7 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
     found.map_err(|error| {
         let place = if name == "-" { "stdin" } else { &*name };
         Failure::usage(format!("the secret in {place} cannot be used: {error}"))
-            .hint("`echo whsec_$(openssl rand -base64 32)` makes one")
+            .hint("generate a secret with `echo whsec_$(openssl rand -base64 32)`")
     })
 }
 
@@ -40,7 +40,7 @@ fn parse(mut source: impl Read) -> io::Result<String> {
         bytes += lines.read(&mut source)?;
         if bytes > MAX_SECRET_FILE_BYTES {
             return Err(io::Error::other(format!(
-                "it has more than {MAX_SECRET_FILE_BYTES} bytes"
+                "it exceeds the limit of {MAX_SECRET_FILE_BYTES} bytes"
             )));
         }
     }

@@ -35,13 +35,13 @@ fn choose(plugins: &[PluginInfo], word: &str) -> Result<DigestHex, Failure> {
         [one] => Ok(one.digest),
         [] => {
             let text =
-                format!("{word} is no file, and no plugin of the cluster has this name or digest");
+                format!("{word} is not a file, and no plugin of the cluster has this name or digest");
             Err(Failure::new(Exit::Other, text).hint("see `coracle plugin list`"))
         }
         _ => {
             let digests: Vec<_> = found.iter().map(|it| it.digest.to_string()).collect();
-            let text = format!("{word} may be any of these plugins: {}", digests.join(", "));
-            Err(Failure::usage(text).hint("give the digest of one"))
+            let text = format!("{word} is ambiguous; it matches these plugins: {}", digests.join(", "));
+            Err(Failure::usage(text).hint("specify the plugin by its digest"))
         }
     }
 }

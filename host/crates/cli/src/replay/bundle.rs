@@ -36,7 +36,7 @@ pub(super) async fn run(global: &Global, folder: &Path) -> Result<(), Failure> {
     let path = folder.join(REPORT);
     if !path.is_file() {
         return Err(Failure::usage(format!(
-            "{} is no bundle, so name the new build with --plugin FILE",
+            "{} is not a diagnostic bundle: specify the new build with --plugin FILE",
             folder.display()
         )));
     }
@@ -55,7 +55,7 @@ pub(super) async fn run(global: &Global, folder: &Path) -> Result<(), Failure> {
     match found.differs_at {
         None => Ok(()),
         Some(_) => Err(Failure::other(format!(
-            "n{} has other outcomes than this machine",
+            "the outcomes on n{} differ from those on this machine",
             found.node
         ))),
     }

@@ -49,7 +49,7 @@ pub(in super::super) fn stage(
     plugin: &[u8],
 ) -> Result<Arc<SolePlugin>, Failure> {
     let staged = SolePlugin::stage(Arc::clone(engine), plugin.to_vec());
-    let staged = staged.map_err(|e| failed(format!("the plugin: {e}")))?;
+    let staged = staged.map_err(|e| failed(format!("cannot load the plugin: {e}")))?;
     Ok(Arc::new(staged))
 }
 
@@ -65,7 +65,7 @@ pub(in super::super) async fn with_stack<T: Send + 'static>(
     });
     started.map_err(failed)?;
     let done = receiver.await;
-    done.unwrap_or_else(|_| Err(Failure::other("the replay ended before its end")))
+    done.unwrap_or_else(|_| Err(Failure::other("the replay thread stopped unexpectedly")))
 }
 
 impl Side {

@@ -28,7 +28,8 @@ pub(crate) async fn create(
         // If it has another cause, the ordinary creation is refused too.
         Err(ClientError::Problem(it)) if matches!(it.code, Code::Conflict | Code::BadRequest) => {
             Ok(Err(format!(
-                "warning: {name} serves an empty state until it is restored, and a command meanwhile makes the restore fail: {}",
+                "warning: {name} serves an empty state until it is restored, and any command before then makes \
+                 the restore fail: {}",
                 it.detail
             )))
         }

@@ -88,7 +88,8 @@ impl CutRestorer<'_> {
             match staged.await {
                 Err(failure) if failure.has_code(Code::DiskFull) => {
                     console::say(
-                        "warning: the node has no room for all states at once: keep the backup from being pruned",
+                        "warning: the node lacks the disk space for all states at once: do not prune the backup \
+                         until the restore has finished",
                     );
                     break;
                 }
@@ -178,8 +179,8 @@ impl CutRestorer<'_> {
         let (name, saved_at) = (job.fsm, job.saved.header.last.index);
         if let Some(index) = job.index.filter(|index| *index <= saved_at) {
             console::say(&format!(
-                "warning: the log of {name} is at {index} and was at {saved_at}, so fencing tokens may repeat; if \
-                 they must not, {}",
+                "warning: the log index of {name} is {index}, but was {saved_at} in the backup, so fencing \
+                 tokens may repeat; to prevent that, {}",
                 crate::snapshot::raise_index_advice(name, saved_at)
             ));
         }
@@ -231,7 +232,7 @@ async fn warn_of_replicas(client: &Client, target: &FsmToRestore) {
             .is_ok_and(|placed| placed.replicas.is_none())
     {
         console::say(&format!(
-            "warning: {name} does not get its number of replicas, {count}; see `coracle fsm place`"
+            "warning: cannot set the number of replicas of {name} to {count}; see `coracle fsm place`"
         ));
     }
 }

@@ -24,10 +24,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_POLL_DELAY: Duration = Duration::from_millis(25);
 
 pub(crate) const ADVICE: &str = "\
-An fsm that has gone back has lost what it received since, and may send again what has arrived already.
-`coracle fsm link` lets a link go on if nothing is lost or doubled, and otherwise says what would be.
-Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which answers it `unknown`.
-Where `coracle fsm links` shows no receiver, as for a copy, name it with `--to`.";
+An fsm that reverted to an earlier state has lost the messages that it received since, and may send duplicates.
+`coracle fsm link` resumes a link if no message would be lost or duplicated, and otherwise explains the risk.
+Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which discards it as `unknown`.
+If `coracle fsm links` shows no receiver, as for a copied fsm, specify the receiver with `--to`.";
 
 /// The links that wait to be made again, in the cuts that are restored whole. `fsms`: those that are in the cluster.
 ///
@@ -120,7 +120,7 @@ pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Fai
         )
         .await;
     linked.map_err(|it| Failure::from(it).at(&link.to_string()))?;
-    console::say(&format!("{link} goes on"));
+    console::say(&format!("{link} has resumed"));
     Ok(())
 }
 
@@ -146,7 +146,7 @@ pub(super) async fn wait_until_open(
             }
             tokio::time::sleep(OPEN_POLL_DELAY).await;
         }
-        console::say(&format!("link {name} from {from} to {to} goes on"));
+        console::say(&format!("link {name} from {from} to {to} has resumed"));
     }
     Ok(())
 }
@@ -234,7 +234,7 @@ fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route:
         ),
         (false, false) => (
             " --to FSM",
-            "; `--queue-bytes` is not restored, so give it again if it had that",
+            "; `--queue-bytes` is not restored, so pass it again if the link used it",
         ),
     };
     format!(
@@ -244,7 +244,8 @@ fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route:
 
 fn held_end(from: &str, link: &str, to: &str) -> String {
     format!(
-        "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`; in a copy, use `coracle fsm unlink {to} {link} --from {from}`"
+        "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`; if {to} is a \
+         copy, use `coracle fsm unlink {to} {link} --from {from}`"
     )
 }
 

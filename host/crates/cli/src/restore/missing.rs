@@ -30,7 +30,7 @@ pub(super) async fn without_state(
 /// The failure for these fsms, which the backup `id` lacks.
 pub(super) async fn failure(choice: &Choice, id: &str, names: &[String]) -> Failure {
     let words = format!(
-        "not restored, because backup {} lacks their state: {}",
+        "these fsms were not restored, because backup {} lacks their state: {}",
         printable(id),
         names.join(", ")
     );
@@ -73,7 +73,7 @@ fn hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
     };
     match newest {
         Ok(Some(backup)) => format!(
-            "the newest copy of {name} is restored with `--id {} --fsm {name}`",
+            "restore the newest copy of {name} with `--id {} --fsm {name}`",
             backup.listing.id
         ),
         Ok(None) => format!("no readable backup in this location has {name}"),

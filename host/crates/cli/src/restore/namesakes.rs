@@ -43,7 +43,7 @@ pub(super) async fn exclude(
         _ => format!("--tenant {first}"),
     };
     let hint = format!(
-        "if the present tenant may have that data, repeat the restore with `--id {} {flags}`",
+        "if the current tenant is allowed to receive that data, repeat the restore with `--id {} {flags}`",
         printable(&saved.id)
     );
     // Not a conflict, because scripts take that exit code to mean that all fsms exist.

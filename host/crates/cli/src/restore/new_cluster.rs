@@ -33,10 +33,10 @@ const PARTIAL: &str = "coracle-partial";
 #[group(id = "new", conflicts_with_all = ["running", "tenant", "fsm"])]
 #[command(next_help_heading = "A new cluster")]
 pub(super) struct Options {
-    /// Write the folders of a new cluster here, as `coracle init` does; must not exist
+    /// Create the directories of a new cluster here, as `coracle init` does; must not exist
     #[arg(long, value_name = "DIR")]
     pub(super) new_cluster: Option<PathBuf>,
-    /// The names or addresses of the machines, one for each node, with commas [default: this one]
+    /// The host name or address of each node, separated by commas [default: this machine]
     #[arg(
         long,
         value_name = "HOST[:PORT]",
@@ -45,10 +45,10 @@ pub(super) struct Options {
         conflicts_with = "nodes"
     )]
     hosts: Vec<String>,
-    /// Number of nodes on this machine, 1 to 9 [default: as many as there were]
+    /// Number of nodes on this machine, 1 to 9 [default: as many as the original cluster had]
     #[arg(long, value_name = "N", requires = "new_cluster")]
     nodes: Option<u64>,
-    /// The first port; each node takes two
+    /// The first port; each node uses two ports
     #[arg(
         long,
         value_name = "PORT",
@@ -56,7 +56,8 @@ pub(super) struct Options {
         requires = "new_cluster"
     )]
     base_port: u16,
-    /// The old cluster's ca.key, so that clients keep their ca.crt; that is beside it, or given with --ca
+    /// The old cluster's ca.key, so that clients can keep their ca.crt; put ca.crt next to the key, or pass it with
+    /// --ca
     #[arg(long, value_name = "FILE", requires = "new_cluster")]
     ca_key: Option<PathBuf>,
 }
@@ -99,7 +100,8 @@ impl Options {
         let (mut rows, tokens): (Vec<_>, Vec<_>) = tokens.unzip();
         if !global.json() && !rows.is_empty() {
             console::say(
-                "these tokens are good again; end any that was revoked since with `coracle token revoke ID`:",
+                "these tokens are valid again; if any was revoked after the backup, revoke it with \
+                 `coracle token revoke ID`:",
             );
             rows.insert(
                 0,
@@ -140,18 +142,18 @@ impl Options {
                 .unwrap_or_else(|| key.with_file_name("ca.crt")),
         )?;
         let authority = newest_authority(&certificates, &read(key)?).ok_or_else(|| {
-            Failure::usage(format!("{} is not the key of that ca.crt", key.display()))
-                .hint("name its certificate with --ca")
+            Failure::usage(format!("the key {} does not match the CA certificate", key.display()))
+                .hint("specify the matching certificate with --ca")
         })?;
         let (its, wanted) = (authority.cluster().as_str(), &saved.inventory.cluster);
         if its != wanted {
             return Err(Failure::usage(format!(
-                "{} is of cluster {its}, and the backup of {wanted:?}",
+                "{} is the key of cluster {its}, but the backup is from cluster {wanted:?}",
                 key.display()
             )));
         }
         let last = u32::try_from(saved.inventory.last_node)
-            .map_err(|_| saved.unusable("its ids of nodes are too high"))?;
+            .map_err(|_| saved.unusable("its node ids are too high"))?;
         Ok((
             authority,
             (u64::from(last) + ID_STEP / 2).next_multiple_of(ID_STEP) + 1,
@@ -162,19 +164,20 @@ impl Options {
         for (name, fsm) in directory.fsms.iter() {
             if fsm.placement == Placement::All && saved.placed(name).is_some() {
                 console::say(&format!(
-                    "note: {name} ran on chosen nodes, and runs on all now: see `coracle fsm place`"
+                    "note: {name} was placed on specific nodes, and now runs on all nodes: see `coracle fsm place`"
                 ));
             }
         }
         if let Some(key) = &self.ca_key {
             // No backup says which authority its cluster had.
             console::say(&format!(
-                "note: whoever has {} is trusted; if that key was replaced or may have leaked, run `coracle authority replace`",
+                "note: the new cluster trusts anyone who has {}; if that key was replaced or may have leaked, \
+                 run `coracle authority replace`",
                 key.display()
             ));
         } else {
             console::say(&format!(
-                "clients need the new {}; --ca-key would have kept theirs",
+                "clients need the new {}; to keep their existing CA certificate, restore with --ca-key instead",
                 dir.join("ca.crt").display()
             ));
         }
@@ -200,7 +203,7 @@ impl Draft {
         match fs::remove_dir(dir) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 let words = format!(
-                    "{} is in the way ({error}): choose a new folder",
+                    "cannot use the existing path {} ({error}): choose a new directory",
                     dir.display()
                 );
                 return Err(Failure::other(words));
@@ -209,13 +212,13 @@ impl Draft {
         }
         let name = dir
             .file_name()
-            .ok_or_else(|| Failure::usage("name a new folder"))?;
+            .ok_or_else(|| Failure::usage("specify a new directory"))?;
         let path = dir.with_file_name(name).with_added_extension(PARTIAL);
         let lock = create_private_folder(&path).and_then(|()| File::open(&path));
         let lock = lock.map_err(failed(&path))?;
         if matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return Err(Failure::other(format!(
-                "another restore writes {}",
+                "another restore is writing to {}",
                 dir.display()
             )));
         }

@@ -69,8 +69,8 @@ impl Job<'_> {
             // An fsm without a state cannot be upgraded.
             true if self.result == Step::Filled && error.code() == Some(Code::RestoreFailed) => {
                 Failure::from(error).then(&format!(
-                    "{name} runs another plugin than the backup's: `--fsm {} --as NEW` restores \
-                     with that plugin",
+                    "{name} runs a different plugin from the backup: use `--fsm {} --as NEW` to restore with \
+                     the backup's plugin",
                     self.saved_as
                 ))
             }
@@ -137,7 +137,7 @@ impl<'a> Planner<'a> {
         }
         if is_unseen(self.global, found).await? {
             console::say(&format!(
-                "warning: {fsm} is kept even if it is unused: only a node with a replica can tell, and no endpoint \
+                "warning: {fsm} is kept even if it is unused: checking that requires a replica, and no endpoint \
                  has one"
             ));
             return Ok(Step::Kept);
@@ -162,7 +162,7 @@ impl<'a> Planner<'a> {
 fn unanswered(fsm: &str, outage: &Failure) -> Failure {
     let words = format!("{fsm} exists, and may have no state: {}", outage.message());
     Failure::new(Exit::Unavailable, words)
-        .hint("run the restore again when it answers; see `coracle health`")
+        .hint("run the restore again when the fsm is available; see `coracle health`")
 }
 
 /// The failure of an fsm that runs another plugin than the `saved` one.
@@ -171,8 +171,8 @@ fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
     let failure = Failure::from(error);
     match failure.has_code(Code::RestoreFailed) {
         true => failure.then(&format!(
-            "{fsm} runs another plugin than the backup's: drop nothing to make the state fit, but run `coracle upgrade \
-             {fsm} {saved}`, and then the restore again"
+            "{fsm} runs a different plugin from the backup: do not drop data to make the state fit; run \
+             `coracle upgrade {fsm} {saved}`, and then repeat the restore"
         )),
         false => failure,
     }

@@ -28,13 +28,13 @@ const MAX_DESCRIBED: usize = 8;
 #[group(id = "running")]
 #[command(next_help_heading = "Into a running cluster")]
 pub(super) struct Options {
-    /// Give the fsm of --fsm this name
+    /// Restore the fsm selected by --fsm under this name
     #[arg(long = "as", value_name = "NAME", requires = "fsm")]
     pub(super) name: Option<String>,
-    /// Replace the state of all chosen fsms that exist, which is lost then; they keep plugin, config and limits
+    /// Overwrite the state of selected fsms that already exist; they keep their plugin, config and limits
     #[arg(long)]
     pub(super) replace: bool,
-    /// Only fsms and plugins, and only for that --tenant or --fsm: for a backup that you do not trust
+    /// Restore only the fsms and plugins of the given --tenant or --fsm; use this for an untrusted backup
     #[arg(long, requires = "Part")]
     data_only: bool,
 }
@@ -74,7 +74,7 @@ impl Options {
         for (digest, tenant) in around.unused_plugins() {
             if let Err(failure) = around.plugin(digest, tenant).await {
                 console::say(&format!(
-                    "warning: the unused plugin {digest} is not back: {}",
+                    "warning: cannot restore the unused plugin {digest}: {}",
                     failure.message()
                 ));
             }
@@ -151,14 +151,14 @@ impl Options {
 fn nothing_to_restore(saved: &Saved, jobs: &[Job<'_>]) -> Failure {
     let words = match &saved.scope {
         Scope::Fsm(_) => "the fsm exists, so nothing was restored",
-        _ => "all its fsms exist, so nothing was restored",
+        _ => "all fsms of the backup exist, so nothing was restored",
     };
     let (one, name) = match jobs {
         [job] => (job.choice(), job.saved_as),
         _ => ("--fsm NAME".to_owned(), "NAME"),
     };
     let hint = format!(
-        "`--fsm {name} --as NEW` restores a copy; `{one} --replace` discards that fsm's state for the backup's"
+        "`--fsm {name} --as NEW` restores a copy; `{one} --replace` overwrites that fsm's state with the backup"
     );
     Failure::new(Exit::Conflict, words).hint(&hint)
 }
@@ -175,7 +175,7 @@ fn conclude(global: &Global, saved: &Saved, mut failures: Vec<Failure>) -> Resul
 /// Says how to repeat the restore from the same backup, since the schedule may take a newer one meanwhile.
 fn naming_backup(failure: Failure, id: &str) -> Failure {
     failure.then(&format!(
-        "repeat it only with `--id {}`, since a newer backup would have what this restore has left",
+        "retry only with `--id {}`, because a newer backup would contain the partial result of this restore",
         printable(id)
     ))
 }
@@ -262,7 +262,7 @@ mod tests {
     fn a_failed_restore_keeps_its_hint_and_names_the_backup_to_repeat_it_from() {
         let failure = Failure::other("no leader").hint("see to it");
         let shown = naming_backup(failure, "2026-1a2b").json().to_string();
-        let hint = "see to it; repeat it only with `--id 2026-1a2b`";
+        let hint = "see to it; retry only with `--id 2026-1a2b`";
         assert!(shown.contains(hint), "{shown}");
     }
 }

@@ -59,8 +59,8 @@ fn after_restoring(failure: Failure, restored: &[&str]) -> Failure {
         return failure;
     }
     failure.then(&format!(
-        "the linked fsms now disagree, since only a part of them is restored ({}): their links stay held until you \
-         have fixed the cause and repeated this restore",
+        "the linked fsms now disagree, because only some of them were restored ({}): their links stay held \
+         until you have fixed the cause and repeated this restore",
         restored.join(", ")
     ))
 }
@@ -109,7 +109,7 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
         && let Err(error) = client.set_replicas(name, count).await
     {
         console::say(&format!(
-            "warning: {name} does not get its number of replicas, {count}: {error}; see `coracle fsm place`"
+            "warning: cannot set the number of replicas of {name} to {count}: {error}; see `coracle fsm place`"
         ));
     }
     Ok(())
@@ -123,9 +123,10 @@ async fn give_up(job: &Job<'_>, client: &Client, error: ClientError) -> Result<F
     }
     let awaits = is_awaiting(&client.exact().get_fsm(name).await?);
     Ok(failure.hint(&match awaits {
-            true => format!("it still has no state; `coracle fsm remove {name}` frees its name"),
+            true => format!("the fsm still has no state; `coracle fsm remove {name}` frees its name"),
             false => format!(
-                "it stays and serves, since a client may have come between: `{} --replace` gives its commands up",
+                "the fsm keeps running, because a client may already have written to it: `{} --replace` \
+                 discards those commands",
                 job.choice()
             ),
         }))

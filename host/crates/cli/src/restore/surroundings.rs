@@ -42,7 +42,7 @@ impl<'a> Surroundings<'a> {
             Ok(_) => true,
             Err(error) if error.code() == Some(Code::Forbidden) => false,
             Err(error) if error.code() == Some(Code::NotFound) => {
-                return Err(Failure::other("the node's release knows no backups")
+                return Err(Failure::other("the node's release does not support backups")
                     .hint("upgrade the nodes first"));
             }
             Err(error) => return Err(error.into()),
@@ -102,7 +102,7 @@ impl<'a> Surroundings<'a> {
             if today.is_none_or(|it| it.quotas.is_empty() && !tenant.quotas.is_empty()) {
                 let quotas = tenant.quotas.clone();
                 self.client.set_tenant(name, &SetTenant { quotas }).await?;
-                console::say(&format!("tenant {name} is back, with its quotas"));
+                console::say(&format!("restored tenant {name} with its quotas"));
             }
             if today.is_none_or(|it| it.signers.is_empty()) && !tenant.signers.is_empty() {
                 let signers = Vec::from_iter(tenant.signers.iter().map(Hash::to_string));
@@ -127,7 +127,8 @@ impl<'a> Surroundings<'a> {
                     return Err(error.into());
                 }
                 console::say(&format!(
-                    "warning: tenant {name} gets no id, so later restores may need `--tenant {name}`: {error}"
+                    "warning: cannot restore the id of tenant {name}, so later restores may need \
+                     `--tenant {name}`: {error}"
                 ));
                 Ok(())
             }
@@ -145,7 +146,7 @@ impl<'a> Surroundings<'a> {
             // Beside a node that is down or of an earlier release, the states are still worth having.
             Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
                 console::say(&format!(
-                    "warning: the rules for replicas are not back: {error}; see `coracle placement set`"
+                    "warning: cannot restore the placement rules: {error}; see `coracle placement set`"
                 ));
                 Ok(())
             }
@@ -164,7 +165,7 @@ impl<'a> Surroundings<'a> {
         let differs = (rule, seconds) != (today.rule, today.replace_after_seconds);
         if differs && self.saved.scope == Scope::Cluster {
             client.set_placement(rule, seconds).await?;
-            console::say("the cluster's rules for replicas are back");
+            console::say("restored the cluster's placement rules");
         }
         let there = client.list_tenants().await?.tenants;
         for (name, rule) in &saved.tenants {
@@ -172,7 +173,7 @@ impl<'a> Surroundings<'a> {
             let is_wanted = scope.tenant().is_none_or(|it| it == name);
             if is_wanted && !is_used && !today.tenants.contains_key(name) {
                 client.set_tenant_placement(name, rule_of(*rule)).await?;
-                console::say(&format!("tenant {name} has its rule for replicas back"));
+                console::say(&format!("restored the placement rule of tenant {name}"));
             }
         }
         Ok(())
@@ -231,7 +232,7 @@ impl<'a> Surroundings<'a> {
                 .restore_signer(DigestHex(digest.0), signer.0)
                 .await?;
             console::say(&format!(
-                "plugin {digest} counts as signed by {signer}, on the word of the backup"
+                "plugin {digest} is accepted as signed by {signer}, because the backup records that signer"
             ));
         }
         self.uploaded.insert((digest, owner));
@@ -260,8 +261,8 @@ impl<'a> Surroundings<'a> {
         }
         if self.saved.placed(saved_as).is_some() {
             console::say(&format!(
-                "note: {fsm} ran on chosen nodes, and runs on all now, or on the default number: see `coracle fsm \
-                 place`"
+                "note: {fsm} was placed on specific nodes, and now runs on all nodes or with the default number \
+                 of replicas: see `coracle fsm place`"
             ));
         }
         Ok(false)
@@ -305,7 +306,7 @@ impl<'a> Surroundings<'a> {
                     set.insert(key.clone(), value.clone());
                     format!("setting {key} to {value}")
                 }
-                _ => format!("note: {key} was {value}, and stays as these nodes have it"),
+                _ => format!("note: {key} was {value} in the backup; the nodes keep their current value"),
             };
             console::say(&printable(&words));
         }
@@ -315,7 +316,7 @@ impl<'a> Surroundings<'a> {
                 .into_iter()
                 .filter_map(|it| Some((it.node, it.error?)))
             {
-                console::say(&format!("warning: n{node} keeps its settings: {error}"));
+                console::say(&format!("warning: cannot change the settings of n{node}: {error}"));
             }
         }
         Ok(())

@@ -48,10 +48,10 @@ pub(super) async fn check_limits(saved: &Arc<Saved>, job: &Job<'_>) -> Result<()
         Ok(Some(reason)) => {
             let words = format!("the state does not load under the fsm's current limits: {reason}");
             return Err(Failure::new(Exit::Refused, words)
-                .hint(&format!("raise them with `coracle fsm limits {name}`")));
+                .hint(&format!("raise the limits with `coracle fsm limits {name}`")));
         }
         Err(failure) => console::say(&format!(
-            "warning: this machine cannot try the state of {name}: {}",
+            "warning: cannot check the state of {name} on this machine: {}",
             failure.message()
         )),
     }

@@ -23,7 +23,7 @@ use coracle_node::migration::saved;
 /// Ending of the name of a file that is not complete yet.
 const PARTIAL: &str = "partial";
 
-const UNKNOWN: &str = "unknown: the file does not say, as those of earlier releases do not";
+const UNKNOWN: &str = "unknown: the file does not record this (earlier releases did not)";
 
 /// A saved snapshot that matches its digest.
 #[derive(Debug, Serialize)]
@@ -164,7 +164,8 @@ impl Image {
             && fsm != into
         {
             console::say(&format!(
-                "note: the snapshot was saved from another fsm, {fsm} of cluster {cluster}, and goes into {into}"
+                "note: the snapshot was saved from another fsm, {fsm} of cluster {cluster}, and will be \
+                 restored into {into}"
             ));
         }
     }
@@ -203,7 +204,7 @@ fn by_name(limits: Limits, has_rows: bool) -> BTreeMap<String, u64> {
 /// Refuses to write over a file.
 pub(in super::super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
     match out.exists() {
-        true => Err(Failure::other(format!("{} exists already", out.display()))),
+        true => Err(Failure::other(format!("{} already exists", out.display()))),
         false => Ok(()),
     }
 }
@@ -217,7 +218,7 @@ pub(in super::super) async fn save(
     out: &Path,
 ) -> Result<SnapshotInfo, Failure> {
     must_not_exist(out)?;
-    let label = format!("preparing the file of {fsm}");
+    let label = format!("preparing the snapshot file of {fsm}");
     let wanted = &progress::during(&label, client.snapshot_file(fsm, listed)).await?;
     let partial = partial(out, wanted);
     let failed = |e| Failure::other(format!("cannot write {}: {e}", partial.display()));
@@ -235,7 +236,7 @@ pub(in super::super) async fn save(
     while done < wanted.bytes {
         let part = client.snapshot_part(fsm, wanted, done).await?;
         if part.is_empty() {
-            return Err(Failure::other("the node sent no more bytes"));
+            return Err(Failure::other("the node stopped sending before the end of the snapshot"));
         }
         file.write_all(&part).map_err(failed)?;
         done += part.len() as u64;
@@ -248,7 +249,7 @@ pub(in super::super) async fn save(
         (it.digest, it.group, it.image_only) == (wanted.digest, listed.group, listed.image_only)
     }) {
         fs::remove_file(&partial).map_err(failed)?;
-        let text = "what came is not the snapshot it should be; it was removed, try again";
+        let text = "the downloaded file does not match the requested snapshot and was removed; try again";
         return Err(Failure::other(text));
     }
     let folder = out.parent().filter(|it| !it.as_os_str().is_empty());

@@ -27,8 +27,9 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
     if !file.try_exists().map_err(unreadable)? {
         if !peers.contains(own) {
             console::say(&format!(
-                "warning: {own} is not among the peers, so it can only join them. If all of those lose their folders while \
-                 this node is down or out of reach, they found a second cluster: add it to CORACLE_PEERS on all nodes"
+                "warning: {own} is not among the peers, so it can only join them. If all peers lose their \
+                 directories while this node is down or unreachable, they will create a second cluster: add it \
+                 to CORACLE_PEERS on all nodes"
             ));
         }
         let newcomer = Newcomer {
@@ -41,7 +42,7 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
         // The first process of a container gets only the signals that it waits for.
         let terminate = signal(SignalKind::terminate());
         let mut terminate =
-            terminate.map_err(|it| Failure::other(format!("cannot wait for signals: {it}")))?;
+            terminate.map_err(|it| Failure::other(format!("cannot install a signal handler: {it}")))?;
         tokio::select! {
             node = newcomer.settle(waits) => console::say(&format!("{own} is n{} from now on", node?)),
             _ = terminate.recv() => return Ok(()),
@@ -50,11 +51,12 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
     }
     if let Some(its) = Config::load(&file)?.own_peer().filter(|it| it.quic != *own) {
         let text = format!(
-            "{} is of the node at {}, not {own}",
+            "{} belongs to the node at {}, not {own}",
             file.display(),
             its.quic
         );
-        let hint = "correct CORACLE_ANNOUNCE; or to move the node, `listen` and its entry of `peers` in that file";
+        let hint = "correct CORACLE_ANNOUNCE, or to move the node, change `listen` and its entry in `peers` in \
+             that file";
         return Err(Failure::usage(text).hint(hint));
     }
     let file = match settings {
@@ -69,7 +71,7 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
 }
 
 fn waits(reasons: &str) {
-    let line = format!("the folder is empty; waiting for the peers: {reasons}");
+    let line = format!("the node's directory is empty; waiting for the peers: {reasons}");
     console::say(&line);
     systemd::status(&line);
 }
@@ -98,7 +100,7 @@ fn address(text: &str) -> Result<Address, Failure> {
     match address.can_be_dialled() && address.port() <= last {
         true => Ok(address),
         false => Err(Failure::usage(format!(
-            "nobody can dial {address}: want a machine's name, and a port from 1 to {last}"
+            "other nodes cannot connect to {address}: expected a host name or address, and a port from 1 to {last}"
         ))),
     }
 }

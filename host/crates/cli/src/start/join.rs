@@ -24,7 +24,7 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
     let folder = NodeFolder::open(path, &ticket).map_err(JoinFailure::from)?;
     let mut joins = false;
     if folder.has_joined() {
-        console::say(&format!("{} has joined already", path.display()));
+        console::say(&format!("{} has already joined", path.display()));
         let config = Config::load(&folder.config())?;
         for unused in unused(start, &config) {
             console::say(&unused);
@@ -44,7 +44,7 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
                 announce_http: start.announce_http.clone(),
             },
         };
-        let waits = |why: &str| console::say(&format!("waiting for a name of the ticket:{why}"));
+        let waits = |why: &str| console::say(&format!("waiting for a host name in the ticket to resolve:{why}"));
         let node = progress::during(&label, joiner.join(waits)).await?;
         console::say(&format!(
             "certificate issued (n{}), joined as learner; from now on: coracle start {}",
@@ -82,16 +82,16 @@ fn unused(start: &Start, config: &Config) -> Vec<String> {
     let moved = addresses.into_iter().filter_map(|(option, wanted, is)| {
         let wanted = wanted.filter(|wanted| ![is, &own.quic, &own.http].contains(&wanted))?;
         Some(format!(
-            "{option} {wanted} is not used: it stays at {is}; to move it, change `listen` and its \
-             entry of `peers` in its configuration"
+            "{option} {wanted} is not used: the address stays at {is}; to move the node, change `listen` and \
+             its entry in `peers` in its configuration"
         ))
     });
     let named = start.name.as_ref();
     let named =
-        named.map(|name| format!("--name {name} is not used: names are given when joining"));
+        named.map(|name| format!("--name {name} is not used: a node's name is set when it first joins"));
     let zone = start.zone.as_ref().filter(|_| start.zone != config.zone);
     let zone =
-        zone.map(|zone| format!("--zone {zone} is not used: change `zone` in its configuration"));
+        zone.map(|zone| format!("--zone {zone} is not used: change `zone` in the node's configuration"));
     moved.chain(named).chain(zone).collect()
 }
 

@@ -48,8 +48,8 @@ pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
         }
     });
     let warning = releases.tokenless.then(|| {
-        "warning: access tokens are off, and every program on a node's machine may do everything; \
-         `coracle token enable` turns them on for good"
+        "warning: access tokens are off, so every program on a node's machine has full access; \
+         `coracle token enable` turns them on permanently"
             .to_owned()
     });
     others.chain(features).chain(warning).collect()

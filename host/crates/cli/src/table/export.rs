@@ -24,7 +24,7 @@ line has \"complete\":true and the number of rows. Output without that line is t
 Example:
   coracle table export shop orders > orders.jsonl")]
 pub(crate) struct Export {
-    /// The fsm
+    /// The name of the fsm
     fsm: String,
     /// The table or index
     table: String,

@@ -10,11 +10,11 @@ use coracle_node::access;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A cluster that was migrated from 461fb13 serves programs on a node's own machine without a token.
-This ends that on all nodes, and cannot be undone. Run it on the machine of a node.
+A cluster that was migrated from release 461fb13 accepts requests without a token from programs on a node's
+own machine. This command makes all nodes require tokens, and cannot be undone. Run it on a node's machine.
 
-It prints the token of the first admin (the one in CORACLE_TOKEN, or a new one). The token is kept in
-a context before the cluster hears of it, so if the command is interrupted, run it again.
+Prints the first admin's token, which is taken from CORACLE_TOKEN or generated. The token is saved in a
+context before it is sent to the cluster, so you can safely rerun an interrupted command.
 
 Example:
   coracle token enable --endpoint http://127.0.0.1:7401")]
@@ -61,7 +61,8 @@ impl Enable {
         }
         console::data(&token)?;
         console::say(&format!(
-            "tokens are on for good, and token {} is an admin's; `coracle token create access` makes others",
+            "access tokens are permanently enabled, and token {} is an admin token; create more with \
+             `coracle token create access`",
             enabled.id
         ));
         Ok(())
@@ -74,10 +75,11 @@ fn choose(cluster: &str) -> Result<String, Failure> {
     match token_variable()?.or_else(earlier) {
         Some(token) if access::is_token(&token) => Ok(token),
         Some(_) => Err(Failure::usage(format!(
-            "the token in {TOKEN_VARIABLE} or in the context {cluster} is not `cra1` and 32 hex digits"
+            "invalid token in {TOKEN_VARIABLE} or in the context {cluster}: expected `cra1` followed by 32 hex \
+             digits"
         ))
-        .hint("without one, a new one is drawn")),
-        None => access::draw().map_err(|e| Failure::other(format!("cannot draw a token: {e}"))),
+        .hint("remove the invalid token to have a new one generated")),
+        None => access::draw().map_err(|e| Failure::other(format!("cannot generate a token: {e}"))),
     }
 }
 
@@ -92,18 +94,19 @@ fn keep(
     let context = Context::new(endpoints, Some(token.to_owned()), Some(authority));
     match context::add(cluster, context) {
         Ok(file) => console::say(&format!(
-            "the token is kept in {}, and `coracle` on this machine uses it (context {cluster})",
+            "the token is saved in {}, and `coracle` on this machine uses it (context {cluster})",
             file.display()
         )),
         Err(failure) if token_variable()?.is_some() => {
             console::say(&format!(
-                "the token is in no context: {}",
+                "cannot save the token in a context: {}",
                 failure.message()
             ));
         }
         Err(failure) => {
             return Err(failure.hint(&format!(
-                "tokens are still off; mend that, or set {TOKEN_VARIABLE} to a token that you keep yourself"
+                "tokens are still off; fix this error, or set {TOKEN_VARIABLE} to a token that you have stored \
+                 elsewhere"
             )));
         }
     }

@@ -22,17 +22,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run it on the machine of a node that has the cluster's key, ca.key. It leaves a request in the node's
-data folder and prints the new token. The node has the cluster record it, with an entry in the audit
-trail: at once if it runs and has a leader, otherwise as soon as it does. The lost token stays good
-until you revoke it.
+Run this command on the machine of a node that has the certificate authority's key, ca.key. The command writes
+a request to the node's data directory and prints the new token. As soon as the node is running and has a
+leader, it registers the token and adds a record to the audit trail. The lost token stays valid until you
+revoke it.
 
 Example:
   export CORACLE_TOKEN=$(coracle token recover cluster/n1)")]
 pub(crate) struct Recover {
-    /// The folder or configuration file of a node
+    /// The directory or configuration file of a node
     node: PathBuf,
-    /// Make no new token, but let CORACLE_SECRET act as an admin, after it was changed
+    /// Grant admin access to a changed CORACLE_SECRET instead of creating a new token
     #[arg(long)]
     secret: bool,
 }
@@ -44,12 +44,12 @@ impl Recover {
         let token = match self.secret {
             true => required_secret()?.admin_token(),
             false => {
-                access::draw().map_err(|e| Failure::other(format!("cannot draw a token: {e}")))?
+                access::draw().map_err(|e| Failure::other(format!("cannot generate a token: {e}")))?
             }
         };
         let (digest, data) = (access::digest(&token), &config.data_dir);
         let failed =
-            |e| Failure::other(format!("cannot leave a request in {}: {e}", data.display()));
+            |e| Failure::other(format!("cannot write the request to {}: {e}", data.display()));
         admin_request::leave(data, &digest).map_err(failed)?;
         let deadline = Instant::now() + global.timeout.unwrap_or(REQUEST_TIMEOUT);
         let is_good = loop {
@@ -68,11 +68,11 @@ impl Recover {
         console::say(&match is_good {
             true => {
                 format!(
-                    "token {id} is an admin's; revoke the lost one by its id in `coracle token list`"
+                    "token {id} is an admin token; find the lost token in `coracle token list` and revoke it"
                 )
             }
             false => format!(
-                "token {id} becomes an admin's once n{} runs and has a leader",
+                "token {id} becomes an admin token once n{} runs and has a leader",
                 config.node
             ),
         });
@@ -84,14 +84,14 @@ impl Recover {
 fn check_key(config: &Config) -> Result<(), Failure> {
     let path = config.authority_key();
     let refused = |why: String| {
-        let text = format!("it takes the cluster's key, {}: {why}", path.display());
-        Failure::new(Exit::Forbidden, text).hint("name the folder of a voter, or put `ca.key` back")
+        let text = format!("this command requires the cluster's key, {}: {why}", path.display());
+        Failure::new(Exit::Forbidden, text).hint("specify the directory of a voter, or restore `ca.key`")
     };
     let key = text::read(&path).map_err(|e| refused(e.to_string()))?;
     let trusted = text::read(&config.tls.ca).map_err(|e| refused(e.to_string()))?;
     let trusted = authorities(&trusted).map_err(|e| refused(e.to_string()))?;
     match trusted.iter().any(|it| Authority::find(it, &key).is_ok()) {
         true => Ok(()),
-        false => Err(refused("it is that of another authority".into())),
+        false => Err(refused("the key belongs to another certificate authority".into())),
     }
 }
