@@ -1,4 +1,4 @@
-//! `coracle apply`: commands for an fsm.
+//! `coracle apply`: sends commands to an fsm.
 
 mod answers;
 mod how;

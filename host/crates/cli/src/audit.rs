@@ -1,4 +1,4 @@
-//! `coracle audit`: who has changed what.
+//! `coracle audit`: shows the audit trail.
 
 use clap::Args;
 use coracle_client::Deed;

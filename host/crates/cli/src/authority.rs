@@ -1,4 +1,4 @@
-//! `coracle authority`: whose certificates the cluster trusts.
+//! `coracle authority`: manages the cluster's certificate authority.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -107,7 +107,7 @@ impl Authority {
             }
         };
         let AuthorityInfo { certificates, .. } = &info;
-        // This user at least need not copy it, if it is the cluster of the context that was asked.
+        // If the request went to the context's cluster, update the context so that this user need not copy `ca.crt`.
         if global.endpoints.is_empty() {
             context::trust(global.context.as_deref(), certificates)?;
         }

@@ -1,4 +1,4 @@
-//! How `status`, `fsm list` and `fsm show` present the availability of fsms.
+//! Formats the availability of fsms for `status`, `fsm list` and `fsm show`.
 
 use coracle_client::{Availability, AvailabilityList, ClientError, FsmAvailability, FsmState};
 use coracle_contract::printable;
@@ -33,7 +33,7 @@ pub(super) fn state(fetched: &Fetched, name: &str, state: FsmState) -> String {
     }
 }
 
-/// Says why an fsm is not fully available.
+/// Returns the reason why an fsm is not fully available, if there is one.
 pub(super) fn explanation(fsm: &FsmAvailability) -> Option<String> {
     let availability = fsm.availability.to_string().replace('_', "-");
     Some(format!(

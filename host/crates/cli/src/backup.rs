@@ -1,4 +1,4 @@
-//! `coracle backup`: take, list, verify and prune backups, and have the cluster take them.
+//! `coracle backup`: takes, lists, verifies, prunes and schedules backups.
 
 mod list;
 pub(super) mod place;
@@ -103,7 +103,8 @@ impl Backup {
     }
 }
 
-/// A mistyped subcommand must not leave an unencrypted copy of everything in a folder of its name.
+/// Returns whether a location looks like a mistyped subcommand. A typo must not create an unencrypted copy of all data
+/// in a directory of that name.
 fn is_meant_as_a_command(word: &str) -> bool {
     const NEAR: [&str; 6] = ["list", "verify", "prune", "schedule", "status", "restore"];
     let is_near = NEAR
@@ -114,7 +115,7 @@ fn is_meant_as_a_command(word: &str) -> bool {
         && !Path::new(word).exists()
 }
 
-/// What `-o json` says of a backup.
+/// Returns the JSON description of a backup.
 fn summary(id: &str, manifest: &Manifest) -> serde_json::Value {
     json!({
         "id": id,
@@ -144,7 +145,7 @@ fn make_key(file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What a backup lacks, for people.
+/// Describes each fsm and each consistent cut that is missing from a backup.
 fn lacking(
     missing: &BTreeMap<String, String>,
     uncut: &BTreeMap<String, String>,

@@ -1,4 +1,4 @@
-//! `coracle bench`: how fast it is, beside what the disk allows.
+//! `coracle bench`: measures throughput and latency, with the disk's sync rate for comparison.
 
 mod cluster;
 mod disk;
@@ -17,9 +17,9 @@ use super::{Failure, Global, console, progress, words};
 use cluster::Where;
 use load::Cell;
 
-/// Most clients at once.
+/// The maximum number of concurrent clients.
 const MAX_CLIENTS: u64 = 4096;
-/// The shortest command that can be told from others of its size: `put kNNNN x`.
+/// The minimum command size, which leaves space for a distinct key: `put kNNNN x`.
 const MIN_SIZE: u64 = 12;
 const MAX_SIZE: u64 = 1 << 20;
 const MAX_SECONDS: u64 = 3600;
@@ -79,7 +79,7 @@ pub(super) struct Apply {
     at: Where,
 }
 
-/// The output.
+/// The results of `bench apply`.
 #[derive(Debug, Serialize)]
 struct Report {
     fdatasyncs_per_second: f64,

@@ -1,4 +1,4 @@
-//! `coracle new`, `coracle build` and `coracle doctor`: a plugin's project, and the tools that it needs.
+//! `coracle new`, `coracle build` and `coracle doctor`: create and build plugin projects, and check their tools.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) struct Build {
     folder: PathBuf,
 }
 
-/// Whether the tools of a language are there.
+/// The arguments of `coracle doctor`.
 #[derive(Debug, Args)]
 pub(super) struct Doctor {
     /// Check only this language
@@ -90,18 +90,18 @@ impl Build {
     }
 }
 
-/// What a build is for.
+/// The purpose of a build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum For {
-    /// The plugin is to be used, so it should run fast, and the build checks at once that it can run at all.
+    /// For deployment: optimize for run time, and check that the plugin loads.
     Use,
-    /// The plugin is to be tested, which shows whether it can run.
+    /// For `coracle test`, which itself checks that the plugin loads.
     Test,
-    /// Its author waits for it, and will build it again soon.
+    /// For `coracle dev`: optimize for build time.
     Dev,
 }
 
-/// Builds the project in a folder, and answers where the component is.
+/// Builds the project in `folder` and returns the path of the component.
 pub(super) fn build(folder: &Path, purpose: For) -> Result<PathBuf, Failure> {
     let project = Project::find(folder)?;
     for warning in project.build_warnings()? {
@@ -116,7 +116,7 @@ pub(super) fn build(folder: &Path, purpose: For) -> Result<PathBuf, Failure> {
     Ok(file)
 }
 
-/// Replaces what another tool has made by a plugin, or leaves it as it is.
+/// Converts another tool's output to a plugin in place. On failure, the file is unchanged.
 fn finish(file: &Path) -> Result<PathBuf, Failure> {
     let component = coracle_plugin_build::finished(file)?;
     check(&component)?;
@@ -126,7 +126,8 @@ fn finish(file: &Path) -> Result<PathBuf, Failure> {
     Ok(file.to_owned())
 }
 
-/// What runs plugins outside a node. Rows that outgrow its memory go to the temporary folder.
+/// Creates an engine for running plugins outside a node. Rows that do not fit in memory spill to the temporary
+/// directory.
 pub(super) fn engine() -> Result<Engine, StageError> {
     let store = Arc::new(DiskStore::new(StoreOptions::default()));
     Ok(Engine::new(author_options())?.with_store(store))

@@ -1,4 +1,4 @@
-//! `coracle call`: a method of an fsm, by its name.
+//! `coracle call`: calls a method of an fsm by name.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -70,7 +70,8 @@ impl Call {
         Ok((method.kind, given.map_err(unfit(method))?))
     }
 
-    /// A call that is `wrong` today may have been applied by an earlier plugin. The node answers it if it knows the key.
+    /// Sends a call that failed validation with the error `wrong`. An earlier plugin may have applied the call, in
+    /// which case the node recognizes the idempotency key and returns the stored result.
     async fn repeat(
         &self,
         fsm: &Fsm,
@@ -93,14 +94,14 @@ impl Call {
     }
 }
 
-/// The methods of an fsm.
+/// Fetches the schema that describes an fsm's methods.
 pub(super) async fn schema(fsm: &Fsm) -> Result<Schema, Failure> {
     let json: Box<RawValue> = fsm.schema_as().await?;
     let schema = Schema::decode(json.get().as_bytes());
     schema.map_err(|error| Failure::other(format!("the schema cannot be read: {error}")))
 }
 
-/// Says why arguments are not those of this method.
+/// Returns a function that converts an argument error to a usage failure with the method's signature as its hint.
 pub(super) fn unfit<E: Display>(method: &Method) -> impl FnOnce(E) -> Failure {
     move |error| Failure::usage(error.to_string()).hint(&format!("the method is {method}"))
 }

@@ -1,4 +1,4 @@
-//! The commands and timers of an entry that was run again, with what each did to timers and events.
+//! The commands and timers of a replayed log entry, with their outcomes and effects.
 
 use bytes::Bytes;
 use coracle_contract::Effect;
@@ -10,18 +10,18 @@ use serde_json::{Map, Value};
 use super::times::moment;
 use super::words;
 
-/// An entry, and what came of it.
+/// A replayed log entry and its results.
 #[derive(Debug, Clone)]
 pub(super) struct Ran {
     pub(super) entry: Entry,
-    /// One for each command or timer, or one for an entry of the host.
+    /// One result per command or timer, or a single result for an entry that the host created.
     pub(super) calls: Vec<Call>,
 }
 
-/// What came of a command or timer.
+/// The outcome and effects of one command or timer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Call {
-    /// None for a command, which the entry has.
+    /// The timer that fired, or `None` for a command, whose bytes are in the entry.
     pub(super) timer: Option<Timer>,
     pub(super) answer: Answer,
     pub(super) effects: Vec<Effect>,
@@ -31,7 +31,7 @@ pub(super) struct Call {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Timer {
     pub(super) command: Bytes,
-    /// In nanoseconds since 1970.
+    /// The due time, in nanoseconds since the Unix epoch.
     due: u64,
 }
 
@@ -60,7 +60,8 @@ impl Ran {
                     calls.push(call(Some(Timer { command, due }), answer));
                 }
                 Change::Effect(ordinal, effect) => {
-                    // Timers are numbered by themselves, also behind the outcome of a link's receipts.
+                    // The ordinals of timers start at 0 even if the entry has an outcome of its own, as an entry with
+                    // link receipts does.
                     let first = if calls.len() > own { own } else { 0 };
                     if let Some(call) = calls.get_mut(first + ordinal) {
                         call.effects.push(effect);
@@ -74,7 +75,7 @@ impl Ran {
 }
 
 impl Call {
-    /// Whether two builds have done the same at one place, but for the order of the fields in answers and events.
+    /// Returns whether two results are equal, ignoring the order of JSON fields in replies and events.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let is_same = match (&self.answer, &other.answer) {
             (Answer::Applied { outcome, .. }, Answer::Applied { outcome: its, .. })
@@ -99,7 +100,7 @@ impl Call {
             })
     }
 
-    /// Adds the members for programs: the outcome, `timer` with `due` if it is one, and `effects` if it has any.
+    /// Adds the JSON fields of this call: the outcome, `timer` and `due` for a timer, and any `effects`.
     pub(super) fn members(&self, object: &mut Map<String, Value>) {
         if let Some(Timer { command, due }) = &self.timer {
             words::bytes_member(object, "timer", command);
@@ -113,7 +114,7 @@ impl Call {
     }
 }
 
-/// An effect, on a line.
+/// Formats an effect as one line.
 pub(super) fn effect_text(effect: &Effect) -> String {
     match effect {
         Effect::Emit { topic, data } => {

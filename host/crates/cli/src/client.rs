@@ -1,4 +1,4 @@
-//! `coracle client`: the methods of an fsm with their types, as a file of Python, TypeScript or Go.
+//! `coracle client`: generates a typed Python, TypeScript or Go client for an fsm.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{Failure, Global, build, call, console, plugin};
 
-/// How every WebAssembly file begins.
+/// The first bytes of every WebAssembly file.
 const MAGIC: &[u8] = b"\0asm";
 
 #[derive(Debug, Args)]
@@ -96,7 +96,7 @@ impl Client {
 
 fn read(file: &Path) -> Result<Schema, Failure> {
     let (name, mut bytes) = (file.display(), Vec::new());
-    // One byte more, so that a file that is too large is called so.
+    // Read one extra byte, so that an oversized file is reported as too large rather than as truncated.
     let most = MAX_SCHEMA_BYTES as u64 + 1;
     let read = File::open(file).and_then(|it| it.take(most).read_to_end(&mut bytes));
     read.map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
@@ -106,7 +106,7 @@ fn read(file: &Path) -> Result<Schema, Failure> {
     Schema::decode(&bytes).map_err(|error| Failure::usage(format!("{name} is not a valid schema: {error}")))
 }
 
-/// A plugin has to run to tell its methods.
+/// Loads a plugin to obtain its schema, which is only available by running the plugin.
 fn of_plugin(file: &Path) -> Result<Schema, Failure> {
     let (name, bytes) = (file.display(), plugin::read(file)?);
     let stage = move || {

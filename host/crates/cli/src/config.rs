@@ -1,4 +1,4 @@
-//! `coracle config`: settings of running nodes.
+//! `coracle config`: shows and changes the settings of running nodes.
 
 use std::collections::BTreeMap;
 
@@ -107,7 +107,7 @@ impl Show {
     }
 }
 
-/// Whether a setting is the one that is asked for, or one of those below it.
+/// Returns whether `key` equals `asked`, or starts with it if `asked` ends with a dot.
 fn is(key: &str, asked: &str) -> bool {
     key == asked || asked.ends_with('.') && key.starts_with(asked)
 }

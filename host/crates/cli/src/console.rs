@@ -1,4 +1,4 @@
-//! The two streams.
+//! Terminal output: results go to stdout, and messages to stderr.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -11,12 +11,12 @@ use tracing::Level;
 
 use super::Failure;
 
-/// A line of data.
+/// Prints a line of results to stdout.
 pub(super) fn data(line: &str) -> Result<(), Failure> {
     bytes(line.as_bytes())
 }
 
-/// A result that is one value, such as an index or a digest. A script gets it bare, and a person the sentence that has it.
+/// Prints a single value, such as an index or a digest: `sentence` on a terminal, and only `bare` otherwise.
 pub(super) fn value(bare: impl Display, sentence: &str) -> Result<(), Failure> {
     match io::stdout().is_terminal() {
         true => data(sentence),
@@ -24,12 +24,12 @@ pub(super) fn value(bare: impl Display, sentence: &str) -> Result<(), Failure> {
     }
 }
 
-/// A result that is a log index, with what has happened there.
+/// Prints a log index, preceded on a terminal by the description `what`.
 pub(super) fn index(index: u64, what: &str) -> Result<(), Failure> {
     value(index, &format!("{what} log index {index}"))
 }
 
-/// Bytes of data, and a newline.
+/// Writes bytes and a newline to stdout.
 pub(super) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let written = out
@@ -37,44 +37,45 @@ pub(super) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
         .and_then(|()| out.write_all(b"\n"))
         .and_then(|()| out.flush());
     match written {
-        // The reader has seen enough.
+        // A closed pipe, as with `| head`, is not an error.
         Err(e) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Err(e) => Err(Failure::other(format!("cannot write to stdout: {e}"))),
         Ok(()) => Ok(()),
     }
 }
 
-/// A JSON document on a line.
+/// Prints a JSON document as one line.
 pub(super) fn json(value: &impl Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string(value).map_err(|e| Failure::other(e.to_string()))?;
     data(&text)
 }
 
-/// Prints a line for people. Names and reasons in it may be anybody's text.
+/// Prints a message to stderr. Control characters are escaped, because names and reasons are untrusted.
 pub(super) fn say(line: &str) {
     say_as(Level::INFO, &printable_lines(line, ""));
 }
 
-/// Makes each line of a text [`printable`], and indents all but the first. An indented line cannot pass for one of ours.
+/// Makes each line of a text [`printable`], and indents all but the first, so that untrusted lines cannot be mistaken
+/// for this program's messages.
 pub(super) fn printable_lines(text: &str, indent: &str) -> String {
     Vec::from_iter(text.split('\n').map(printable)).join(&format!("\n{indent}"))
 }
 
-/// Prints a line to stderr as it is, with the level that it has in the log of a node.
+/// Prints a line to stderr without escaping. `level` applies if stderr is a node's log.
 pub(super) fn say_as(level: Level, line: &str) {
     if let Some(lines) = coracle_node::output::detached() {
         return lines.say(level, line);
     }
-    // Whoever closed stderr does not want to know.
+    // There is nowhere to report a failed write to stderr.
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
-/// Whether a person looks at stderr.
+/// Returns whether stderr is a terminal.
 pub(super) fn is_watched() -> bool {
     io::stderr().is_terminal()
 }
 
-/// A reply's bytes as members of a JSON object: `reply`, or `reply_base64` if they are not UTF-8.
+/// Adds a reply to a JSON object as `reply`, or as `reply_base64` if it is not UTF-8.
 pub(super) fn reply_members(object: &mut Map<String, Value>, reply: &[u8]) {
     match std::str::from_utf8(reply) {
         Ok(text) => object.insert("reply".into(), text.into()),
@@ -82,7 +83,7 @@ pub(super) fn reply_members(object: &mut Map<String, Value>, reply: &[u8]) {
     };
 }
 
-/// Characters of a cell; what is longer is cut, and `-o json` has all of it.
+/// The maximum number of characters in a table cell. Longer text is truncated, except with `-o json`.
 const CELL: usize = 120;
 
 fn cell(text: &str) -> String {
@@ -93,7 +94,7 @@ fn cell(text: &str) -> String {
     }
 }
 
-/// Rows in aligned columns; the first row is the head. Names and settings may be anybody's text.
+/// Formats rows in aligned columns. The first row is the header. Cells are untrusted, so they are escaped.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
     let shown = |row: &Vec<String>| row.iter().map(|it| cell(it)).collect();
     let rows: Vec<Vec<String>> = rows.iter().map(shown).collect();

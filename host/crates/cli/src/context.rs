@@ -1,4 +1,4 @@
-//! `coracle context`: the clusters that a user knows, each with its addresses and a token.
+//! `coracle context`: manages the saved addresses and credentials of clusters.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ use super::{Failure, Global, console};
 use coracle_node::files::{PRIVATE_FILE, replace};
 use coracle_node::{access, text};
 
-/// Names another file than the usual one.
+/// The environment variable that overrides the path of the contexts file.
 const FILE_VARIABLE: &str = "CORACLE_CONTEXTS";
 
 #[derive(Debug, Subcommand)]
@@ -50,14 +50,14 @@ pub(super) enum Contexts {
     },
 }
 
-/// A cluster, as its user knows it.
+/// The saved addresses and credentials of one cluster.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Context {
     endpoints: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<String>,
-    /// The certificate of the cluster's authority, in PEM.
+    /// The cluster's CA certificate, in PEM format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) authority: Option<String>,
 }
@@ -81,25 +81,26 @@ impl Context {
         parsed.map_err(|e| Failure::usage(format!("invalid endpoint in the context: {e}")))
     }
 
-    /// The members that were last found through it.
+    /// Returns the cached endpoints of the members that were last discovered through this context.
     pub(super) fn members(&self) -> Vec<Endpoint> {
         let text = self.members_file().and_then(|file| text::read(&file).ok());
         let lines = text.iter().flat_map(|text| text.lines());
         lines.filter_map(|line| line.parse().ok()).collect()
     }
 
-    /// Notes those that it does not name itself, for later commands.
+    /// Caches the members that are not among the context's own endpoints, for later commands.
     pub(super) fn remember<'a>(&self, members: impl Iterator<Item = &'a Endpoint>) {
         let is_new = |member: &&Endpoint| !self.endpoints.contains(&member.to_string());
         let members: Vec<Endpoint> = members.filter(is_new).cloned().collect();
         if let Some(file) = self.members_file().filter(|_| members != self.members()) {
             let lines: Vec<String> = members.iter().map(Endpoint::to_string).collect();
-            // Where nothing can be written, the context works as it was given.
+            // The cache is optional, so a failed write is ignored.
             let _ = write(&file, &lines.join("\n"));
         }
     }
 
-    /// Apart from the contexts, which earlier releases read too and which no ordinary command should rewrite.
+    /// Returns the path of the member cache. The cache is separate from the contexts file, which earlier releases also
+    /// read and which ordinary commands should not rewrite.
     fn members_file(&self) -> Option<PathBuf> {
         let cluster = [
             self.endpoints.join(","),
@@ -110,7 +111,7 @@ impl Context {
     }
 }
 
-/// The file with all of them.
+/// The contents of the contexts file.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Known {
@@ -120,7 +121,7 @@ struct Known {
     contexts: BTreeMap<String, Context>,
 }
 
-/// One line of the list.
+/// One row of `context list`.
 #[derive(Serialize)]
 struct Listed<'a> {
     name: &'a str,
@@ -161,7 +162,7 @@ impl Contexts {
             }),
             Self::Remove { name } => change(|known| {
                 if let Some(members) = known.find(name)?.members_file() {
-                    // There may be none.
+                    // The member cache may not exist.
                     let _ = fs::remove_file(members);
                 }
                 known.contexts.remove(name);
@@ -201,7 +202,7 @@ fn list(global: &Global) -> Result<(), Failure> {
     console::data(&console::table(&rows))
 }
 
-/// The context of this name, or the selected one, if there is any.
+/// Returns the named context, or the selected context (if any) when `name` is `None`.
 pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     let Some(file) = file() else {
         return Ok(None);
@@ -213,7 +214,7 @@ pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     }
 }
 
-/// This name, or one with a number if a cluster at other addresses has it.
+/// Returns `wanted`, with a numeric suffix if a context with other endpoints already has that name.
 pub(super) fn free_name(wanted: &str, endpoints: &[String]) -> String {
     let (mut name, mut number) = (wanted.to_owned(), 1);
     while matches!(find(Some(name.as_str())), Ok(Some(it)) if it.endpoints != endpoints) {
@@ -223,7 +224,7 @@ pub(super) fn free_name(wanted: &str, endpoints: &[String]) -> String {
     name
 }
 
-/// Adds a context and selects it; answers the file.
+/// Adds and selects a context. Returns the path of the contexts file.
 pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
     change(|known| {
         known.contexts.insert(name.to_owned(), context);
@@ -233,7 +234,7 @@ pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
     Ok(file().unwrap_or_default())
 }
 
-/// Notes whose certificates the nodes of a cluster show, if its context has had that before.
+/// Updates a context's CA certificate. Does nothing if the context has no certificate.
 pub(super) fn trust(name: Option<&str>, authority: &str) -> Result<(), Failure> {
     let known = find(name)?.and_then(|context| context.authority);
     if known.is_none_or(|known| known == authority) {
@@ -293,7 +294,7 @@ fn file() -> Option<PathBuf> {
     variable(FILE_VARIABLE).map(text::path).or_else(folder)
 }
 
-/// Only its owner may read it, because of the tokens.
+/// Replaces a file and makes it readable only by its owner, because it may contain tokens.
 fn write(file: &Path, text: &str) -> io::Result<()> {
     if let Some(folder) = file.parent() {
         fs::create_dir_all(folder)?;

@@ -1,4 +1,4 @@
-//! `coracle demo`: three nodes in one process, to use and to break.
+//! `coracle demo`: runs a cluster in this process, with a shell for sending commands and killing nodes.
 
 mod languages;
 
@@ -23,7 +23,7 @@ use coracle_node::api::ApiError;
 use coracle_node::api::http::ui::demo::{DemoConsole, Order};
 use coracle_node::text::{Lines, MAX_LINE_BYTES};
 
-/// The fsm of the demo.
+/// The name of the demo's fsm.
 const FSM: &str = "kv";
 
 #[derive(Debug, Args)]
@@ -60,14 +60,14 @@ impl Demo {
 
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         start::log_to_stderr("error")?;
-        // Before anything is started for nothing.
+        // Report an unreadable plugin before starting any node.
         self.plugin().map(plugin::read).transpose()?;
         let lines = lines(self.exec.as_deref())?;
         let started = Instant::now();
         let mut terminate = signal(SignalKind::terminate()).map_err(unheard)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(unheard)?;
         let cluster = LocalCluster::start(self.nodes, None).await?;
-        // Whatever ends it, the nodes stop and their folder goes.
+        // Signals are handled here so that the nodes always stop and their directory is always deleted.
         let result = tokio::select! {
             result = self.with(&cluster, started, lines, global) => result,
             _ = interrupt.recv() => self.interrupted(),
@@ -77,7 +77,7 @@ impl Demo {
         result
     }
 
-    /// An interruption is a person's way to leave, but fails a script, which has not run to its end.
+    /// Returns the result after a signal: success for an interactive shell, and failure for an unfinished script.
     fn interrupted(&self) -> Result<(), Failure> {
         match self.exec {
             Some(_) => Err(Failure::other("interrupted")),
@@ -136,7 +136,7 @@ impl Demo {
     }
 }
 
-/// Kills and restarts nodes for the console.
+/// Kills and restarts nodes at the request of the web console.
 async fn obey(cluster: &LocalCluster, mut orders: mpsc::Receiver<Order>) {
     while let Some(order) = orders.recv().await {
         let result = match order.is_kill {
@@ -157,7 +157,7 @@ async fn begin(client: &Client, plugin: &Path) -> Result<(), Failure> {
     fsm::create(client, FSM, plugin, spec).await.map(drop)
 }
 
-/// The lines of a file or of stdin, from a thread of their own: stdin blocks.
+/// Reads the lines of a file or of stdin on a separate thread, because reading stdin blocks.
 pub(super) fn lines(script: Option<&Path>) -> Result<mpsc::Receiver<io::Result<String>>, Failure> {
     let source: Box<dyn Read + Send> = match script {
         None => Box::new(io::stdin()),
@@ -177,7 +177,7 @@ pub(super) fn lines(script: Option<&Path>) -> Result<mpsc::Receiver<io::Result<S
     Ok(receiver)
 }
 
-/// Passes lines on until the end, an error that spoils more than a line, or until nobody takes them any more.
+/// Forwards lines until the input ends, an error affects more than one line, or the receiver is dropped.
 fn pass_lines(mut source: impl Read, to: &mpsc::Sender<io::Result<String>>) -> io::Result<()> {
     let mut lines = Lines::new(MAX_LINE_BYTES);
     while !lines.has_ended() {
@@ -240,7 +240,7 @@ async fn execute(
     Ok(())
 }
 
-/// Runs what a person types; a failure is shown and the person goes on.
+/// Runs the interactive shell. A failure is printed and does not end the session.
 async fn converse(
     shell: &mut Shell<'_>,
     mut lines: mpsc::Receiver<io::Result<String>>,
@@ -264,15 +264,15 @@ async fn converse(
     }
 }
 
-/// Asks a person for a line.
+/// Prints the prompt if stdin is a terminal.
 pub(super) fn prompt(fsm: &str) {
     if io::stdin().is_terminal() {
-        // Without a prompt the shell works as well.
+        // The shell also works without a prompt, so write errors are ignored.
         let _ = write!(io::stderr(), "{fsm}> ").and_then(|()| io::stderr().flush());
     }
 }
 
-/// One line's result: words, or a JSON document with the line in it.
+/// Prints the result of a shell line as text, or as a JSON document that includes the line.
 pub(super) fn show(
     line: &str,
     text: &str,

@@ -1,4 +1,4 @@
-//! `coracle dev`: a plugin that is built anew and takes over whenever its author saves a file.
+//! `coracle dev`: rebuilds a plugin and upgrades its fsm whenever a source file changes.
 
 mod builds;
 mod hook;
@@ -29,13 +29,13 @@ use super::ports::Ports;
 use super::shell::Said;
 use super::{Failure, Global, console, start};
 
-/// The fsm that runs the plugin.
+/// The name of the fsm that runs the project's plugin.
 const FSM: &str = "dev";
 
-/// Most machines that run, with that one.
+/// The maximum number of running machines, including the main fsm.
 const MAX_MACHINES: usize = 16;
 
-/// What `.help` says above the help of the shell.
+/// The text that `.help` prints before the shell's own help.
 const HELP: &str = "\
 call METHOD A=B...   call a method:     call push job='wash the sails'
 NAME = call ...      save the result:   job = call take, then call done ticket=$job.ticket
@@ -45,7 +45,7 @@ NAME = call ...      save the result:   job = call take, then call done ticket=$
 .on FSM ...          use that machine:  .on savings call balance id=bob
 .reset               discard the state and restart with the latest build";
 
-/// What an author can do about a build that does not get the state.
+/// The hint for a build that cannot restore the current state.
 const REMEDY: &str = "the previous build keeps running with its state: make the new code accept that state and \
      save again, or type `.reset` to discard it";
 
@@ -95,7 +95,7 @@ pub(super) struct Dev {
 impl Dev {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         start::log_to_stderr("error,coracle::guest=trace,coracle::timer=trace")?;
-        // A build takes long, so a port that is in use is reported before it.
+        // Reserve the ports first, so that a conflict is reported before the slow build.
         let ports = Ports::reserve(self.nodes, self.base_port)?;
         let source = Source::open(&self.folder).await?;
         let cluster = LocalCluster::start_for_author(ports).await?;
@@ -124,7 +124,7 @@ impl Dev {
         let mut lines = lines(None)?;
         loop {
             session.prompt();
-            // Whatever fails from here on is shown, and ends nothing: the state would go with it.
+            // From here on, failures are only printed, because exiting would discard the state.
             let done = tokio::select! {
                 line = lines.recv() => match line {
                     Some(Ok(line)) => session.enter(line.trim()).await,
@@ -147,7 +147,7 @@ impl Dev {
     }
 }
 
-/// The place and the result of the one that ends first. The others are cancelled.
+/// Returns the index and output of the first future to complete, and cancels the others.
 async fn first<F: Future>(all: impl Iterator<Item = F>) -> (usize, F::Output) {
     let (result, place, _) = select_all(all.map(Box::pin)).await;
     (place, result)
@@ -158,18 +158,18 @@ fn first_word(line: &str) -> (&str, &str) {
     (word, rest.trim_start())
 }
 
-/// An author at the prompt.
+/// The state of an interactive `coracle dev` session.
 struct Session<'a> {
     cluster: &'a LocalCluster,
     client: Client,
-    /// The first is the author's project.
+    /// The watched projects and plugins. The first is the main project.
     sources: Vec<Source>,
-    /// The first is [`FSM`].
+    /// The running machines. The first is [`FSM`].
     machines: Vec<Machine<'a>>,
     links: Links,
     kept: Kept,
     json: bool,
-    /// The next line may say whether the state is to be dropped.
+    /// Whether the prompt is asking for confirmation to discard the state.
     is_asking: bool,
     has_ended: bool,
 }
@@ -215,7 +215,7 @@ impl<'a> Session<'a> {
         place.ok_or_else(|| Failure::usage(unknown()).hint("start a machine with `.link NAME`"))
     }
 
-    /// Links a machine that runs, or starts one under the link's name. Answers what it has done.
+    /// Links to a running machine, or starts a machine named after the link. Returns a message for the user.
     async fn link(&mut self, wanted: &Wanted<String>) -> Result<String, Failure> {
         let Wanted { sender, link, to } = wanted;
         self.place_of(sender)?;
@@ -238,9 +238,9 @@ impl<'a> Session<'a> {
         Ok(format!("the link {link} of {sender} leads to {to}"))
     }
 
-    /// Starts the machine for a link, and answers its place. Without a path it is of the author's project.
+    /// Starts the receiver of a link and returns its index. Without `path`, the machine runs the main project.
     async fn start(&mut self, link: &str, path: Option<&Path>) -> Result<usize, Failure> {
-        // The name of an fsm has no capitals.
+        // Fsm names cannot contain capital letters.
         let name = link.to_lowercase();
         let known = self
             .sources
@@ -267,7 +267,7 @@ impl<'a> Session<'a> {
         };
         let source = known.unwrap_or(self.sources.len());
         let file = &new.as_ref().unwrap_or_else(|| &self.sources[source]).file;
-        // A machine stays until the program ends, and so may its name.
+        // Leaking the name is harmless, because a machine lives until the process exits.
         let machine = Machine::begin(self.cluster, &self.client, name.leak(), source, file).await?;
         self.sources.extend(new);
         self.machines.push(machine);
@@ -281,7 +281,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Builds a plugin, and offers it the state of each machine that runs it.
+    /// Rebuilds a plugin and upgrades every machine that runs it.
     async fn rebuild(&mut self, source: usize) -> Result<(), Failure> {
         self.is_asking = false;
         let began = Instant::now();
@@ -307,7 +307,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Has the newest build go on with the state of a machine, if it can. Answers how.
+    /// Upgrades a machine to the latest build. Returns a phrase that describes the resulting state.
     async fn take_over(&mut self, place: usize) -> Result<&'static str, Failure> {
         let machine = &mut self.machines[place];
         let takeover = machine
@@ -331,7 +331,7 @@ impl<'a> Session<'a> {
         Ok(kept)
     }
 
-    /// Carries out a line. One that does not answer the question leaves the state alone.
+    /// Handles an input line. If confirmation is pending, any line other than a yes or `.reset` keeps the state.
     async fn enter(&mut self, line: &str) -> Result<(), Failure> {
         let was_asking = std::mem::take(&mut self.is_asking);
         match &*line.to_lowercase() {
@@ -360,7 +360,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// All machines begin anew, since each state may count on the others.
+    /// Discards the states of all machines, because each state may depend on the others.
     async fn reset(&mut self, line: &str) -> Result<(), Failure> {
         let mut done = self.links.cut().await;
         for machine in &mut self.machines {

@@ -11,7 +11,7 @@ use crate::words::count;
 /// How long an fsm may take to describe itself. These commands must also work on fsms that do not answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What an fsm holds, as far as it answers.
+/// A description of an fsm's data. Parts for which the fsm did not respond are omitted.
 #[derive(Debug)]
 pub(super) struct Discards {
     /// The state, rows, timers and messages, as a phrase.

@@ -1,4 +1,4 @@
-//! Finding the other members of a cluster from any one.
+//! Discovers the members of a cluster from any known endpoint.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use tokio::task::JoinSet;
 use super::{Failure, Global, context};
 use coracle_node::address::without_scheme;
 
-/// Time that a node gets to name the members, or to say where an fsm is. Nothing fails without that.
+/// The timeout for looking up members or an fsm's location. A failed lookup does not fail the command.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Global {
-    /// The endpoints, followed by the members that were found through them last time, if they are a context's.
+    /// Returns the endpoints, followed by the cached members if the endpoints come from a context.
     pub(super) fn known_endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let mut endpoints = self.endpoints()?;
         if let Some(context) = self.used_context() {
@@ -26,7 +26,8 @@ impl Global {
         Ok(endpoints)
     }
 
-    /// The members with their endpoints, as the node says that answers first; none if none does. A context remembers them.
+    /// Returns the members and their endpoints from the first node that responds, or an empty list if no node does. The
+    /// result is cached in the context.
     pub(super) async fn find_members(&self) -> Result<Vec<(u64, Endpoint)>, Failure> {
         let mut asked = JoinSet::new();
         for endpoint in self.known_endpoints()? {
@@ -38,7 +39,7 @@ impl Global {
             asked.spawn(async move { Some((client.members().await.ok()?, endpoint)) });
         }
         while let Some(answer) = asked.join_next().await {
-            // A node that has just started or joined may know nobody yet.
+            // A node that has just started or joined may not know the members yet.
             let answer = answer.ok().flatten();
             let Some((list, asked)) = answer.filter(|(list, _)| own(list).is_some()) else {
                 continue;
@@ -52,17 +53,19 @@ impl Global {
         Ok(Vec::new())
     }
 
-    /// A client for what takes the state of an fsm. The other members stand in for a node that is not known to have that.
+    /// Returns a client for requests that need a replica of `fsm`. The client includes the other members unless the
+    /// contacted node is known to have a replica.
     pub(super) async fn replica_client(&self, fsm: &str) -> Result<Client, Failure> {
         let asked = self.lookup_client(self.known_endpoints()?)?;
         match asked.get_fsm(fsm).await.map(|info| info.state) {
-            // A replica that moves to the node is starting for as long as its state travels.
+            // A replica that is moving to the node reports `Starting` until its state has arrived.
             Ok(FsmState::Elsewhere | FsmState::Starting) | Err(_) => self.following_client().await,
             Ok(_) => self.client(),
         }
     }
 
-    /// A [replica client](Self::replica_client) for an fsm's log or snapshots, which fails at once if no replica can be found.
+    /// Returns a [replica client](Self::replica_client) for reading an fsm's log or snapshots. Fails immediately if no
+    /// replica can be found.
     pub(super) async fn reading_client(&self, fsm: &str) -> Result<Client, Failure> {
         match self.is_out_of_reach(fsm).await? {
             true => Err(no_replica(fsm)),
@@ -70,7 +73,7 @@ impl Global {
         }
     }
 
-    /// Whether no known endpoint has a replica, and the token may not ask for others.
+    /// Returns true if no known endpoint has a replica and the token is not allowed to list other members.
     pub(super) async fn is_out_of_reach(&self, fsm: &str) -> Result<bool, Failure> {
         let endpoints = self.known_endpoints()?;
         if !self.is_elsewhere(endpoints.clone(), fsm).await? {
@@ -80,7 +83,7 @@ impl Global {
         Ok(members.is_err_and(|it| it.code() == Some(Code::Forbidden)))
     }
 
-    /// Whether each of these nodes says that it neither has a replica nor is to get one, so that trying again is of no use.
+    /// Returns true if each endpoint reports that it neither has nor expects a replica, so retrying is pointless.
     pub(super) async fn is_elsewhere(
         &self,
         endpoints: Vec<Endpoint>,
@@ -103,10 +106,10 @@ impl Global {
             .build()?)
     }
 
-    /// Keeps the members of the context up to date, so that a later command finds one when its endpoints are down.
+    /// Refreshes the context's member cache, so that later commands work while the configured endpoints are down.
     pub(super) async fn refresh_context(&self) {
         if self.used_context().is_some() {
-            // The command itself has succeeded.
+            // The command has already succeeded, so a failed refresh is ignored.
             let _ = self.find_members().await;
         }
     }
@@ -117,7 +120,7 @@ impl Global {
     }
 }
 
-/// The failure for an fsm without a reachable replica, with the code that the nodes would answer until the timeout.
+/// Returns the failure for an fsm without a reachable replica, with the code that retrying would end with.
 pub(super) fn no_replica(fsm: &str) -> Failure {
     let detail = format!("no node that was asked has a replica of {fsm}");
     let problem = Problem::new(Code::Unavailable, detail);
@@ -129,11 +132,12 @@ fn own(list: &MemberList) -> Option<&MemberInfo> {
     list.members.iter().find(|member| member.node == list.view)
 }
 
-/// The members that can be asked from here, given that `asked` has made this list.
+/// Returns the members that are safe to contact from this machine. `asked` is the endpoint that returned `list`.
 fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Vec<(u64, Endpoint)> {
     let address = |text: &str| without_scheme(text).parse::<Address>().ok();
     let is_loopback = |text: &str| address(text).is_some_and(|it| it.is_loopback());
-    // Otherwise loopback may be another machine's, and the token would go to whoever has the port on this one.
+    // Loopback addresses are usable only if the cluster runs on this machine. Otherwise the token would be sent to an
+    // unrelated local process.
     let is_this_machine = address(&asked.to_string()).is_some_and(|asked| {
         let announced = own(list).and_then(|own| address(&own.http));
         asked.is_loopback() && announced.is_some_and(|it| it.port() == asked.port())

@@ -1,4 +1,4 @@
-//! `coracle events`: what happens on the nodes, as it happens.
+//! `coracle events`: streams node events.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use tokio::sync::mpsc;
 
 use super::{Failure, Global, console};
 
-/// Most events that wait to be printed.
+/// The maximum number of events waiting to be printed.
 const WAITING: usize = 256;
 
-/// Time between two attempts to reach a node again.
+/// The delay before reconnecting to a node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -68,8 +68,8 @@ impl Events {
     }
 }
 
-/// Follows one node until nobody listens. If the node goes away after it has answered once, this
-/// waits for it; if it never answered, that is an error.
+/// Forwards one node's events until the receiver is dropped. Reconnects to a node that has responded before, and
+/// reports an error for a node that has never responded.
 async fn follow(
     client: Client,
     filter: EventFilter,
@@ -99,7 +99,7 @@ async fn follow(
             }
         };
         if let Some(error) = failed {
-            // Whoever printed them may have ended.
+            // The receiver may already have been dropped.
             let _ = sender.send(Err(error)).await;
             return;
         }
@@ -108,11 +108,11 @@ async fn follow(
 }
 
 fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
-    // This also stands for the events of newer nodes, which are shown as they came.
+    // Unknown event types from newer nodes also decode as `Lagged`, and are printed as received.
     let is_lagged = matches!(event.what, Happening::Lagged { .. });
     let what = match (global.json(), is_lagged) {
         (true, true) => return console::json(&in_own_words(event)),
-        // A deed has a `time_ms` too, and no name may come twice.
+        // An audit record has its own `time_ms`, so serializing the event again would duplicate that key.
         (true, false) if matches!(event.what, Happening::Administered(_)) => {
             return console::json(event.json());
         }
@@ -149,7 +149,7 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     console::data(&printable(&line))
 }
 
-/// Without the `lagged` that a node puts before an event for clients that would not know it.
+/// Returns an event's JSON with its real type. Nodes label new event types `lagged` for older clients.
 fn in_own_words(event: &Exact<Event>) -> Value {
     let mut json = event.json().clone();
     if let Some(members) = json.as_object_mut()

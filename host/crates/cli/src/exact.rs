@@ -1,16 +1,16 @@
-//! Prints the JSON that machines write, whose numbers may have more digits than a `Value` holds.
+//! Formats JSON from plugins without rounding numbers that have more digits than a `Value` can hold.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// On one line, with its fields by name and its numbers as they were written.
+/// Formats JSON on one line, with fields sorted by name and numbers exactly as written.
 ///
-/// What no `Value` can hold, such as half a surrogate pair, leaves all of it as the machine wrote it.
+/// If a `Value` cannot represent the JSON, as with an unpaired surrogate, only the line breaks are replaced.
 pub(super) fn line(json: &RawValue) -> String {
     let text = json.get();
-    // This also bounds the depth to which `tidied` goes.
+    // Parsing as a `Value` first also bounds the recursion depth of `tidied`.
     let tidy = serde_json::from_str::<Value>(text).and_then(|_| tidied(text));
     tidy.unwrap_or_else(|_| text.replace(['\n', '\r'], " "))
 }

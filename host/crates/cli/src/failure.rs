@@ -1,4 +1,4 @@
-//! How a command fails: an exit code for scripts, words and a remedy for people.
+//! The error type of all commands: an exit code, a message and an optional hint.
 
 use std::process::ExitCode;
 
@@ -114,23 +114,23 @@ impl Failure {
         Self::new(Exit::Usage, message)
     }
 
-    /// Whether a node has answered with this code.
+    /// Returns whether a node responded with this error code.
     pub(super) fn has_code(&self, code: Code) -> bool {
         matches!(self.error.as_deref(), Some(ClientError::Problem(it)) if it.code == code)
     }
 
-    /// Whether the failure is the answer of a node.
+    /// Returns whether the failure is an error response from a node.
     pub(super) fn is_answer(&self) -> bool {
         matches!(self.error.as_deref(), Some(ClientError::Problem(_)))
     }
 
-    /// Adds a hint that says what to do.
+    /// Sets the hint that tells the user what to do.
     pub(super) fn hint(mut self, hint: &str) -> Self {
         self.hint = Some(hint.to_owned());
         self
     }
 
-    /// Adds to the hint that there may be.
+    /// Appends to the existing hint, or sets the hint if there is none.
     pub(super) fn then(mut self, hint: &str) -> Self {
         self.hint = Some(
             self.hint
@@ -139,25 +139,25 @@ impl Failure {
         self
     }
 
-    /// For a new fsm that was removed again: a hint names its limit as a flag of `fsm create`.
+    /// Rewrites a hint about `fsm limits` to the `--limit` flag, for an fsm that was removed after its creation failed.
     pub(super) fn of_removed(mut self, fsm: &str) -> Self {
         let command = format!("`coracle fsm limits {fsm} ");
         self.hint = self.hint.map(|it| it.replace(&command, "`--limit "));
         self
     }
 
-    /// Adds the place where it happened, e.g. the line of a file.
+    /// Prefixes the message with its context, such as a line number.
     pub(super) fn at(mut self, place: &str) -> Self {
         self.message = format!("{place}: {}", self.message);
         self
     }
 
-    /// Whether the fsm has refused, or failed.
+    /// Returns whether the plugin refused the request or failed while handling it.
     pub(super) fn is_of_fsm(&self) -> bool {
         matches!(self.exit, Exit::Refused)
     }
 
-    /// Whether the cluster does not answer in time, so that the next request would fare no better.
+    /// Returns whether the cluster is unreachable, unavailable or timing out, so that further requests would fail too.
     pub(super) fn is_outage(&self) -> bool {
         matches!(
             self.exit,
@@ -165,12 +165,12 @@ impl Failure {
         )
     }
 
-    /// What is said, without the hint.
+    /// Returns the message without the hint.
     pub(super) fn message(&self) -> &str {
         &self.message
     }
 
-    /// The message for people.
+    /// Formats the failure as text.
     fn text(&self) -> String {
         let text = match &self.hint {
             Some(hint) => format!("error: {}\nhint: {hint}", self.message),
@@ -179,7 +179,7 @@ impl Failure {
         console::printable_lines(&text, "")
     }
 
-    /// The message for programs.
+    /// Formats the failure as JSON.
     pub(super) fn json(&self) -> Value {
         let mut object = Map::new();
         object.insert("message".into(), self.message.clone().into());
@@ -214,7 +214,8 @@ impl Failure {
     }
 }
 
-/// The failure of the read that comes before an admin's change, whose refusal would name a role that is not enough.
+/// Converts the error of a read that precedes an admin-only change. A permission error is rewritten to name the role
+/// that the whole command needs.
 pub(super) fn for_admin(mut error: ClientError) -> Failure {
     if let ClientError::Problem(problem) = &mut error
         && problem.code == Code::Forbidden
@@ -226,7 +227,7 @@ pub(super) fn for_admin(mut error: ClientError) -> Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
-        // The node's hint is for those who write their requests themselves.
+        // The node's hint for `Unauthorized` is meant for users who write HTTP requests themselves.
         let hint = error
             .problem()
             .filter(|problem| problem.code != Code::Unauthorized)
@@ -241,13 +242,14 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// What is said about an error. A guest's own words in it are only text.
+/// Formats a client error, escaping any text that comes from a plugin.
 fn words(error: &ClientError) -> String {
     let ClientError::Problem(problem) = error else {
         return error.to_string();
     };
     let mut problem = problem.clone();
-    // SDKs give each fault of a state a line. Those are indented, so none passes for a line of ours.
+    // SDKs report each problem with a state on its own line. These lines become indented details, so that they cannot
+    // be mistaken for this program's messages.
     if matches!(
         problem.code,
         Code::InitFailed | Code::RestoreFailed | Code::CheckpointFailed
@@ -269,7 +271,7 @@ fn words(error: &ClientError) -> String {
     ClientError::Problem(problem).to_string()
 }
 
-/// The hint for an error of the client for which the node gives none.
+/// Returns a hint for an error that has no hint from the node.
 fn remedy(error: &ClientError) -> Option<String> {
     let text = match error {
         ClientError::Unreachable(_) => {
@@ -292,7 +294,7 @@ fn remedy(error: &ClientError) -> Option<String> {
                 "the queue of that link is full, so the command had no effect: try again, or call with --wait; \
                  `coracle fsm links` shows whether the queue drains"
             }
-            // Most details say what to look at.
+            // A detail that contains a backtick usually suggests a command already.
             _ if problem.detail.contains('`') => return None,
             Code::NotFound => "see `coracle fsm list` and `coracle plugin list`",
             Code::NotLeader | Code::Unavailable => "see `coracle status`",

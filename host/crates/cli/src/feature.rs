@@ -1,4 +1,4 @@
-//! `coracle feature`: what an upgraded cluster takes up only when it is told to.
+//! `coracle feature`: enables features that an upgraded cluster does not enable automatically.
 
 use clap::Subcommand;
 use coracle_contract::printable;

@@ -1,17 +1,18 @@
-//! What earlier releases called otherwise. It keeps working, and the help does not show it.
+//! Support for names from earlier releases, which still work but are hidden from the help.
 //!
-//! A flag of 461fb13 that has become an argument is a hidden option that conflicts with it. The argument stays required, so
-//! that the usage line says so: a conflict excuses it.
+//! Each flag of release 461fb13 that became a positional argument is now a hidden option that conflicts with that
+//! argument. The argument is declared as required so that the usage line shows it. clap waives the requirement when a
+//! conflicting option is present.
 
 use std::path::{Path, PathBuf};
 
-/// The path that was given as an argument or with its former flag, where the parser requires one of them.
+/// Returns the path from the positional argument or from its former flag. The parser requires one of the two.
 pub(super) fn either<'a>(argument: &'a Option<PathBuf>, flag: &'a Option<PathBuf>) -> &'a Path {
     let given = argument.as_deref().or(flag.as_deref());
     given.expect("invariant: the parser requires the argument or its former flag")
 }
 
-/// What people read for a check of `coracle test`. Reports for programs keep its name.
+/// Returns the display name of a `coracle test` check. Machine-readable reports keep the original name.
 pub(super) fn title(check: &str) -> &str {
     match check {
         "groups" => "batches",

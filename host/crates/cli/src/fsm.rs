@@ -1,4 +1,4 @@
-//! `coracle fsm` and `coracle upgrade`: state machines and the plugins that they run.
+//! `coracle fsm` and `coracle upgrade`: manage replicated state machines and their plugins.
 
 mod create;
 mod deploy;
@@ -69,7 +69,7 @@ pub(super) enum Fsm {
     },
 }
 
-// What `create`, `create-many` and `deploy` give a new fsm. A doc comment would become their help.
+// The options shared by `create`, `create-many` and `deploy`. A doc comment would replace their help text.
 #[derive(Debug, Args)]
 struct Properties {
     /// The number of replicas; the cluster chooses the nodes [default: the configured default, or all nodes]
@@ -84,7 +84,7 @@ struct Properties {
 }
 
 impl Properties {
-    /// The request, in which the plugin is still to be named.
+    /// Builds the creation request with a placeholder digest, which the caller must replace.
     fn spec(&self) -> Result<CreateFsm, Failure> {
         Ok(CreateFsm {
             plugin: DigestHex([0; 32]),
@@ -112,7 +112,7 @@ pub(super) struct Limits {
     limits: Vec<(String, u64)>,
 }
 
-/// Limits of the command line, under the names that a node of any release knows.
+/// Converts limits from the command line to the names that nodes of every release accept.
 pub(super) fn given_limits(given: &[(String, u64)]) -> Result<BTreeMap<String, u64>, Failure> {
     let limits = contract::Limits::with_stored_names(given.iter().cloned());
     limits.map_err(|twice| Failure::usage(twice.to_string()))
@@ -294,7 +294,7 @@ pub(super) async fn create(
     Ok(progress::during(&label, client.create_fsm(name, &spec)).await?)
 }
 
-/// The digest of a plugin, which is uploaded if it is a file.
+/// Returns the digest for a PLUGIN argument. A file is uploaded first.
 async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
     match plugin::named::word(plugin) {
         Some(word) => plugin::named::find(client, word).await,

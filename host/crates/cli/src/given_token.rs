@@ -1,5 +1,7 @@
-//! The tokens and tickets that a user gives. One that cannot be used is an error, which never shows it: to go on without it
-//! would be to act as somebody else.
+//! Parses the tokens, tickets and secrets that a user supplies.
+//!
+//! An invalid credential is an error, because ignoring it would run the command under a different identity. Error
+//! messages never contain the credential.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -9,10 +11,10 @@ use coracle_node::bootstrap::ClusterSecret;
 use coracle_node::text;
 use coracle_node::ticket::Ticket;
 
-/// The variable with the access token.
+/// The environment variable that contains the access token.
 pub(super) const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
 
-/// The token in the variable, if that is set.
+/// Returns the token in `CORACLE_TOKEN`, if the variable is set.
 pub(super) fn token_variable() -> Result<Option<String>, Failure> {
     let given = std::env::var_os(TOKEN_VARIABLE);
     let token = given.map(|it| token(TOKEN_VARIABLE, it.as_bytes()));
@@ -20,7 +22,7 @@ pub(super) fn token_variable() -> Result<Option<String>, Failure> {
     token.transpose().map_err(|failure| failure.hint(&hint))
 }
 
-/// The token in what was found at a place.
+/// Parses `found` as a token. `place` names its source in error messages.
 pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
     let wrong = match text::value(found) {
         Err(error) => error.to_string(),
@@ -34,16 +36,16 @@ pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
     Err(Failure::usage(format!("{place} cannot be used: {wrong}")))
 }
 
-/// The ticket in an argument or a variable.
+/// Parses a join ticket from an argument or an environment variable.
 pub(super) fn ticket(given: &OsStr) -> Result<Ticket, Failure> {
     let wrong = |error| Failure::usage(format!("the ticket cannot be used: {error}"));
     Ok(text::value(given.as_bytes()).map_err(wrong)?.parse()?)
 }
 
-/// The variable with the secret of nodes that find each other.
+/// The environment variable that contains the shared secret for `start --peers`.
 const SECRET_VARIABLE: &str = "CORACLE_SECRET";
 
-/// The secret in the variable, if that is set.
+/// Returns the secret in `CORACLE_SECRET`, if the variable is set.
 pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
     let Some(given) = std::env::var_os(SECRET_VARIABLE) else {
         return Ok(None);

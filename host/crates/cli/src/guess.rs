@@ -1,6 +1,6 @@
-//! What people type who know other tools: it is run if it can mean only one thing, and gets a hint otherwise.
+//! Recognizes command names from other tools. An unambiguous command is run, and an ambiguous one gets a hint.
 //!
-//! Only a line that the parser has refused comes here, so no guess changes what a line means that works.
+//! Only command lines that the parser rejected reach this module, so it never changes the meaning of a valid line.
 
 mod vocabulary;
 
@@ -12,13 +12,13 @@ use coracle_contract::printable;
 use self::vocabulary::{ELSEWHERE, HINTS, NOUNS, REPORTS, VERBS, WITHOUT_ARGUMENTS};
 use super::Failure;
 
-/// The line that was meant, or a hint. None if there is no better answer than the parser's.
+/// Returns the corrected command line, or a failure with a hint. Returns `None` if the parser's error should be shown.
 pub(super) fn meant(parser: &Command, line: &[OsString]) -> Option<Result<Vec<OsString>, Failure>> {
     let (program, arguments) = line.split_first()?;
     let mut line = Line::of(parser, arguments);
     if line.words.first() == Some(&"help") {
         line.words.remove(0);
-        // Behind a `--` it would be an argument, and the command would run.
+        // Insert `--help` first. After a `--`, it would be a positional argument and the command would run.
         line.rest.insert(0, "--help".into());
     }
     let words = &line.words;
@@ -44,11 +44,11 @@ pub(super) fn meant(parser: &Command, line: &[OsString]) -> Option<Result<Vec<Os
     Some(Ok(meant.collect()))
 }
 
-/// A line in the parts that say which command it is.
+/// A command line, split into the parts that identify the command.
 struct Line<'a> {
-    /// The options of all commands, which may stand between the words.
+    /// The global options, which may appear between the words.
     options: Vec<OsString>,
-    /// What stands before the first other flag.
+    /// The words before the first flag that is not a global option.
     words: Vec<&'a str>,
     rest: Vec<OsString>,
 }
@@ -78,7 +78,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// The arguments that an option of all commands takes up with its value. None for another flag.
+/// Returns the number of arguments that a global option and its value occupy, or `None` for any other flag.
 fn option_length(parser: &Command, word: &str) -> Option<usize> {
     parser.get_arguments().find_map(|option| {
         let long = option.get_long().map(|it| format!("--{it}"));
@@ -93,12 +93,12 @@ fn option_length(parser: &Command, word: &str) -> Option<usize> {
 }
 
 enum Found {
-    /// Its words, with blanks.
+    /// The path of a command, with its words separated by spaces.
     Command(String),
     Hint(&'static str),
 }
 
-/// What the first words stand for, and how many they are.
+/// Resolves the leading words to a command or hint. Also returns the number of words consumed.
 fn resolve(parser: &Command, words: &[&str]) -> Option<(Found, usize)> {
     let (first, second) = (*words.first()?, words.get(1).copied());
     let third = words.get(2).copied();
@@ -107,7 +107,7 @@ fn resolve(parser: &Command, words: &[&str]) -> Option<(Found, usize)> {
         return match second {
             _ if !command.has_subcommands() => Some((Found::Command(name.to_owned()), 1)),
             Some(verb) => Some((below(command, verb, third)?, 2)),
-            // A plural asks for the list.
+            // A plural noun on its own means the list command.
             None if first != name => Some((below(command, "get", None)?, 1)),
             None => None,
         };
@@ -129,7 +129,7 @@ fn resolve(parser: &Command, words: &[&str]) -> Option<(Found, usize)> {
     Some((found, 1))
 }
 
-/// The command at the top that a word names, in the singular or the plural.
+/// Finds the top-level command that `word` names, in the singular or the plural.
 fn noun<'a>(parser: &'a Command, word: &str) -> Option<&'a Command> {
     let singular = word.strip_suffix('s').unwrap_or(word);
     let plural = format!("{word}s");
@@ -142,7 +142,7 @@ fn noun<'a>(parser: &'a Command, word: &str) -> Option<&'a Command> {
         .or_else(|| inflected(&plural))
 }
 
-/// What a verb means for a noun, when `next` follows.
+/// Resolves `verb` as a subcommand of `noun`. `next` is the word after the verb.
 fn below(noun: &Command, verb: &str, next: Option<&str>) -> Option<Found> {
     let name = noun.get_name();
     let shown = |it: &&str| noun.find_subcommand(it).filter(|it| !it.is_hide_set());
@@ -161,7 +161,7 @@ fn below(noun: &Command, verb: &str, next: Option<&str>) -> Option<Found> {
         return found.or_else(|| listed(HINTS, &typed).map(Found::Hint));
     };
     let path = format!("{name} {}", command.get_name());
-    // A level with one choice may be left out.
+    // A subcommand may be omitted if it is the only choice.
     let is_chosen = next.is_some_and(|it| it == "help" || command.find_subcommand(it).is_some());
     let choices = command.get_subcommands().filter(|it| !it.is_hide_set());
     Some(Found::Command(match choices.collect::<Vec<_>>()[..] {
@@ -170,14 +170,14 @@ fn below(noun: &Command, verb: &str, next: Option<&str>) -> Option<Found> {
     }))
 }
 
-/// Whether people type this word to have something done.
+/// Returns whether `word` is a common command verb.
 pub(super) fn is_verb(word: &str) -> bool {
     let mut all = VERBS.iter();
     all.any(|(others, ours)| others.contains(&word) || *ours == word)
         || vocabulary::OTHER_VERBS.split(' ').any(|it| it == word)
 }
 
-/// Our verb for that of another tool.
+/// Maps another tool's verb to Coracle's equivalent.
 fn usual(verb: &str) -> &str {
     listed(VERBS, verb).unwrap_or(verb)
 }
@@ -277,7 +277,7 @@ mod tests {
             "--endpoint",
             "token create access a",
             "token create join --role x",
-            // No guess takes a backup, to a folder with the name of a verb.
+            // A correction must never start a backup to a directory named after a verb.
             "backups tidy",
             "tidy backups",
         ] {

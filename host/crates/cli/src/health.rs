@@ -1,4 +1,4 @@
-//! `coracle health`: whether all is well, in a line and an exit code.
+//! `coracle health`: reports the cluster's health as a summary and an exit code.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::failure::Exit;
 use super::{Failure, Global, console, time_limit};
 
-/// Time between two looks of `--wait`.
+/// The interval between checks with `--wait`.
 const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
@@ -66,7 +66,8 @@ impl Health {
     }
 }
 
-/// Whether all that is left is lasting, such as a tenant's dormant timer. That must not hold a rolling upgrade up.
+/// Returns whether the cluster is healthy apart from long-lived findings, such as a tenant's dormant timer. Such
+/// findings must not block a rolling upgrade.
 fn is_settled(found: &Found) -> bool {
     let mut wrong = found
         .findings
@@ -76,7 +77,7 @@ fn is_settled(found: &Found) -> bool {
     found.condition == Condition::Healthy || (wrong.peek().is_some() && wrong.all(|it| it.lasting))
 }
 
-/// Asks all endpoints at once: a node that is cut off must not speak for the cluster.
+/// Queries all endpoints concurrently, and prefers a report that covers a majority over that of a partitioned node.
 async fn ask(global: &Global) -> Result<Found, Failure> {
     let mut asked = JoinSet::new();
     for endpoint in global.endpoints()? {

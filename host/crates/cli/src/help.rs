@@ -1,13 +1,13 @@
-//! The help as people read it: commands in groups, and paragraphs that fit the terminal.
+//! Lays out the help: groups the commands and wraps paragraphs to the terminal's width.
 
 use clap::{Command, CommandFactory as _};
 
 use super::Cli;
 
-/// Columns of a page at most, because longer lines are hard to read.
+/// The maximum width of a help page, because longer lines are hard to read.
 const MAX_WIDTH: usize = 100;
 
-/// The commands by who needs them, the most common first.
+/// The commands grouped by audience, the most common first.
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "For plugin authors",
@@ -52,7 +52,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("For your shell", &["completions", "man", "help"]),
 ];
 
-/// The parser of the command line, with its help.
+/// Builds the command-line parser with its help layout.
 pub(super) fn parser() -> Command {
     let parser = reflow(Cli::command()).max_term_width(MAX_WIDTH);
     let (commands, header) = (grouped(&parser), *parser.get_styles().get_header());
@@ -62,7 +62,8 @@ pub(super) fn parser() -> Command {
     ))
 }
 
-/// The list of commands with headings. The library has none for commands, so it only aligns and wraps the list.
+/// Renders the command list with group headings. clap has no headings for subcommands, so it only aligns and wraps the
+/// list.
 fn grouped(parser: &Command) -> String {
     let names = GROUPS.iter().flat_map(|(_, names)| *names);
     let entries = names.filter_map(|name| {
@@ -87,7 +88,8 @@ fn grouped(parser: &Command) -> String {
     list.lines().skip(1).map(styled).collect()
 }
 
-/// Has the library wrap the paragraphs below the options. It keeps the breaks of the source, which leaves stray words.
+/// Unwraps the text after the options, recursively. clap keeps the source's line breaks when it wraps, which would
+/// leave short lines.
 fn reflow(command: Command) -> Command {
     let text = command
         .get_after_help()
@@ -99,7 +101,7 @@ fn reflow(command: Command) -> Command {
     }
 }
 
-/// Each paragraph on one line. What is indented is an example or a table, and stays.
+/// Joins the lines of each paragraph. Indented lines are examples or tables, and are left unchanged.
 fn unwrapped(text: &str) -> String {
     let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
     let mut lines: Vec<String> = Vec::new();

@@ -1,5 +1,7 @@
-//! Histories: what an fsm was given, and what it takes to repeat that. A folder with the recorded entries, the
-//! plugin, and the snapshot after which they begin, if they do not begin with the fsm.
+//! Saves and loads histories, which contain everything needed to replay an fsm's log.
+//!
+//! A history is a directory with the log entries and the plugin. It also contains the preceding snapshot, unless the
+//! entries start at the fsm's creation.
 
 use std::env::temp_dir;
 use std::fs;
@@ -20,26 +22,26 @@ use super::{Failure, Global, console, plugin, snapshot};
 use coracle_node::bundle::{ENTRIES, PLUGIN, SNAPSHOT};
 use coracle_node::files::{private_temporary, write_private};
 
-/// Bytes of entries in one history. They are kept in memory.
+/// The maximum total size of a history's entries, which are kept in memory.
 const MAX_BYTES: usize = 1 << 30;
 
-/// How long a node is given to get the newest entries.
+/// The maximum time to wait for a node to catch up with the leader.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
-/// A history that is at hand.
+/// A history that is available locally.
 #[derive(Debug)]
 pub(super) struct History {
-    /// The state that it begins with; none: it begins with the fsm.
+    /// The initial snapshot, or `None` if the entries start at the fsm's creation.
     pub(super) snapshot: Option<PathBuf>,
-    /// What ran; none if there is only a snapshot.
+    /// The plugin that applied the entries, or `None` if the source is only a snapshot.
     pub(super) plugin: Option<Bytes>,
     pub(super) entries: Vec<Entry>,
-    /// Goes with it, if it was fetched for once.
+    /// The temporary directory of a downloaded history, which is deleted on drop.
     _folder: Option<TempDir>,
 }
 
 impl History {
-    /// A saved history, a saved snapshot, or that of a running fsm: a copy of what is there now.
+    /// Opens a saved history or snapshot, or downloads the current history of the fsm named `source`.
     pub(super) async fn of(global: &Global, source: &Path) -> Result<Self, Failure> {
         if source.is_file() {
             return Ok(Self {
@@ -82,12 +84,12 @@ impl History {
     }
 }
 
-/// Whether this is a folder that `save` has written.
+/// Returns whether `source` is a directory that `save` wrote.
 pub(super) fn is_saved(source: &Path) -> bool {
     source.join(ENTRIES).is_file()
 }
 
-/// Copies the history of an fsm into a new folder, as far back as the node has it.
+/// Copies the history of an fsm into a new directory, as far back as the node has it.
 pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), Failure> {
     snapshot::must_not_exist(out)?;
     catch_up(client, fsm).await;
@@ -119,7 +121,7 @@ pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), F
     write(client, (fsm, out), &entries, begin).await
 }
 
-/// Writes everything under another name first, so that no part can be missing under the right one.
+/// Writes a history to a temporary directory and then renames it, so that `out` is never incomplete.
 async fn write(
     client: &Client,
     (fsm, out): (&str, &Path),
@@ -144,13 +146,13 @@ async fn write(
     fs::rename(folder.keep(), out).map_err(|e| failed(out, e))
 }
 
-/// One page of the log, from this entry on or from the first; empty at its end.
+/// Fetches a page of the log, starting at `from` or at the oldest retained entry. An empty page marks the end.
 pub(super) async fn page(client: &Client, fsm: &str, from: Index) -> Result<Vec<Entry>, Failure> {
     let page = client.entries(fsm, from).await?;
     recording::decode(&page).map_err(|e| Failure::other(e.to_string()))
 }
 
-/// Waits until the node has what was acknowledged. If nobody leads, it has what it has.
+/// Waits until the node has all acknowledged entries. Warns and continues on timeout, as when there is no leader.
 pub(super) async fn catch_up(client: &Client, fsm: &str) {
     if timeout(CATCH_UP, client.barrier(fsm)).await.is_err() {
         console::say(
@@ -159,8 +161,9 @@ pub(super) async fn catch_up(client: &Client, fsm: &str) {
     }
 }
 
-/// The oldest snapshot after which nothing is needed but the plugin that `runs` now; `Some(None)` if the entries begin with the fsm
-/// itself, none if there is no such place.
+/// Finds the oldest snapshot from which the entries can be replayed with only the current plugin, `runs`.
+///
+/// Returns `Some(None)` if the replay can start at the fsm's creation, and `None` if there is no starting point.
 fn beginning<'a>(
     entries: &[Entry],
     snapshots: &'a [SnapshotInfo],
@@ -174,7 +177,7 @@ fn beginning<'a>(
     } else {
         first.index - 1
     };
-    // An upgrade to another plugin has failed, unless one back to this plugin follows.
+    // An upgrade to another plugin must have failed, unless a later upgrade returns to the current plugin.
     let mut has_left = false;
     for entry in entries {
         match body(entry) {
@@ -194,7 +197,8 @@ fn beginning<'a>(
     }
 }
 
-/// Whether the entries begin with the fsm. The log of one that was made from a snapshot does not begin at 1.
+/// Returns whether the entries start at the fsm's creation. If the fsm was created from a snapshot, that is not index
+/// 1.
 fn is_whole(entries: &[Entry]) -> bool {
     entries.first().is_none_or(|first| first.index == 1)
         || entries
@@ -203,7 +207,7 @@ fn is_whole(entries: &[Entry]) -> bool {
             .is_some_and(|first| matches!(first, Body::Create(_)) || first.creates_from_upload())
 }
 
-/// An entry of the history of a plugin, as it is repeated. An upgrade to another plugin has failed, and so has no effect.
+/// Prepares an entry for replay with `plugin`. An upgrade to another plugin must have failed, so it becomes a no-op.
 pub(super) fn repeated(entry: &Entry, plugin: Option<Digest>) -> Entry {
     match body(entry) {
         Some(

@@ -1,4 +1,4 @@
-//! `coracle init`: lay out a new cluster.
+//! `coracle init`: creates the node directories of a new cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -51,7 +51,7 @@ pub(super) struct Init {
     cluster: Option<String>,
 }
 
-/// What `-o json` prints.
+/// The JSON output of `coracle init`.
 #[derive(Debug, Serialize)]
 struct Document<'a> {
     nodes: &'a [Node],
@@ -73,7 +73,7 @@ impl Init {
     }
 }
 
-/// Of a node on each of these hosts, or else of so many on this machine.
+/// Returns the addresses for one node per host, or for `nodes` local nodes if `hosts` is empty.
 pub(super) fn addresses(
     hosts: &[String],
     nodes: u64,
@@ -96,7 +96,7 @@ pub(super) fn addresses(
     Ok(addresses)
 }
 
-/// Makes a new cluster the context, and says how to go on. `more`: further members of the JSON.
+/// Saves a new cluster as the selected context and prints the next steps. `more` contains additional JSON fields.
 pub(super) fn announce(
     global: &Global,
     dir: &Path,

@@ -1,4 +1,4 @@
-//! `coracle leader`, `coracle node` and `coracle barrier`: who leads, and nodes that are drained.
+//! `coracle leader`, `coracle node` and `coracle barrier`: manage leadership, drain nodes and wait for replicas.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) enum Leader {
     Spread,
 }
 
-/// The group whose leadership is meant.
+/// Selects the Raft group on which a leadership command acts.
 #[derive(Debug, Args)]
 pub(super) struct Which {
     /// The name of the fsm [default: the cluster directory]
@@ -56,7 +56,7 @@ pub(super) struct Transfer {
 }
 
 impl Which {
-    /// None for the directory, also by the names that other commands and the metrics have for it.
+    /// Returns the fsm's name, or `None` for the cluster directory, including its names in other output and in metrics.
     fn fsm(&self) -> Option<&str> {
         let is_fsm = |name: &&str| !["(system)", "(directory)", "_system"].contains(name);
         self.fsm.as_deref().filter(is_fsm)

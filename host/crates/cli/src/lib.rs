@@ -1,5 +1,5 @@
-//! The command line. It prints data to stdout and everything else to stderr; the exit code says
-//! what happened. `docs/internals/design.md` ("Positional arguments") has the rule for arguments.
+//! The `coracle` command line. Results go to stdout, everything else goes to stderr, and the exit code classifies
+//! failures. `docs/internals/design.md` explains which arguments are positional.
 
 mod apply;
 mod audit;
@@ -90,10 +90,10 @@ use coracle_node::{build::Build, text};
 use failure::{Exit, Failure};
 use given_token::{TOKEN_VARIABLE, token_variable};
 
-/// Longest `--timeout`: nodes take no request for longer.
+/// The maximum `--timeout`, which matches the longest time that nodes allow for a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The HTTP address of the first node that `coracle init` lays out.
+/// The HTTP address of the first node that `coracle init` creates.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7401";
 
 /// Replicated state machines as WebAssembly plugins.
@@ -125,7 +125,7 @@ Exit codes:
   2 usage           6 conflict       9 refused by the fsm, or failed in it
   3 no endpoint can be reached";
 
-/// Options of all commands.
+/// The options that all commands accept.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Options of all commands")]
 struct Global {
@@ -150,10 +150,10 @@ struct Global {
     #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
     #[arg(value_parser = OsStringValueParser::new().map(text::path))]
     ca: Option<PathBuf>,
-    /// The access token, if it is known already: no option, because others see those.
+    /// An access token that overrides all other sources. There is no flag, because other users can see arguments.
     #[arg(skip)]
     token: Option<String>,
-    /// Whether the command has asked for a client of the cluster.
+    /// Whether the command has created a cluster client, in which case the member cache is refreshed afterwards.
     #[arg(skip)]
     has_asked: Arc<AtomicBool>,
     /// The timeout for a request, including retries, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
@@ -161,7 +161,8 @@ struct Global {
     timeout: Option<Duration>,
 }
 
-/// Parses what may come from a variable, and so from a file. Not for secrets: an error shows the value.
+/// Returns a parser that trims a value, which may have come from a file through an environment variable. Not for
+/// secrets, because errors show the value.
 fn tidy<T>() -> impl TypedValueParser<Value = T>
 where
     T: FromStr<Err: Error + Send + Sync + 'static> + Clone + Send + Sync + 'static,
@@ -171,7 +172,7 @@ where
     })
 }
 
-/// Parses `--timeout`. Zero is refused: it would leave open whether anything was sent.
+/// Parses `--timeout`. Zero is rejected, because it would be unclear whether a request was sent.
 fn time_limit(text: &str) -> Result<Duration, String> {
     let limit = parse_duration(text).map_err(|e| e.to_string())?;
     if limit.is_zero() || limit > MAX_TIMEOUT {
@@ -180,7 +181,7 @@ fn time_limit(text: &str) -> Result<Duration, String> {
     Ok(limit)
 }
 
-/// The form of results. Its variants have no doc comments, which would make every help text long.
+/// The output format. Doc comments on the variants would make clap use its long layout for every help page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
     Text,
@@ -303,7 +304,7 @@ enum Command {
 }
 
 impl Global {
-    /// The given endpoints, those of the context, or the default one.
+    /// Returns the endpoints from `--endpoint`, or else from the context, or else the default endpoint.
     fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         if !self.endpoints.is_empty() {
             return Ok(self.endpoints.clone());
@@ -317,7 +318,7 @@ impl Global {
         ])
     }
 
-    /// The access token: that of a cluster in this process, the variable's, the context's, or the secret's.
+    /// Returns the first available access token from the override, `CORACLE_TOKEN`, the context and `CORACLE_SECRET`.
     fn token(&self) -> Result<Option<String>, Failure> {
         if self.token.is_some() {
             return Ok(self.token.clone());
@@ -332,7 +333,7 @@ impl Global {
         }
     }
 
-    /// The certificate in the given file, or that of the context.
+    /// Returns the CA certificate from `--ca`, or else from the context.
     fn authority(&self) -> Result<Option<String>, Failure> {
         let Some(file) = &self.ca else {
             let context = context::find(self.context.as_deref())?;
@@ -342,7 +343,7 @@ impl Global {
         text::read(file).map(Some).map_err(failed)
     }
 
-    /// These options with the endpoints and the token of another cluster.
+    /// Returns a copy of these options with another cluster's endpoints and token.
     fn of(&self, endpoints: Vec<Endpoint>, token: &str) -> Self {
         Self {
             endpoints,
@@ -351,19 +352,19 @@ impl Global {
         }
     }
 
-    /// A client for what any member can do.
+    /// Returns a client for requests that any member can handle.
     fn client(&self) -> Result<Client, Failure> {
         self.has_asked.store(true, Ordering::Relaxed);
         self.client_of(self.known_endpoints()?)
     }
 
-    /// A client for what may outlast the nodes that it begins with.
+    /// Returns a client that discovers other members, for work that may outlive the initial endpoints.
     async fn following_client(&self) -> Result<Client, Failure> {
         self.has_asked.store(true, Ordering::Relaxed);
         Ok(self.builder(self.known_endpoints()?)?.connect().await?)
     }
 
-    /// A client for what concerns the node that is asked: no member that was found stands in for it.
+    /// Returns a client for node-specific requests, which never falls back to discovered members.
     fn node_client(&self) -> Result<Client, Failure> {
         self.client_of(self.endpoints()?)
     }
@@ -410,7 +411,7 @@ pub fn main() -> ExitCode {
     if result.is_ok() && cli.global.has_asked.load(Ordering::Relaxed) {
         runtime.block_on(cli.global.refresh_context());
     }
-    // Blocked threads, such as one that reads stdin, must not hold up the end.
+    // Blocked threads, such as one that reads stdin, must not delay the exit.
     runtime.shutdown_background();
     match result {
         Ok(()) => Exit::Ok.into(),
@@ -418,7 +419,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// The command that a line means. If there is none to run, it prints the help or the error, and answers how to end.
+/// Parses the command line. If there is no command to run, prints the help or the error and returns the exit code.
 fn parse(line: &[OsString]) -> Result<Cli, Exit> {
     let read =
         |line: &[OsString]| Cli::from_arg_matches(&help::parser().try_get_matches_from(line)?);
@@ -441,7 +442,7 @@ fn parse(line: &[OsString]) -> Result<Cli, Exit> {
                 text.trim_end().trim_start_matches("error: "),
             ));
         }
-        // Help and version are no failures; nothing is left to do if they cannot be printed.
+        // clap also returns help and version output as errors. A failure to print cannot be reported.
         let _ = error.print();
         match error.use_stderr() {
             true => Exit::Usage,
@@ -450,7 +451,7 @@ fn parse(line: &[OsString]) -> Result<Cli, Exit> {
     })
 }
 
-/// Whether a command line that could not be parsed asks for JSON, so that its error is JSON too.
+/// Returns whether an invalid command line requests JSON output, so that the parse error can be JSON too.
 fn json_is_asked_for(line: impl Iterator<Item = String>) -> bool {
     let words: Vec<String> = line.take_while(|word| word != "--").collect();
     let one = |word: &String| ["-ojson", "-o=json", "--output=json"].contains(&word.as_str());

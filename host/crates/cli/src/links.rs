@@ -1,4 +1,4 @@
-//! `coracle fsm link`, `unlink` and `links`: what an fsm may send to.
+//! `coracle fsm link`, `unlink` and `links`: manage the links on which fsms send messages.
 
 pub(super) mod hosts;
 pub(super) mod listing;

@@ -1,4 +1,4 @@
-//! A cluster in this process, over real loopback QUIC and real files in a temporary folder.
+//! A cluster in this process, over real loopback QUIC and real files in a temporary directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use coracle_node::config::Config;
 use coracle_node::init;
 use coracle_node::server::{self, Handle};
 
-/// Time between two looks while something is awaited.
+/// The interval between status polls.
 const POLL: Duration = Duration::from_millis(20);
-/// Time for one look.
+/// The timeout for one status request.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for anything that is awaited.
+/// The maximum time to wait for a condition.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster whose nodes run in this process; some may be down.
@@ -39,18 +39,18 @@ pub(super) struct LocalCluster {
 #[derive(Debug)]
 struct LocalNode {
     files: init::Node,
-    /// Locked while the node starts or ends: the shell and the console may both ask for that.
+    /// The running node, if any. Locked during a start or stop, which the shell and the web console can both request.
     handle: Mutex<Option<Handle>>,
     running: Arc<AtomicBool>,
 }
 
 impl LocalCluster {
-    /// Starts `count` nodes in a new folder below `parent`, or the system's temporary folder.
+    /// Starts `count` nodes in a new directory below `parent`, or the system's temporary directory.
     pub(super) async fn start(count: u64, parent: Option<&Path>) -> Result<Self, Failure> {
         Self::start_for(Ports::reserve(count, None)?, parent, false).await
     }
 
-    /// Starts one node, or more, for somebody who builds a plugin again and again.
+    /// Starts a cluster that is configured for frequent plugin rebuilds.
     pub(super) async fn start_for_author(ports: Ports) -> Result<Self, Failure> {
         Self::start_for(ports, None, true).await
     }
@@ -91,17 +91,17 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// The folder of the cluster.
+    /// Returns the cluster's temporary directory.
     pub(super) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The token of its admin.
+    /// Returns the admin's access token.
     pub(super) fn token(&self) -> &str {
         &self.token
     }
 
-    /// The files of all nodes.
+    /// Returns the addresses and file paths of each node.
     pub(super) fn files(&self) -> impl Iterator<Item = &init::Node> {
         self.nodes.iter().map(|node| &node.files)
     }
@@ -131,7 +131,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Ends a node as a crash does.
+    /// Stops a node abruptly, simulating a crash.
     pub(super) async fn kill_node(&self, id: u64) -> Result<(), Failure> {
         let node = self.node(id)?;
         let mut locked = node.handle.lock().await;
@@ -143,7 +143,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Number of nodes that run.
+    /// Returns the number of running nodes.
     pub(super) fn running(&self) -> usize {
         self.nodes
             .iter()
@@ -151,19 +151,19 @@ impl LocalCluster {
             .count()
     }
 
-    /// Whether enough nodes run to decide anything.
+    /// Returns whether a majority of the nodes is running.
     pub(super) fn has_majority(&self) -> bool {
         self.running() > self.nodes.len() / 2
     }
 
-    /// The endpoints of all nodes, also of those that are down.
+    /// Returns the endpoints of all nodes, including stopped nodes.
     pub(super) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let parsed = self.files().map(|files| files.http.parse());
         let parsed: Result<_, coracle_client::InvalidEndpoint> = parsed.collect();
         parsed.map_err(|e| Failure::other(e.to_string()))
     }
 
-    /// The nodes as the console of the demo follows them.
+    /// Returns the nodes for the demo's web console to monitor.
     pub(super) fn demo_nodes(&self) -> Vec<DemoNode> {
         let nodes = self.nodes.iter().map(|it| DemoNode {
             node: it.files.id,
@@ -173,7 +173,7 @@ impl LocalCluster {
         nodes.collect()
     }
 
-    /// A link to the console of a node that runs.
+    /// Creates a login link for the web console of a running node.
     pub(super) async fn link(&self) -> Result<String, Failure> {
         Ok(ui::link(self.endpoints()?, |it| self.client_of(it), None)
             .await?
@@ -185,7 +185,7 @@ impl LocalCluster {
         Ok(builder.timeout(LOOK_TIMEOUT).retries(false).build()?)
     }
 
-    /// The status of every node.
+    /// Fetches the status of every node.
     pub(super) async fn views(&self) -> Result<Vec<View>, Failure> {
         let mut views = Vec::new();
         for endpoint in self.endpoints()? {
@@ -195,7 +195,7 @@ impl LocalCluster {
         Ok(views)
     }
 
-    /// Waits until `found` finds something in the status of the nodes.
+    /// Polls the nodes' status until `found` returns a value. `what` describes the condition in the timeout error.
     pub(super) async fn wait_for<T>(
         &self,
         what: &str,
@@ -213,7 +213,7 @@ impl LocalCluster {
         }
     }
 
-    /// Ends all nodes cleanly; the folder goes with the cluster.
+    /// Shuts down all nodes gracefully and deletes the cluster's directory.
     pub(super) async fn shutdown(mut self) {
         let mut tasks = JoinSet::new();
         for handle in self

@@ -1,4 +1,4 @@
-//! `coracle log`: what an fsm was given.
+//! `coracle log`: shows or saves the entries of an fsm's log.
 
 use std::path::{Path, PathBuf};
 
@@ -135,7 +135,7 @@ fn show(entry: &Entry, calls: &[Call], json: bool) -> Result<(), Failure> {
     }
 }
 
-/// A line for each command or timer, and one for each of its effects.
+/// Formats an entry with one line per command or timer, and one line per effect.
 pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
     let (time, content) = entries::content(entry);
     let time = time.map_or_else(|| "-".to_owned(), |it| moment(it / 1_000_000_000));
@@ -152,7 +152,7 @@ pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
     };
     match content {
         Content::Other(text) => {
-            // The receipts of a link have an outcome of their own, and fire their answers.
+            // An entry with link receipts has its own outcome, and also fires the callbacks as timers.
             if !are_timers(calls) {
                 add(calls.first(), "-", &text);
             }

@@ -1,4 +1,4 @@
-//! `coracle completions` and `coracle man`: the help texts, for shells and for man(1).
+//! `coracle completions` and `coracle man`: generate shell completions and man pages.
 
 use std::fs;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ pub(super) struct Completions {
 
 impl Completions {
     pub(super) fn run(&self, mut all: Command) -> Result<(), Failure> {
-        // The library panics if it cannot write.
+        // Write to a buffer, because clap_complete panics on write errors.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut all, "coracle", &mut script);
         console::bytes(&script)

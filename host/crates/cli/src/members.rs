@@ -1,4 +1,4 @@
-//! `coracle members`: the nodes of a cluster and their roles.
+//! `coracle members`: manages the nodes of a cluster and their roles.
 
 use clap::{Args, Subcommand};
 use coracle_client::{
@@ -156,9 +156,9 @@ impl Members {
     }
 }
 
-/// The id of a node that is named by id or name.
+/// Resolves a node's id or name to its id.
 pub(super) fn resolve(list: &MemberList, text: &str) -> Result<u64, Failure> {
-    // An id first: no name may stand in for the id of another node.
+    // Ids take precedence, so that a name cannot shadow another node's id.
     if let Some(id) = node_id(text) {
         return Ok(id);
     }
@@ -246,7 +246,7 @@ fn summary(list: &MemberList) -> String {
     )
 }
 
-/// Waits until every group has followed a change.
+/// Waits until every group has applied a membership change.
 async fn wait(
     client: &Client,
     node: u64,
@@ -258,7 +258,7 @@ async fn wait(
     }
     let look = async || {
         let mut list = client.members().await?;
-        // The cluster may balance its replicas for hours, whatever this change was. An older node knows of no moves.
+        // Ignore unrelated replica moves, because rebalancing can take hours. Older nodes do not report moves.
         if !list.pending.is_empty()
             && let Ok(placement) = client.placement().await
         {
@@ -272,7 +272,8 @@ async fn wait(
     settling::wait(global, "`coracle members list`", look).await
 }
 
-/// An fsm without a majority begins no move, so it holds a removal up without being among the pending groups.
+/// Warns about fsms without a majority. They cannot start a move, so they block a removal without being listed as
+/// pending.
 async fn warn_of_stranded(client: &Client, node: u64) {
     let holds_up = |it: &MemberInfo| it.node == node && !it.reachable && it.fsms > 0;
     let list = client.members().await;
@@ -287,7 +288,7 @@ async fn warn_of_stranded(client: &Client, node: u64) {
     }
 }
 
-/// The groups or the node that have not followed a change yet; none if all have.
+/// Returns the groups or the node that have not applied a change yet, or `None` if the change is complete.
 fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Outstanding> {
     let member = list.members.iter().find(|member| member.node == node);
     let done = match (change, member) {
@@ -315,7 +316,7 @@ fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Ou
     Some(Outstanding { what, replicas })
 }
 
-/// Groups that have not followed a change. Programs know the directory among them as `group 0`.
+/// Formats a list of pending groups. The API calls the cluster directory `group 0`.
 fn named(groups: &[String]) -> String {
     let names = groups.iter().map(|name| match name.as_str() {
         "group 0" => "the directory",
@@ -344,7 +345,7 @@ fn report(changed: &MemberChanged, global: &Global) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    /// What the removal of a node with so many replicas waits for.
+    /// Returns the progress text for the removal of a node that has `fsms` replicas.
     fn awaited(reachable: bool, fsms: u64) -> String {
         let member = serde_json::json!({
             "node": 4, "role": "learner", "leaving": true, "quic": "q", "http": "h",

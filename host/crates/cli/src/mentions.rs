@@ -10,20 +10,20 @@ use clap::{Arg, Command};
 /// The page that lists the former flags and commands. No other text may recommend one.
 const UPGRADING: &str = "docs/operators/upgrading.md";
 
-/// Texts in which a flag on its own is that of another program.
+/// The paths whose standalone flags belong to other programs.
 const OF_OTHER_PROGRAMS: &[&str] = &[
     "docs/internals/testing.md",
     "guest-sdk/",
     "host/crates/plugin-build/",
     "host/crates/runtime/",
-    // It prints a line for curl.
+    // This file prints a curl command.
     "host/crates/cli/src/init.rs",
 ];
 
 /// A piece of a text that may be a command line.
 struct Quote {
     text: String,
-    /// The quote is shown to be typed as it is, so nothing may be missing.
+    /// Whether the text is a complete example, which must include all required arguments.
     is_whole: bool,
 }
 
@@ -37,7 +37,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
-/// The text files in a folder of the repository with their paths, but for tests and what was built.
+/// Returns the paths and contents of the text files under `path`, excluding tests and build output.
 fn texts(path: &str) -> Vec<(String, String)> {
     let Ok(entries) = fs::read_dir(root().join(path)) else {
         let text = fs::read_to_string(root().join(path));
@@ -47,9 +47,9 @@ fn texts(path: &str) -> Vec<(String, String)> {
         "examples",
         "mentions.rs",
         "node_modules",
-        // Made from the help and the SDKs, which are checked themselves.
+        // Generated from the help and the SDKs, which are checked directly.
         "reference",
-        // Links to `guest-sdk`.
+        // Symbolic links to `guest-sdk`.
         "sdk",
         "target",
         "tests",
@@ -62,7 +62,7 @@ fn texts(path: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// What a source says to people: its strings, each on one line, without comments and tests.
+/// Removes the comments and tests from Rust source, and joins continued string literals.
 fn hints(source: &str) -> String {
     let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let lines = product.lines().map(str::trim_start);
@@ -70,7 +70,7 @@ fn hints(source: &str) -> String {
     lines.join("\n").replace("\\\n", "").replace("'`'", "")
 }
 
-/// What stands in backticks or as a line to be typed, and the rest.
+/// Splits a text into possible command lines (in backticks or examples) and the remaining prose.
 fn quotes(text: &str) -> (Vec<Quote>, String) {
     let (mut quotes, mut prose, mut is_fenced) = (Vec::new(), String::new(), false);
     for line in text.replace("\\\n", " ").lines() {
@@ -107,7 +107,7 @@ fn quotes(text: &str) -> (Vec<Quote>, String) {
     (quotes, rest)
 }
 
-/// A line of the shell with a placeholder for its `$(...)`, and the command in that.
+/// Replaces the `$(...)` in a shell line with a placeholder. Returns the new line and the inner command.
 fn substituted(line: &str) -> (String, &str) {
     let parts = line
         .split_once("$(")
@@ -118,14 +118,14 @@ fn substituted(line: &str) -> (String, &str) {
     )
 }
 
-/// The long flags in a text, without their dashes.
+/// Returns the long flags in a text, without their dashes.
 fn flags(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
     let flags = words.filter_map(|word| word.strip_prefix("--"));
     flags.filter(|flag| flag.starts_with(|it: char| it.is_ascii_lowercase()))
 }
 
-/// The flags that a command shows, and those below it.
+/// Returns the visible flags of a command and its subcommands.
 fn shown_flags(command: &Command) -> BTreeSet<String> {
     let shown = command.get_arguments().filter(|arg| !arg.is_hide_set());
     let own = shown.filter_map(Arg::get_long).map(str::to_owned);
@@ -134,7 +134,8 @@ fn shown_flags(command: &Command) -> BTreeSet<String> {
 }
 
 impl Quote {
-    /// Its arguments, if it is a command line of ours. A text may leave out the program before a command with a flag.
+    /// Returns the arguments if this is a `coracle` command line. Prose may omit `coracle` before a command with a
+    /// flag.
     fn arguments(&self, parser: &Command) -> Option<Vec<&str>> {
         let words = self
             .text
@@ -151,7 +152,7 @@ impl Quote {
         (is_short && parser.find_subcommand(first).is_some()).then_some(words)
     }
 
-    /// What is wrong with it as a command line.
+    /// Returns the reason why this command line is invalid, if it is.
     fn fault(&self, parser: &Command, may_be_hidden: bool) -> Option<String> {
         let words = self.arguments(parser)?;
         let is_placeholder =
@@ -163,14 +164,14 @@ impl Quote {
                     return Some(format!("`{word}` is a former command"));
                 }
                 Some(below) => command = below,
-                // It stands for any command.
+                // The placeholder can stand for any subcommand.
                 None if command.is_subcommand_required_set() && is_placeholder(word) => {
                     return None;
                 }
                 None => {}
             }
         }
-        // The parser stops at the first value that it refuses, and a placeholder may be one.
+        // Check the flags separately, because the parser stops at the first invalid value, which may be a placeholder.
         for flag in flags(&words.join(" ")) {
             match command
                 .get_arguments()
@@ -198,7 +199,7 @@ impl Quote {
     }
 }
 
-/// What is wrong in a text. A flag on its own must be among `known`, or stand on a command line of that text.
+/// Returns the invalid mentions in a text. A standalone flag must be in `known` or in a command line of the same text.
 fn faults(parser: &Command, place: &str, text: &str, known: &BTreeSet<String>) -> Vec<String> {
     let (quotes, rest) = quotes(text);
     let may_be_hidden = place == UPGRADING || place.starts_with("tests/releases/");

@@ -1,4 +1,4 @@
-//! Methods, timers and tables of an fsm, for people.
+//! Formats the methods, timers and tables of an fsm.
 
 use std::time::Duration;
 
@@ -10,26 +10,26 @@ use coracle_contract::{
 use super::times::moment;
 use super::{call, words};
 
-/// Time that the leader gets to say what the methods are. Whoever asks goes on without them.
+/// The timeout for fetching the schema and timers. Callers continue without them.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Lines of a trap's explanation that a warning has. The stack follows them.
+/// The number of lines of a trap's message to include in a warning. Later lines contain the stack trace.
 const REASON_LINES: usize = 3;
 
-/// A record that is longer gets a line for each field.
+/// The line width above which a record type is printed with one field per line.
 const WIDTH: usize = 100;
 
-/// Timer methods that the host calls, and for which nobody sets a timer.
+/// The timer methods that the host calls directly, and for which plugins never set timers.
 const HOOKS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
 
-/// The schema and the timers of an fsm; none if it has no methods, or nobody can say now.
+/// Fetches an fsm's schema and timers. Returns `None` if the fsm has no methods or does not respond.
 pub(super) async fn of(client: &Client, name: &str) -> Option<(Schema, FsmTimers)> {
     let fsm = client.fsm(name);
     let both = async { Some((call::schema(&fsm).await.ok()?, fsm.timers().await.ok()?)) };
     tokio::time::timeout(SCHEMA_TIMEOUT, both).await.ok()?
 }
 
-/// A line for each method, each topic, and each type that they name.
+/// Formats a schema with one line per method, topic and referenced type.
 pub(super) fn lines(schema: &Schema) -> Vec<String> {
     let outline = schema.outline();
     let methods = schema.methods.iter().zip(outline.methods);
@@ -59,7 +59,7 @@ pub(super) fn table_line(table: &FsmTable) -> String {
     format!("table    {name}: {rows}, {} bytes", table.bytes)
 }
 
-/// How many timers there are.
+/// Formats the number of pending timers and the next due time.
 pub(super) fn summary(timers: &FsmTimers) -> String {
     let next = timers
         .next_ms
@@ -67,7 +67,7 @@ pub(super) fn summary(timers: &FsmTimers) -> String {
     format!("timers: {}{}", timers.pending, next.unwrap_or_default())
 }
 
-/// What has gone wrong with timers, if anything has.
+/// Returns a warning if any timers have failed.
 pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
     let (last, fsm) = (timers.failures.last()?, &timers.fsm);
     let reason = last
@@ -96,7 +96,7 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
     Some(printable(&text).into_owned())
 }
 
-/// The timer methods of an old schema whose calls may not fit the new one.
+/// Returns the timer methods of `old` whose pending timers may be incompatible with `new`.
 pub(super) fn stranded<'a>(old: &'a Schema, new: &Schema) -> impl Iterator<Item = &'a str> {
     let own = old
         .methods

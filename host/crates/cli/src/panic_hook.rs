@@ -1,4 +1,4 @@
-//! The message for a damaged log on which the engine panics twice.
+//! Reports a damaged log that makes the storage engine panic twice.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic;
@@ -6,9 +6,9 @@ use std::process;
 
 use super::{Exit, Failure};
 
-/// Installs a panic hook for damaged logs. On some, redb panics and panics again while it unwinds,
-/// which would end the process with SIGABRT and no explanation. The hook prints what to do and
-/// exits with 1. Nothing is flushed then, as if the process had been killed.
+/// Installs the panic hook. On some damaged logs, redb panics again while unwinding, which would abort the process
+/// without an explanation. The hook prints a hint and exits with code 1. No data is flushed, as if the process had been
+/// killed.
 pub(super) fn install(json: bool) {
     let told = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -24,7 +24,7 @@ pub(super) fn install(json: bool) {
     }));
 }
 
-/// What the standard hook says. That one would wait for whoever reads stderr.
+/// Formats a panic like the standard hook, which is avoided because it can block on stderr.
 fn text(panic: &panic::PanicHookInfo<'_>) -> String {
     let (thread, trace) = (std::thread::current(), Backtrace::capture());
     let name = thread.name().unwrap_or("<unnamed>");
@@ -58,10 +58,10 @@ mod tests {
 
     use super::*;
 
-    /// Set in the process that is to end.
+    /// The environment variable that marks the child process, which is expected to exit.
     const CHILD: &str = "CORACLE_TEST_ENGINE_PANICS";
 
-    /// A disk whose files panic when they are written or let go of, once that is wanted.
+    /// A disk whose files panic on write or drop once `armed` is set.
     #[derive(Debug, Clone, Default)]
     struct Panicking {
         disk: MemoryDisk,
@@ -137,7 +137,7 @@ mod tests {
         }
     }
 
-    /// Let go of while the first panic unwinds.
+    /// Causes the second panic, because the file is dropped while the first panic unwinds.
     impl Drop for PanickingFile {
         fn drop(&mut self) {
             self.pass();

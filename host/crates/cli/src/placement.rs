@@ -1,4 +1,4 @@
-//! `coracle placement`: the rules for numbers of replicas, and the replicas that move.
+//! `coracle placement`: configures replica counts and shows replica moves.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use coracle_driver::directory::MAX_REPLICAS;
 use super::failure::for_admin;
 use super::{Failure, Global, console, times};
 
-/// The fsms that one line names. JSON has them all.
+/// The maximum number of fsms listed on one line. JSON output lists all fsms.
 const MAX_NAMED_FSMS: usize = 20;
 
 #[derive(Debug, Subcommand)]
@@ -51,7 +51,7 @@ pub(super) struct Set {
     replace_after: Option<OrNone<u64>>,
 }
 
-/// A value, or the word that removes one.
+/// An argument that is either a value or the word `none`.
 #[derive(Debug, Clone, Copy)]
 struct OrNone<T>(Option<T>);
 
@@ -147,7 +147,7 @@ fn text(placement: &ClusterPlacement) -> String {
     parts.join("\n\n")
 }
 
-/// A line that names replicas which are still on a node, and the reason.
+/// Formats the replicas that remain on a node, and the reason.
 pub(super) fn remaining(replicas: &RemainingReplicas) -> String {
     let (named, others) = replicas
         .fsms
@@ -183,7 +183,7 @@ fn rules(placement: &ClusterPlacement) -> String {
     format!("{table}\nthe replicas of a node that is down are {fate}")
 }
 
-/// A table of moves, with their reasons.
+/// Formats a table of replica moves and their reasons.
 pub(super) fn moves(all: &[ReplicaMove]) -> String {
     let mut rows = vec![
         ["MOVING", "FROM", "TO", "REASON"]
@@ -202,7 +202,7 @@ pub(super) fn moves(all: &[ReplicaMove]) -> String {
     console::table(&rows)
 }
 
-/// Where one fsm runs, and its move.
+/// Formats an fsm's nodes and its current move, if any.
 pub(super) fn of_fsm(fsm: &FsmReplicas) -> String {
     let wanted = fsm.replicas.map(|it| format!(" of {it}"));
     let (has, nodes) = (fsm.nodes.len(), names(&fsm.nodes));
@@ -213,7 +213,7 @@ pub(super) fn of_fsm(fsm: &FsmReplicas) -> String {
     }
 }
 
-/// The nodes as text: `n1, n2`.
+/// Formats node ids as `n1, n2`.
 pub(super) fn names(nodes: &[u64]) -> String {
     match nodes {
         [] => "-".to_owned(),

@@ -1,4 +1,4 @@
-//! `coracle upgrade --plan`: what an upgrade would change.
+//! `coracle upgrade --plan`: shows what an upgrade would change.
 
 use coracle_client::{
     Client, Differences, DigestHex, MethodChange, PluginName, Replayed, UpgradePlan, WayBack,
@@ -97,7 +97,7 @@ fn text(plan: &UpgradePlan) -> String {
     ])
 }
 
-/// `~` marks one of which only a type has changed that it names.
+/// Formats changed declarations as a diff. `~` marks an unchanged declaration that refers to a changed type.
 fn declared(changes: &[MethodChange]) -> Vec<String> {
     let lines = changes.iter().flat_map(|it| match &it.before {
         Some(same) if it.before == it.after => vec![format!("~ {same}")],
@@ -111,7 +111,7 @@ fn signed(gone: &[String], new: &[String]) -> Vec<String> {
     gone.chain(new.iter().map(|it| format!("+ {it}"))).collect()
 }
 
-/// Lines beside their headings. A guest may have chosen any of their words.
+/// Formats groups of lines next to their headings. The lines are escaped, because they may contain text from a plugin.
 pub(super) fn sections(all: &[(&str, Vec<String>)]) -> String {
     let lines = all.iter().flat_map(|(heading, lines)| {
         let headings = std::iter::once(*heading).chain(std::iter::repeat(""));
@@ -193,12 +193,12 @@ pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
     lines
 }
 
-/// What a plugin changes when it takes a state over.
+/// Formats the values that a plugin changes when it restores a state.
 pub(super) fn changed_values(found: Option<&Differences>) -> Vec<String> {
     found.map_or_else(Vec::new, |it| differing("values of the state", it))
 }
 
-/// No lines if nothing differs.
+/// Formats a count of differences with examples. Returns no lines if nothing differs.
 fn differing(what: &str, found: &Differences) -> Vec<String> {
     let value = |it: &Option<String>| it.as_ref().map_or("none".into(), |it| format!("`{it}`"));
     let examples = found.examples.iter().map(|it| {

@@ -1,4 +1,4 @@
-//! `coracle plugin`: plugins that a cluster has.
+//! `coracle plugin`: uploads, inspects and signs plugins.
 
 pub(super) mod examples;
 pub(super) mod named;
@@ -22,7 +22,7 @@ use super::progress::{Progress, Unit};
 use super::{Failure, Global, build, console};
 use coracle_node::signature::{self, Signature, SignatureError};
 
-/// Largest file that is read. Nodes have a smaller limit of their own, `limits.plugin_bytes`.
+/// The maximum size of a plugin file. Nodes enforce their own lower limit, `limits.plugin_bytes`.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Subcommand)]
@@ -184,7 +184,7 @@ fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
     let failed = |e: &dyn Display| Failure::other(format!("{}: {e}", key.display()));
     let secret = read_key.map_err(|e| failed(&e))?;
     let new = Signature::make(&secret, &digest(&read(file)?)).map_err(|e| failed(&e))?;
-    // Those of others stay, unless they are for an older file.
+    // Keep the signatures of other signers, unless they are for an older version of the file.
     let mut all = signatures(file).unwrap_or_default();
     all.retain(|old| old.signer != new.signer);
     all.push(new.clone());
@@ -203,7 +203,7 @@ fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
     print_signer(&new)
 }
 
-/// The signatures beside a plugin's file, verified.
+/// Reads and verifies the signatures stored next to a plugin file.
 pub(super) fn signatures(file: &Path) -> Result<Vec<Signature>, Failure> {
     let path = signature::beside(file);
     let text = match coracle_node::text::read(&path) {
@@ -241,7 +241,7 @@ pub(super) async fn upload(client: &Client, file: &Path) -> Result<PluginInfo, F
     Ok(info)
 }
 
-/// What the nodes are doing that have not finished; none if there is nothing to say of them.
+/// Describes the nodes that are compiling the plugin or waiting to. Returns `None` if there are none.
 fn busy(staging: &Staging) -> Option<String> {
     let of = |stage, doing| {
         let nodes = staging.nodes.iter().filter(|its| its.stage == stage);
@@ -257,7 +257,7 @@ fn busy(staging: &Staging) -> Option<String> {
     (!said.is_empty()).then(|| format!("sent; {}", said.join("; ")))
 }
 
-/// The bytes of a file, or of the plugin of the cluster that is meant.
+/// Reads a plugin from a file, or downloads it if `given` is a plugin's name or digest.
 pub(super) async fn read_or_fetch(global: &Global, given: &Path) -> Result<Bytes, Failure> {
     let Some(word) = named::word(given) else {
         return read(given);
@@ -268,11 +268,11 @@ pub(super) async fn read_or_fetch(global: &Global, given: &Path) -> Result<Bytes
     Ok(client.plugin_file(digest).await?)
 }
 
-/// The bytes of a plugin.
+/// Reads a plugin file, enforcing the size limit.
 pub(super) fn read(file: &Path) -> Result<Bytes, Failure> {
     let failed = |e| Failure::other(format!("cannot read {}: {e}", file.display()));
     let mut bytes = Vec::new();
-    // Not by the size the file claims: a device claims none and never ends.
+    // Limit the read instead of checking the file size, because a device reports no size and may never end.
     let mut source = File::open(file).map_err(failed)?.take(MAX_FILE_BYTES + 1);
     source.read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() as u64 > MAX_FILE_BYTES {

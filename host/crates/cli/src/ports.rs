@@ -1,4 +1,4 @@
-//! Ports on loopback for a cluster in this process.
+//! Reserves loopback ports for a cluster in this process.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
@@ -7,24 +7,24 @@ use coracle_node::init::{self, Addresses};
 
 use super::Failure;
 
-/// The ports to choose from. They are below those that the kernel gives to outgoing connections, so
-/// that a port is still free when its node comes back, and above those of the tests.
+/// The candidate ports. They are below the kernel's ephemeral range, so that a port is still free when its node
+/// restarts, and above the ports that the tests use.
 const RANGE: Range<u16> = 30_000..32_700;
-/// Number of places in [`RANGE`] that are tried.
+/// The maximum number of base ports to try in [`RANGE`].
 const MAX_DRAWS: usize = 64;
 
-/// The addresses of some nodes, which no other local cluster chooses while this lives.
+/// A reservation of node addresses, which other local clusters avoid until it is dropped.
 ///
-/// A node does not listen before it starts or while it is down, so a free port may yet be spoken for.
+/// Probing alone is not enough, because a node does not listen before it starts or while it is down.
 #[derive(Debug)]
 pub(super) struct Ports {
     addresses: Vec<Addresses>,
-    /// For each node, the UDP port with the number of its HTTP port, which the node has no use for.
+    /// One socket per node that acts as a lock. It binds the node's HTTP port number on UDP, which is otherwise unused.
     _guards: Vec<UdpSocket>,
 }
 
 impl Ports {
-    /// Reserves ports for so many nodes: from `base_port` on, or else any.
+    /// Reserves ports for `nodes` nodes, starting at `base_port` or at any free port.
     pub(super) fn reserve(nodes: u64, base_port: Option<u16>) -> Result<Self, Failure> {
         let Some(base) = base_port else {
             return Self::draw(nodes);
@@ -40,7 +40,8 @@ impl Ports {
     }
 
     fn draw(nodes: u64) -> Result<Self, Failure> {
-        // Processes begin in different places. All take even ports, so that they compete for the same guards.
+        // Each process starts at a different offset. Base ports are always even, so that overlapping reservations
+        // compete for the same guard sockets.
         let pair = std::process::id() % u32::from((RANGE.end - RANGE.start) / 2);
         let mut base = RANGE.start + 2 * pair as u16;
         for _ in 0..MAX_DRAWS {
@@ -58,9 +59,9 @@ impl Ports {
         )))
     }
 
-    /// Takes the guard of each node, or returns the first addresses that are not to be had.
+    /// Binds each node's guard socket. Fails with the first addresses that are unavailable.
     fn guard(addresses: Vec<Addresses>) -> Result<Self, Addresses> {
-        // The guard comes first: to probe another cluster's port could keep its node from starting.
+        // Bind the guard first, because probing another cluster's port could prevent its node from starting.
         let guard = |its: &Addresses| match UdpSocket::bind((Ipv4Addr::LOCALHOST, its.http.port()))
         {
             Ok(guard) if is_free(its) => Ok(guard),
@@ -73,7 +74,7 @@ impl Ports {
     }
 }
 
-/// Returns true if a node could listen there now.
+/// Returns whether a node could listen on these addresses now.
 pub(super) fn is_free(addresses: &Addresses) -> bool {
     UdpSocket::bind((Ipv4Addr::LOCALHOST, addresses.quic.port())).is_ok()
         && TcpListener::bind((Ipv4Addr::LOCALHOST, addresses.http.port())).is_ok()

@@ -1,4 +1,4 @@
-//! Progress of long work: a bar when stderr is a terminal, else a line every few seconds.
+//! Reports progress: as a bar if stderr is a terminal, and otherwise as a line every few seconds.
 
 use std::future::Future;
 use std::sync::Mutex;
@@ -9,14 +9,14 @@ use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 
 use super::console;
 
-/// Time between two lines when stderr is no terminal.
+/// The interval between progress lines if stderr is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time between two questions what is going on when stderr is a terminal.
+/// The interval between status updates if stderr is a terminal.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two moves of a spinner.
+/// The interval between spinner frames.
 const TICK: Duration = Duration::from_millis(120);
 
-/// What is counted.
+/// The unit in which progress is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unit {
     Bytes,
@@ -24,7 +24,7 @@ pub(super) enum Unit {
     Fsms,
 }
 
-/// Work whose amount is known or counted.
+/// A progress indicator for countable work, whose total may be unknown.
 #[derive(Debug)]
 pub(super) struct Progress {
     label: String,
@@ -67,12 +67,12 @@ impl Progress {
         }
     }
 
-    /// So much more is done.
+    /// Adds to the completed amount.
     pub(super) fn add(&self, more: u64) {
         self.set(self.added.fetch_add(more, Ordering::Relaxed) + more);
     }
 
-    /// So much is done.
+    /// Sets the completed amount.
     pub(super) fn set(&self, done: u64) {
         match &self.shown {
             Shown::Bar(bar) => bar.set_position(done),
@@ -93,7 +93,7 @@ impl Progress {
         }
     }
 
-    /// Does `work`, and shows beside the amount what `ask` says is going on.
+    /// Awaits `work`, and periodically shows the status text that `ask` returns.
     pub(super) async fn during<T>(
         &self,
         work: impl Future<Output = T>,
@@ -108,13 +108,13 @@ impl Progress {
             (Shown::Bar(bar), Some(said)) => bar.set_message(format!("{label}: {said}")),
             (Shown::Bar(bar), None) => bar.set_message(label.clone()),
             (Shown::Lines { .. }, Some(said)) => console::say(&format!("{label}: {said}")),
-            // The amount has its own lines.
+            // `set` prints the amount separately.
             (Shown::Lines { .. }, None) => {}
         };
         asking(work, interval, ask, show).await
     }
 
-    /// Takes the bar away.
+    /// Removes the progress bar.
     pub(super) fn finish(&self) {
         if let Shown::Bar(bar) = &self.shown {
             bar.finish_and_clear();
@@ -158,7 +158,7 @@ fn line(label: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duratio
     )
 }
 
-/// Says that something takes its time while it does.
+/// Awaits `work` while showing a spinner, or periodic lines with the elapsed time.
 pub(super) async fn during<T>(label: &str, work: impl Future<Output = T>) -> T {
     with_status(label, work, || std::future::ready(None)).await
 }
@@ -189,7 +189,7 @@ pub(super) async fn with_status<T, F: Future<Output = Option<String>>>(
     asking(work, LINE_INTERVAL, async || status().await, show).await
 }
 
-/// Shows a spinner during work that blocks. Only a terminal is told.
+/// Runs blocking `work`, and shows a spinner if stderr is a terminal.
 pub(super) fn spinning<T>(label: &'static str, work: impl FnOnce() -> T) -> T {
     let spinner = ProgressBar::new_spinner().with_message(label);
     spinner.enable_steady_tick(TICK);
@@ -198,7 +198,7 @@ pub(super) fn spinning<T>(label: &'static str, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Does `work`, and now and then shows what `ask` answers.
+/// Awaits `work`, and passes the result of `ask` to `show` at each interval.
 async fn asking<T>(
     work: impl Future<Output = T>,
     interval: Duration,

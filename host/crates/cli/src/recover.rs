@@ -1,4 +1,4 @@
-//! `coracle recover`: go on after the majority of the nodes is lost for good.
+//! `coracle recover`: recovers a cluster that has permanently lost the majority of its nodes.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -96,7 +96,7 @@ impl Recover {
         Ok(())
     }
 
-    /// The data folders of the nodes, however they were given.
+    /// Returns the nodes' data directories, from the positional arguments and the former flags.
     fn folders(&self) -> Result<Vec<PathBuf>, Failure> {
         let configs = self.configs.iter().map(|file| Config::load(file));
         let configs = configs.collect::<Result<Vec<_>, _>>()?;
@@ -112,7 +112,7 @@ impl Recover {
     }
 }
 
-/// The data folder of a node that is named by it, by its configuration, or by the folder of both.
+/// Resolves a node's directory, configuration file or data directory to its data directory.
 fn data_folder(node: &Path) -> Result<PathBuf, Failure> {
     let config = start::configuration(node);
     match config.is_file() {
@@ -180,7 +180,7 @@ fn row(folder: &FolderReport, group: &GroupReport) -> Vec<String> {
     ]
 }
 
-/// What is lost, as far as it can be known.
+/// Describes the known losses and the other consequences of the recovery.
 fn warnings(report: &Report) -> Vec<String> {
     let mut lines = Vec::new();
     for folder in &report.folders {
@@ -245,7 +245,7 @@ pub(super) fn replay_warning(fsm: &str) -> String {
     )
 }
 
-/// Backups may be all that is left of what the logs lack, and a schedule prunes them.
+/// Explains the suspended pruning. Backups may contain the only copy of data that the surviving logs lack.
 fn about_backups(backups: &ScheduleReport) -> String {
     let schedule = &backups.schedule;
     let to = printable(&schedule.to);

@@ -1,4 +1,4 @@
-//! `coracle replay`: whether another build of a plugin answers as the old one did.
+//! `coracle replay`: checks whether a new build of a plugin produces the same outcomes as the old build.
 
 mod bundle;
 pub(super) mod sides;
@@ -56,32 +56,32 @@ pub(super) struct Replay {
     to: Option<Index>,
 }
 
-/// What a replay has shown.
+/// The results of a replay.
 #[derive(Debug, Default)]
 struct Found {
-    /// The entries that both builds got.
+    /// The first and last index that both builds applied.
     range: Option<(Index, Index)>,
     commands: u64,
-    /// Those that have fired in the old build.
+    /// The number of timers that fired in the old build.
     timers: u64,
     differences: u64,
     first: Option<Difference>,
-    /// The rows that differ behind the last entry.
+    /// The rows that differ after the last entry.
     rows: DifferenceSummary<String, String>,
-    /// Why the new build cannot take over the state of the old one.
+    /// The reason why the new build cannot restore the old build's state.
     cannot_restore: Option<String>,
-    /// Why nobody knows whether it has all of that state then.
+    /// The reason why the restored state could not be checked for completeness.
     not_verified: Option<String>,
-    /// What the old build made of the entries, as a digest.
+    /// The hash of the old build's outcomes.
     chain: Option<String>,
 }
 
 #[derive(Debug)]
 struct Difference {
     entry: Entry,
-    /// Which command or timer of the entry.
+    /// The position of the command or timer within the entry.
     at: usize,
-    /// None if only the other build fires a timer there.
+    /// The old build's result, or `None` if only the new build fired a timer at this position.
     old: Option<Call>,
     new: Option<Call>,
 }
@@ -156,7 +156,7 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
     found.chain = Some(old.chain());
     if old.runs() {
         let successor = old.hand_over(new)?;
-        // What the new build does to the rows as it takes them over is no difference.
+        // Compare again, because the new build's migration of the rows does not count as a difference.
         if let (Ok(successor), 1..) = (&successor, found.rows.count) {
             found.compare_rows(successor, &rows)?;
         }
@@ -166,7 +166,7 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
 }
 
 impl Found {
-    /// Notes what the new build, which has this digest, has made of the old one's state.
+    /// Records whether the new build, identified by `digest`, restored the old build's state completely.
     fn take_over(&mut self, new: Result<Side, String>, digest: Digest) -> Result<(), Failure> {
         match new.map(|new| new.rehearse(digest)) {
             Err(reason) => self.cannot_restore = Some(reason),
@@ -189,7 +189,7 @@ impl Found {
         Ok(())
     }
 
-    /// Gives both builds the entries up to `to`, and answers the rows that the new one has then.
+    /// Applies the entries up to `to` to both builds and records the differences. Returns the new build's final rows.
     fn compare(
         &mut self,
         old: &mut Side,
@@ -222,7 +222,7 @@ impl Found {
         Ok(new.rows())
     }
 
-    /// The findings for people.
+    /// Formats the results as text.
     fn text(&self) -> String {
         let mut lines = Vec::new();
         if let Some((from, to)) = self.range {
@@ -252,7 +252,7 @@ impl Found {
             let [old, new] = [&row.was, &row.would_be].map(|it| it.as_deref().unwrap_or("nothing"));
             lines.push(format!("  {}: old {old}, new {new}", row.at));
         }
-        // The reasons have the guest's own words.
+        // The reasons contain untrusted text from the plugin.
         let because =
             |what: &str, why: &str| format!("{what}: {}", console::printable_lines(why, "  "));
         lines.push(match &self.cannot_restore {
@@ -267,7 +267,7 @@ impl Found {
         lines.join("\n")
     }
 
-    /// The findings for programs.
+    /// Formats the results as JSON.
     fn object(&self) -> Map<String, Value> {
         let first = self.first.as_ref().map(Difference::object);
         let fields: [(&str, Value); 9] = [
@@ -328,14 +328,14 @@ impl Difference {
     }
 }
 
-/// Whether a call is the SDK's own work, which only a build with indexes has.
+/// Returns whether a call is the SDK's index backfill, which only builds with indexes perform.
 fn fills_indexes(call: &Call) -> bool {
     call.timer
         .as_ref()
         .is_some_and(|it| it.command == FILL_INDEXES)
 }
 
-/// What one build has made of a command or timer.
+/// Formats one build's result for a command or timer.
 fn side_lines(name: &str, call: Option<&Call>) -> Vec<String> {
     let Some(call) = call else {
         return vec![format!("  {name}  no timer fires")];

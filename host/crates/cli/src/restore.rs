@@ -1,4 +1,4 @@
-//! `coracle restore`: brings a backup into a running cluster, or makes a new cluster of it.
+//! `coracle restore`: restores a backup into a running cluster, or as a new cluster.
 
 pub(crate) mod awaiting;
 mod cuts;
@@ -69,7 +69,8 @@ impl Restore {
             Ok(saved) => saved,
             Err(failure) => return Err(missing::explain(failure, &self.choice).await),
         };
-        // `--fsm` alone is not consent: an operator uses it to repair an fsm, and the backup is then chosen by name.
+        // `--tenant` or `--as` confirms that the current owner of the name may receive the data. `--fsm` alone does
+        // not, because operators use it for repairs and it matches backups only by name.
         let names_owner = matches!(self.choice.wanted().scope, Some(Scope::Tenant(_)))
             || self.running.name.is_some();
         let (tenant_ids, excluded) = if names_owner {
@@ -94,7 +95,7 @@ impl Restore {
         first.map_or(Ok(()), Err)
     }
 
-    /// The failure for the fsms that were asked for and that the backup lacks.
+    /// Returns a failure if the backup lacks any of the requested fsms.
     async fn lacking(&self, client: &Client, saved: &Saved) -> Result<Option<Failure>, Failure> {
         let mut names = Vec::from_iter(saved.missing.keys().cloned());
         if !self.running.replace && !saved.fsms.is_empty() {

@@ -16,7 +16,7 @@ use super::plan::{self, plugin, replay_lines, sections};
 use super::times::{moment, span};
 use super::{Failure, Global, console, progress, upgrade_status};
 
-/// The time for a question that only serves a warning.
+/// The timeout for the optional requests that locate the pre-upgrade state.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
@@ -87,7 +87,7 @@ impl Rollback {
                     closed.push(WayBack::new(way, Some(it.detail)))
                 }
                 Err(error) => {
-                    // The other way may be all that is wanted.
+                    // Print the plans so far, because the user may only need the other option.
                     if !global.json() {
                         plans.iter().try_for_each(|it| console::data(&text(it)))?;
                     }
@@ -123,9 +123,10 @@ impl Rollback {
     }
 }
 
-/// Whether the node that answers lacks the state for a replay, so that the other members must stand in.
+/// Returns whether the contacted node lacks the pre-upgrade state, so that another member must run the replay.
 ///
-/// It warns, since they may be out of reach. That is no reason to give up: the endpoint may be a load balancer.
+/// Prints a warning, because those members may be unreachable. This is not an error, because the endpoint may be a load
+/// balancer.
 async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
     if let Ok(Ok(history)) = timeout(LOOK_TIMEOUT, client.stale_history(fsm)).await
         && let Some(kept) = history.kept.filter(|it| !it.nodes.is_empty())
@@ -146,11 +147,11 @@ async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
     false
 }
 
-/// Shows a plan, and asks about its losses.
+/// Prints a plan, and asks for confirmation if it has losses.
 async fn ask(plan: &RollbackPlan) -> Result<Order, Failure> {
     console::say(&text(plan));
     if plan.losses.is_empty() {
-        // Further commands do no harm as long as nothing is lost.
+        // Allow commands that arrive after the plan, as long as nothing is lost.
         let mut order = plan.accept();
         order.through = None;
         return Ok(order);
@@ -255,9 +256,9 @@ fn row(change: &FsmChange) -> Vec<String> {
     cells.iter().map(|it| printable(it).into_owned()).collect()
 }
 
-/// After an upgrade from the plugin that `ran`: says so if the cluster keeps no histories yet.
+/// Warns after an upgrade from the plugin `ran` if the cluster does not record upgrade histories yet.
 pub(super) async fn warn_if_unrecorded(client: &Client, fsm: &str, ran: Option<DigestHex>) {
-    // A current history takes the time of trying both ways back.
+    // Check the stale history first, because fetching the current history tests both rollback options, which is slow.
     let stale = client.stale_history(fsm).await;
     if stale.is_ok_and(|it| it.changes.is_empty())
         && let Ok(history) = client.history(fsm).await

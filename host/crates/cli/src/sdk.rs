@@ -1,4 +1,4 @@
-//! `coracle sdk`: the copy of the SDK in a plugin's project.
+//! `coracle sdk`: updates the copy of the SDK in a plugin's project.
 
 use std::path::PathBuf;
 

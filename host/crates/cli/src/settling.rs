@@ -1,4 +1,4 @@
-//! Waits until the groups have followed a change that the directory has recorded.
+//! Waits until all groups have applied a change that the cluster directory has recorded.
 
 use std::time::{Duration, Instant};
 
@@ -8,24 +8,24 @@ use tokio::time::sleep;
 use super::failure::Exit;
 use super::{Failure, Global, console};
 
-/// The least and the most time between two looks. A node may go through all fsms for each, so a long wait has fewer.
+/// The minimum and maximum poll interval. Each poll may scan all fsms, so the interval grows during a long wait.
 const POLL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// Time between two lines that say what the command waits for.
+/// The interval between progress lines.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time without progress after which the command gives up, unless `--timeout` limits the whole wait.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What has not followed yet.
+/// The part of a change that is not complete yet.
 pub(super) struct Outstanding {
     pub(super) what: String,
-    /// The replicas that still have to come or go, if that is known.
+    /// The number of replicas still to be added or removed, if known.
     pub(super) replicas: Option<u64>,
 }
 
-/// When a wait ends, counted from its beginning.
+/// The deadline of a wait, relative to its start.
 struct Deadline {
     timeout: Option<Duration>,
-    /// The fewest replicas that were outstanding, and since when.
+    /// The lowest number of outstanding replicas so far, and when it was reached.
     best: (u64, Duration),
 }
 
@@ -43,7 +43,7 @@ impl Deadline {
     }
 }
 
-/// Looks until nothing is outstanding. `see` names the command that shows the rest if time runs out.
+/// Polls `look` until nothing is outstanding. `see` is the command to suggest if the wait fails.
 pub(super) async fn wait(
     global: &Global,
     see: &str,
@@ -64,13 +64,13 @@ async fn wait_within(
             Ok(None) => return Ok(()),
             Ok(Some(it)) => (it.what, it.replicas),
             Err(error) if error.code() == Some(Code::NotFound) => return Err(error.into()),
-            // Waiting brings back no token that has ended or lacks the role.
+            // Waiting cannot fix an expired token or a missing role.
             Err(error) if matches!(error.code(), Some(Code::Unauthorized | Code::Forbidden)) => {
                 let failure =
                     Failure::from(error).at("the change is recorded, but its progress cannot be checked");
                 return Err(failure.then(&format!("the change continues in the background; see {see}")));
             }
-            // Whoever led may have been the one that goes.
+            // Other errors may be temporary, for example if the node being removed was the leader.
             Err(error) => (error.to_string(), None),
         };
         let waited = started.elapsed();

@@ -1,4 +1,4 @@
-//! The shell in which a cluster of this process is used and broken.
+//! The interactive shell of `coracle demo` and `coracle dev`.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -39,7 +39,7 @@ enum Line {
 
 /// The result of a line.
 pub(super) enum Said {
-    /// The result as text for people, and as members of a JSON object for programs.
+    /// The result as text, and as the fields of a JSON object.
     Result(String, Map<String, Value>),
     Quit,
 }
@@ -53,7 +53,7 @@ pub(super) struct Shell<'a> {
     cluster: &'a LocalCluster,
     client: Client,
     fsm: &'static str,
-    /// The console that outlives the nodes; only the demo has one.
+    /// The web console that stays up when nodes are killed. Only the demo has one.
     pub(super) demo: Option<&'a DemoConsole>,
 }
 
@@ -67,7 +67,7 @@ impl<'a> Shell<'a> {
         }
     }
 
-    /// Shows the way to the console. The shell is of use without it.
+    /// Prints a link to the web console. A failure is not fatal, because the shell works without the console.
     pub(super) async fn show_link(&self) {
         match self.link().await {
             Ok(link) => console::say(&format!("console: {link}")),
@@ -197,7 +197,7 @@ fn millis(since: Instant) -> String {
     format!("{:.1} ms", since.elapsed().as_secs_f64() * 1e3)
 }
 
-/// The node that says itself that it leads an fsm.
+/// Returns the node that reports itself as the leader of `fsm`.
 fn leader(views: &[View], fsm: &str) -> Option<u64> {
     views.iter().find_map(|view| {
         let status = view.status.as_ref().ok()?;
@@ -216,7 +216,7 @@ fn applied(views: &[View], node: u64, fsm: &str) -> Option<u64> {
         .map(|f| f.applied_index)
 }
 
-/// Whether a line that begins with this word is meant for the shell itself.
+/// Returns whether `word` starts a built-in shell command.
 pub(super) fn is_own(word: &str) -> bool {
     matches!(word, "apply" | "query") || word.starts_with('.')
 }

@@ -1,4 +1,4 @@
-//! `coracle slow`: which commands were slow, and where their time went.
+//! `coracle slow`: lists slow commands with a breakdown of their latency.
 
 use clap::Args;
 use coracle_client::SlowCommand;

@@ -198,7 +198,8 @@ impl Save {
         console::value(wanted.digest, &format!("its digest is {}", wanted.digest))
     }
 
-    /// What `--out` has always saved: the node's newest snapshot, which takes no leader. If there is none, one is taken.
+    /// Returns the node's newest snapshot, which needs no leader, or takes a snapshot if there is none. The former
+    /// `--out` flag keeps this behaviour.
     async fn newest(&self, client: &Client) -> Result<Checked<SnapshotInfo>, Failure> {
         match client.snapshots(&self.fsm).await?.snapshots.pop() {
             Some(newest) => self.verify(client, newest).await,
@@ -206,8 +207,8 @@ impl Save {
         }
     }
 
-    /// A snapshot with everything that was acknowledged before: the newest one if nothing was
-    /// committed since, else one that is taken now.
+    /// Returns a snapshot that includes all acknowledged commands. Takes a new snapshot unless the newest is up to
+    /// date.
     async fn current(&self, client: &Client) -> Result<Checked<SnapshotInfo>, Failure> {
         let fsm = &self.fsm;
         let acknowledged = client.barrier(fsm).await.map_err(|error| {
@@ -221,7 +222,7 @@ impl Save {
         }
         let label = format!("taking a snapshot of {fsm}");
         let taken = progress::during(&label, client.export_checked(fsm, self.force)).await?;
-        // The leader has it now; the node that is asked may be a little behind.
+        // The leader has the snapshot now, but the contacted node may lag behind.
         client.barrier(fsm).await?;
         let found = self.find(client, Some(taken.done.index)).await?;
         if found.image_only {
@@ -233,7 +234,7 @@ impl Save {
         Ok(Checked::new(found, taken.verification))
     }
 
-    /// Has a node check a snapshot that was there before.
+    /// Requests verification of an existing snapshot.
     async fn verify(
         &self,
         client: &Client,
@@ -244,7 +245,7 @@ impl Save {
         Ok(Checked::new(snapshot, Some(found)))
     }
 
-    /// A snapshot that the asked node has: the newest one unless an index is given.
+    /// Returns the contacted node's snapshot at `index`, or its newest snapshot if `index` is `None`.
     async fn find(&self, client: &Client, index: Option<u64>) -> Result<SnapshotInfo, Failure> {
         let list = client.snapshots(&self.fsm).await?;
         let mut newest_first = list.snapshots.into_iter().rev();

@@ -24,7 +24,7 @@ use coracle_node::output::{self, Json, LogFormat};
 use coracle_node::server::{self, LogControl};
 use coracle_node::text;
 
-/// Variable that overrides `log.level` of the configuration.
+/// The environment variable that overrides the setting `log.level`.
 const LOG_VARIABLE: &str = "CORACLE_LOG";
 
 #[derive(Debug, Args)]
@@ -125,7 +125,7 @@ impl Start {
         self.serve(&configuration(path), async |_| {}).await
     }
 
-    /// Runs the node of this configuration file, and something beside it.
+    /// Runs the node configured in `file`, with `beside` as a concurrent task.
     async fn serve<F>(
         &self,
         file: &Path,
@@ -143,7 +143,7 @@ impl Start {
             .map_err(|e| Failure::other(format!("{e:#}")))
     }
 
-    /// The folder or the configuration file of the node, however it was given.
+    /// Returns the node's directory or configuration file, from the positional argument or a former flag.
     fn node(&self) -> &Path {
         let Some(config) = &self.config else {
             return former::either(&self.path, &self.data_dir);
@@ -158,7 +158,7 @@ impl Start {
     }
 }
 
-/// The configuration file of a node that is named by its folder or by that file.
+/// Resolves a node's directory or configuration file to the configuration file.
 pub(super) fn configuration(node: &Path) -> PathBuf {
     match node.is_dir() {
         true => node.join(CONFIGURATION),
@@ -174,12 +174,13 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     let directives = text::value(given.as_bytes());
     let directives = directives.map_err(|e| Failure::usage(format!("{LOG_VARIABLE}: {e}")))?;
     let typo = check_levels(directives).err();
-    // Earlier releases started with it.
+    // Fall back to `info` instead of failing, because earlier releases accepted an invalid level.
     let fallback = typo.as_ref().map_or("", |_| "info,");
     let filter = EnvFilter::try_new(output::filter_of(&format!("{fallback}{directives}")))
         .map_err(|e| Failure::usage(format!("invalid log level {directives:?}: {e}")))?;
     let (filter, handle) = reload::Layer::new(filter);
-    // Without its `ansi` feature the crate panics if it is told to colour, and it does so if it cannot tell of an error.
+    // tracing-subscriber panics if colours are enabled without its `ansi` feature, or if it cannot print an internal
+    // error.
     let lines = fmt::layer().with_ansi(false).log_internal_errors(false);
     let lines = lines.event_format(output::Text::default());
     let lines = match output::detached() {
@@ -207,7 +208,7 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     Ok(control)
 }
 
-/// A word that is no level is read as the name of a module, and a filter of nothing else would silence the node.
+/// Rejects a filter that looks like a mistyped level. It would be parsed as a module name and silence the node.
 fn check_levels(directives: &str) -> Result<(), String> {
     let is_meant = |word: &str| {
         word.parse::<LevelFilter>().is_ok()

@@ -1,4 +1,4 @@
-//! `coracle status`: nodes and fsms, as each node sees them.
+//! `coracle status`: shows nodes and fsms, as each node sees them.
 
 mod releases;
 mod zones;
@@ -34,19 +34,19 @@ Example:
   coracle status --endpoint http://127.0.0.1:7401")]
 pub(super) struct Status {}
 
-/// The answer of one endpoint.
+/// The status response of one endpoint.
 #[derive(Debug)]
 pub(super) struct View {
     pub(super) endpoint: String,
     pub(super) status: Result<StatusReport, ClientError>,
-    /// What it says of all nodes; one of version 0.1.0 only says what it runs itself.
+    /// The versions and features of all nodes. A node of version 0.1.0 reports only its own version.
     releases: Option<Releases>,
-    /// Only one node is asked for the availability of fsms.
+    /// The availability of fsms, which is requested from only one node.
     availability: Option<Fetched>,
 }
 
 impl View {
-    /// Asks the one endpoint of a client.
+    /// Fetches the status of `endpoint`, which must be the client's only endpoint.
     pub(super) async fn of(endpoint: &Endpoint, client: &Client) -> Self {
         let status = client.status_report().await;
         let releases = match status {
@@ -78,7 +78,8 @@ impl Status {
     }
 }
 
-/// Prefers the leader of the directory, because a node that is cut off must not speak for the cluster.
+/// Fetches the availability of fsms from one node. Prefers the leader of the cluster directory, because a partitioned
+/// node would give a misleading result.
 async fn add_availability(views: &mut [View], global: &Global) -> Result<(), Failure> {
     let best = views.iter_mut().max_by_key(|view| {
         let status = view.status.as_ref().ok()?;
@@ -99,7 +100,7 @@ async fn add_availability(views: &mut [View], global: &Global) -> Result<(), Fai
     Ok(())
 }
 
-/// Only replicas report links, so the table of links lacks every fsm whose nodes did not answer.
+/// Returns the fsms whose links are unknown because none of their replicas responded.
 fn fsms_with_unknown_links(views: &[View]) -> BTreeSet<&str> {
     let mut features = fullest(views)
         .into_iter()
@@ -123,7 +124,7 @@ fn availability_in(views: &[View]) -> Option<&Fetched> {
     views.iter().find_map(|view| view.availability.as_ref())
 }
 
-/// Asks all endpoints; fails if none answers.
+/// Fetches the status of all nodes. Fails if no node responds.
 pub(super) async fn ask_any(global: &Global) -> Result<Vec<View>, Failure> {
     let mut views = ask_all(global).await?;
     if views.iter().all(|view| view.status.is_err())
@@ -134,7 +135,7 @@ pub(super) async fn ask_any(global: &Global) -> Result<Vec<View>, Failure> {
     Ok(views)
 }
 
-/// Asks the endpoints, and then the members that were not among them.
+/// Fetches the status of the configured endpoints, and then of the remaining members.
 async fn ask_all(global: &Global) -> Result<Vec<View>, Failure> {
     let given = global.endpoints()?;
     let (views, members) = tokio::join!(ask(global, given.clone(), true), global.find_members());
@@ -149,7 +150,7 @@ async fn ask_all(global: &Global) -> Result<Vec<View>, Failure> {
     Ok(views)
 }
 
-/// Asks these at once; answers in their order.
+/// Fetches the status of `endpoints` concurrently. Returns the results in the same order.
 async fn ask(
     global: &Global,
     endpoints: Vec<Endpoint>,
@@ -199,7 +200,7 @@ pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
     Ok(document)
 }
 
-/// What the node says that knows most of the others.
+/// Returns the most complete release information that any node reported.
 fn fullest(views: &[View]) -> Option<&Releases> {
     let known = |it: &&Releases| {
         let versions = it.nodes.iter().filter(|node| node.version.is_some());
@@ -209,7 +210,7 @@ fn fullest(views: &[View]) -> Option<&Releases> {
     all.rev().max_by_key(known)
 }
 
-/// Prints two tables: the nodes, and the fsms as each node sees them.
+/// Formats the node table, the replica table and any warnings.
 pub(super) fn text(views: &[View]) -> String {
     let head = |cells: &[&str]| cells.iter().map(|c| (*c).to_owned()).collect::<Vec<_>>();
     let mut nodes = vec![head(&["NODE", "HTTP", "LEADER", "TERM", "VERSION"])];
@@ -259,7 +260,7 @@ pub(super) fn text(views: &[View]) -> String {
     {
         text = format!("{text}\n{line}");
     }
-    // The directory's leader knows best.
+    // The leader of the cluster directory has the most recent information.
     let newest = reports().max_by_key(|it| (it.term, it.leader == Some(it.node)));
     if let Some(report) = newest.filter(|it| !it.moves.is_empty()) {
         text = format!("{text}\n\n{}", placement::moves(&report.moves));
@@ -282,7 +283,7 @@ pub(super) fn text(views: &[View]) -> String {
             text = format!("{text}\nwarning: {line}");
         }
         for line in report.timers.iter().filter_map(super::methods::warning) {
-            // Every replica says the same.
+            // Every replica reports the same warning, so print it only once.
             if !text.contains(&line) {
                 text = format!("{text}\nwarning: {line}");
             }
@@ -312,7 +313,7 @@ fn recovery(node: u64, recovered: &RecoveredInfo) -> String {
     )
 }
 
-/// A row for each replica, and one for an fsm whose replicas are not known.
+/// Returns one row per replica, and one row for each fsm whose replicas are unknown.
 fn fsm_rows<'a>(
     reports: impl Iterator<Item = &'a StatusReport>,
     fetched: Option<&'a Fetched>,
@@ -342,7 +343,7 @@ fn fsm_rows<'a>(
             ]);
         }
     }
-    // By fsm, then by node: what should be equal stands one above the other.
+    // Sort by fsm and then by node, so that values which should be equal are adjacent.
     rows.sort_by(|a, b| a[..2].cmp(&b[..2]));
     rows
 }

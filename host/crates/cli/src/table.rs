@@ -135,7 +135,7 @@ impl Scan {
     }
 }
 
-/// Rows hold the text of end users, which must not control the terminal.
+/// Serializes a value as one line with control characters escaped, because rows contain untrusted text.
 fn json_line(value: &impl Serialize) -> String {
     printable_json(&serde_json::to_string(value).expect("invariant: a reply encodes"))
 }

@@ -1,4 +1,4 @@
-//! `coracle tenant`: who owns fsms, and how much of the cluster each may have.
+//! `coracle tenant`: manages tenants, which own fsms, and their quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,7 +135,7 @@ impl Tenant {
 }
 
 impl Change {
-    /// Changes these quotas, and leaves the others as they are.
+    /// Merges the given quotas into `quotas` and stores the result in the cluster.
     async fn onto(
         &self,
         client: &Client,
@@ -152,7 +152,7 @@ impl Change {
     }
 }
 
-/// Warns of each quota that has no room for as many fsms as `fsms` promises.
+/// Returns a warning for each quota that is too small for the `fsms` quota at the default limits.
 fn too_small(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
     let usual = Limits::default();
     let each = [
@@ -192,7 +192,7 @@ fn list(list: TenantList, global: &Global) -> Result<(), Failure> {
     console::data(&console::table(&rows))
 }
 
-/// One document for `one` tenant, or one for all.
+/// Prints quotas and usage. If `one` is set, the JSON output is a single tenant instead of a list.
 fn print(tenants: Vec<TenantInfo>, global: &Global, one: bool) -> Result<(), Failure> {
     if global.json() {
         return match (one, tenants.first()) {
@@ -215,7 +215,7 @@ fn print(tenants: Vec<TenantInfo>, global: &Global, one: bool) -> Result<(), Fai
                 map.get(quota)
                     .map_or_else(|| none.to_owned(), u64::to_string)
             };
-            // A weight is not used up.
+            // A weight has no usage.
             let nothing = if quota == "weight" { "-" } else { "0" };
             let (has, may) = (text(&tenant.used, nothing), text(&tenant.quotas, "any"));
             vec![tenant.name.clone(), quota.clone(), has, may]

@@ -1,4 +1,4 @@
-//! `coracle test`: is a plugin fit to be replicated?
+//! `coracle test`: checks whether a plugin can be replicated safely.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,10 +16,10 @@ use tokio::sync::mpsc;
 
 use super::{Failure, Global, build, console, former, fsm, plugin, progress};
 
-/// The script that is looked for beside a plugin.
+/// The file name of the default script, next to the plugin.
 const SCRIPT: &str = "script.txt";
 
-/// What a plugin without a script is asked.
+/// The fallback script, with commands that many plugins accept.
 const GUESSES: &str = include_str!("test/guesses.txt");
 
 #[derive(Debug, Args)]
@@ -93,12 +93,12 @@ pub(super) struct Test {
     junit: Option<PathBuf>,
 }
 
-/// What is needed for one build of the plugin.
+/// The plugin under test and all inputs of the test.
 struct Subject {
     file: PathBuf,
     bytes: Bytes,
     older: Option<Bytes>,
-    /// The plugins that the script joins, as it names them.
+    /// The plugins that the script starts with `join`, keyed by their paths in the script.
     joined: BTreeMap<String, Bytes>,
     script: Script,
     settings: Vec<(String, String)>,
@@ -127,7 +127,8 @@ impl Test {
         verdict(&done)
     }
 
-    /// Reads and checks all that is given, and only then builds the plugin: that may take minutes, and may replace the older one.
+    /// Reads and validates all inputs, and then builds the plugin. The build comes last, because it may take minutes
+    /// and may overwrite the older build.
     fn subject(&self) -> Result<Subject, Failure> {
         let given = self.plugin.as_deref().unwrap_or(Path::new("."));
         let (file, built) = match given.is_dir() {
@@ -182,7 +183,7 @@ impl Test {
     }
 }
 
-/// The bytes of a file that at least begins like a plugin.
+/// Reads a file and checks that it starts with the WebAssembly magic number.
 fn component(file: &Path) -> Result<Bytes, Failure> {
     let bytes = plugin::read(file)?;
     if bytes.starts_with(b"\0asm") {
@@ -192,12 +193,12 @@ fn component(file: &Path) -> Result<Bytes, Failure> {
     Err(failure.hint("build a plugin with `coracle build`, or pass a script with --script"))
 }
 
-/// Makes the folder of a report, and sees that it can be written.
+/// Creates the report's directory and checks that the report can be written.
 fn make_room(report: &Path) -> Result<(), Failure> {
     let folder = report.parent().map_or(Ok(()), fs::create_dir_all);
     let opened = folder.and_then(|()| match report.exists() {
         true => fs::File::options().append(true).open(report).map(drop),
-        // An empty one would pass for a report if the build fails.
+        // Remove the file again, because an empty file could be mistaken for a report if the build fails.
         false => fs::write(report, "").and_then(|()| fs::remove_file(report)),
     });
     opened.map_err(build::not_written(report))
@@ -231,7 +232,7 @@ impl Subject {
             joined.insert(file.clone(), lab(bytes).map_err(|it| it.at(file))?);
         }
         let tell = |check| {
-            // Nobody listens any more if the output was closed.
+            // The receiver is dropped if printing a result failed.
             let _ = checks.send(check);
         };
         let examined = examine_joined(&newer, older.as_ref(), &joined, &self.script, tell);
@@ -278,7 +279,7 @@ fn verdict(checks: &[Check]) -> Result<(), Failure> {
     }
 }
 
-/// The results as build servers read them.
+/// Formats the results as JUnit XML.
 fn junit(plugin: &Path, checks: &[Check]) -> String {
     let suite = escaped(&plugin.display().to_string());
     let mut failures = 0;
@@ -306,7 +307,7 @@ fn junit(plugin: &Path, checks: &[Check]) -> String {
     )
 }
 
-/// Text for XML, which knows no control characters.
+/// Escapes text for XML, which does not allow most control characters.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {

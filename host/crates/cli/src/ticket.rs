@@ -1,4 +1,4 @@
-//! `coracle ticket`: tickets, with which new nodes join.
+//! `coracle ticket`: manages the join tickets of new nodes.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -71,7 +71,7 @@ struct Shown {
     cluster: String,
     authority: String,
     addresses: Vec<String>,
-    /// Its id, by the name that the command has for it.
+    /// The ticket's id, under the key `id`, or `token` for the former `token show` command.
     #[serde(flatten)]
     id: BTreeMap<&'static str, String>,
     role: MemberRole,
@@ -145,7 +145,7 @@ async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shows a ticket. `id` is what its id is called.
+/// Prints a ticket's contents. `id` is the label for the ticket's id.
 pub(super) fn show(given: &OsStr, id: &'static str, global: &Global) -> Result<(), Failure> {
     let ticket = given_token::ticket(given)?;
     let authority = ticket.pin.iter().map(|byte| format!("{byte:02x}"));

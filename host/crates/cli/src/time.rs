@@ -1,4 +1,4 @@
-//! `coracle time`: the ways back from clocks that were wrong.
+//! `coracle time`: recovers from incorrect clocks.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use coracle_contract::printable;
 use super::times::span;
 use super::{Failure, Global, console, status};
 
-/// Groups that one line of `status` names.
+/// The maximum number of groups named on one line of `status`.
 const MAX_NAMED: usize = 5;
 
 const MEANING: &str = "\
@@ -106,7 +106,7 @@ fn say_accepted(nodes: &[u64]) {
     }
 }
 
-/// What `status` says of a node's clock. Of one that is wrong it says that the node must not lead.
+/// Returns the clock warnings for `status`. A wrong clock is reported separately, as a reason not to lead.
 pub(super) fn warnings(report: &StatusReport) -> Vec<String> {
     let (node, Some(clock)) = (report.node, &report.clock) else {
         return Vec::new();

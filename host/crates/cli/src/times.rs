@@ -1,14 +1,14 @@
-//! Moments and spans as people read them; `-o json` has seconds.
+//! Formats and parses timestamps and durations. JSON output uses seconds instead.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_client::parse_duration;
 use humantime::{format_duration, format_rfc3339_seconds};
 
-/// The last second that RFC 3339 can write: the end of the year 9999.
+/// The last second that RFC 3339 can represent: the end of the year 9999.
 const LAST: u64 = 253_402_300_799;
 
-/// Seconds since 1970 in RFC 3339, UTC.
+/// Formats a Unix timestamp as RFC 3339 in UTC.
 pub(super) fn moment(seconds: u64) -> String {
     if seconds > LAST {
         return format!("{seconds} s after 1970");
@@ -16,12 +16,12 @@ pub(super) fn moment(seconds: u64) -> String {
     format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
 }
 
-/// Whole seconds of a span, as "1h 30m".
+/// Formats a duration in whole seconds, such as "1h 30m".
 pub(super) fn span(time: Duration) -> String {
     format_duration(Duration::from_secs(time.as_secs())).to_string()
 }
 
-/// Parses the time for which a token or a ticket is good.
+/// Parses a duration of at least one second, such as a token's lifetime.
 pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text).map_err(|e| e.to_string())?;
     match time.as_secs() {
@@ -30,13 +30,13 @@ pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Whether what expires at this second has ended by now.
+/// Returns whether the Unix timestamp `expires` is in the past.
 pub(super) fn has_ended(expires: Option<u64>) -> bool {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     expires.is_some_and(|it| Duration::from_secs(it) < now.unwrap_or_default())
 }
 
-/// When it ends, seen from now.
+/// Formats an expiry time relative to now.
 pub(super) fn ends(expires: Option<u64>) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let Some(expires) = expires else {

@@ -1,4 +1,4 @@
-//! `coracle token`: access tokens for clients. Earlier releases had tickets here too, so it still takes and lists them.
+//! `coracle token`: manages access tokens. For compatibility with earlier releases, it also handles join tickets.
 
 mod enable;
 mod recover;
@@ -104,7 +104,7 @@ impl Access {
         wanted.csr = self.csr.as_deref().map(read).transpose()?;
         let client = global.client()?;
         let made = client.grant(&wanted).await?;
-        // It may be made before its fsm, but more likely the name has a slip.
+        // A token may be created before its fsm, but a typo is more likely.
         if let Some(fsm) = &self.fsm
             && let Err(error) = client.get_fsm(fsm).await
             && error.code() == Some(Code::NotFound)
@@ -142,7 +142,7 @@ fn read(file: &Path) -> Result<String, Failure> {
     text::read(file).map_err(failed)
 }
 
-/// Where a token is good.
+/// Describes a token's scope.
 fn place(fsm: Option<&str>, tenant: Option<&str>) -> String {
     match (fsm, tenant) {
         (Some(fsm), _) => format!("fsm {fsm}"),
@@ -151,7 +151,7 @@ fn place(fsm: Option<&str>, tenant: Option<&str>) -> String {
     }
 }
 
-/// The id may be that of a ticket.
+/// Revokes the access token or join ticket identified by `id`.
 async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     let client = global.client()?;
     let id = &id_of(&client, id).await?;
@@ -171,7 +171,7 @@ async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The id of the one token that names this caller, or the text itself if it is an id.
+/// Resolves a token id or a unique caller name to a token id.
 async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
     if text.len() == 16 && text.bytes().all(|it| it.is_ascii_hexdigit()) {
         return Ok(text.to_owned());
@@ -194,7 +194,7 @@ async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
     }
 }
 
-/// What `token list` prints.
+/// The JSON output of `token list`.
 #[derive(Debug, Serialize)]
 struct Listed {
     access: Vec<serde_json::Value>,
@@ -211,7 +211,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
             .unwrap_or_default()
     };
     let tokens = match client.tickets().await {
-        // Only an admin lets nodes in.
+        // Only admins may list join tickets.
         Err(error) if error.code() == Some(Code::Forbidden) => Vec::new(),
         listed => listed?.tickets,
     };

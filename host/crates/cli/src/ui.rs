@@ -1,4 +1,4 @@
-//! `coracle ui`: a link to the console of a node.
+//! `coracle ui`: prints a login link for a node's web console.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Ui {
     }
 }
 
-/// Asks one node after the other, because the link has to name the one that has made it.
+/// Requests a login link from each endpoint in turn, because the URL must point to the node that issued the link.
 pub(super) async fn link(
     endpoints: Vec<Endpoint>,
     client: impl Fn(Endpoint) -> Result<Client, Failure>,

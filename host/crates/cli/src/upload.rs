@@ -1,14 +1,16 @@
-//! Brings a saved state to one node, although any node may answer a request.
+//! Uploads a saved state to a single node, although each request may reach a different node.
 
 use coracle_client::{Client, ClientError, Code, DigestHex};
 
 use crate::Failure;
 
-/// Times that an upload begins, because another node answers than before.
+/// The maximum number of attempts. An upload restarts when a different node responds.
 const MAX_BEGINNINGS: u32 = 4;
 
-/// Has `send` bring the parts of an upload, and completes it. `send` goes on from what the node has, and returns the size
-/// of the upload, or none if a node has answered that lacks earlier parts.
+/// Calls `send` to upload the parts, and then completes the upload.
+///
+/// `send` must resume from what the node has received. It returns the upload's size, or `None` if the responding node
+/// lacks earlier parts.
 pub(crate) async fn to_one_node(
     client: &Client,
     upload: DigestHex,
@@ -19,7 +21,7 @@ pub(crate) async fn to_one_node(
             continue;
         };
         match client.finish_upload_sized(upload, bytes).await {
-            // The node with the parts has gone since the last one.
+            // The node that received the parts has become unavailable, so start again.
             Err(ClientError::Problem(problem)) if problem.code == Code::NotFound => {}
             Err(ClientError::Problem(problem)) if problem.code == Code::DigestMismatch => {
                 let text = "the uploaded state does not match its digest; try again";

@@ -1,11 +1,11 @@
-//! What is said of a state that a node has checked, or has not.
+//! Requests and describes the verification of a saved state.
 
 use coracle_client::{Client, ClientError, Code, Verification};
 use coracle_contract::printable;
 
 use super::{Failure, progress};
 
-/// `verified`, or `not verified` and why. None: the node has not said.
+/// Returns `verified`, or `not verified` with the reason. `None` means that the node reported no result.
 pub(super) fn words(verification: Option<&Verification>) -> String {
     match verification {
         Some(it) if it.verified => "verified".to_owned(),
@@ -17,7 +17,8 @@ pub(super) fn words(verification: Option<&Verification>) -> String {
     }
 }
 
-/// Has a node check a snapshot that it has. Only a state that does not come back keeps anybody from his backup.
+/// Requests verification of a node's snapshot. Only a failed restore is an error, so that other problems do not prevent
+/// saving the snapshot.
 pub(super) async fn of_snapshot(
     client: &Client,
     fsm: &str,

@@ -1,4 +1,4 @@
-//! `coracle watch`: the events of an fsm, as they happen.
+//! `coracle watch`: streams the events of an fsm.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -96,13 +96,13 @@ impl Watch {
     }
 }
 
-/// An event for people.
+/// Formats an event as a line of text.
 pub(super) fn line(event: &FsmEvent) -> String {
     let data = event.data_base64.clone().unwrap_or_else(|| data(event));
     printable(&format!("{:<8} {} {data}", event.index, event.topic)).into_owned()
 }
 
-/// An event for programs, as JSON on a line.
+/// Formats an event as a line of JSON.
 pub(super) fn document(event: &FsmEvent) -> Result<String, Failure> {
     let written = || -> serde_json::Result<String> {
         let rounded = serde_json::to_string(event)?;
@@ -115,7 +115,7 @@ pub(super) fn document(event: &FsmEvent) -> Result<String, Failure> {
     written().map_err(|error| Failure::other(format!("cannot format an event: {error}")))
 }
 
-/// With all digits of its numbers.
+/// Formats an event's data without rounding its numbers.
 fn data(event: &FsmEvent) -> String {
     match event.data_as::<Box<RawValue>>() {
         Ok(json) => exact::line(&json),

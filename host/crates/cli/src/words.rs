@@ -1,4 +1,4 @@
-//! Commands, and what became of them, in words.
+//! Formats commands, outcomes and counts for output.
 
 use coracle_contract::printable;
 use coracle_driver::payload::Batch;
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::console;
 
-/// What became of a command: a word, and what the fsm said.
+/// Returns the label of a command's outcome, and the fsm's reply.
 fn said(answer: &Answer) -> (String, &[u8]) {
     let outcome = match answer {
         Answer::Applied { replayed: true, .. } | Answer::Forgotten { .. } => {
@@ -50,7 +50,7 @@ fn refusal(why: &NotApplied) -> String {
     }
 }
 
-/// What became of a command, on a line.
+/// Formats a command's outcome as one line.
 pub(super) fn outcome(answer: &Answer) -> String {
     match said(answer) {
         (word, []) => word,
@@ -58,14 +58,14 @@ pub(super) fn outcome(answer: &Answer) -> String {
     }
 }
 
-/// Adds what became of a command for programs: `outcome`, with `reply` or `reply_base64`.
+/// Adds the JSON fields of a command's outcome: `outcome`, and `reply` or `reply_base64`.
 pub(super) fn outcome_members(object: &mut Map<String, Value>, answer: &Answer) {
     let (word, reply) = said(answer);
     object.insert("outcome".into(), word.into());
     console::reply_members(object, reply);
 }
 
-/// A group of which only the number is known.
+/// Describes a group by its number.
 pub(super) fn group(group: u64) -> String {
     match group {
         0 => "the directory".to_owned(),
@@ -73,18 +73,18 @@ pub(super) fn group(group: u64) -> String {
     }
 }
 
-/// A number with its noun, which gets an "s" unless the number is 1.
+/// Formats a number with its noun, which gets an "s" unless the number is 1.
 pub(super) fn count(number: u64, noun: &str) -> String {
     let ending = if number == 1 { "" } else { "s" };
     format!("{number} {noun}{ending}")
 }
 
-/// Anybody's bytes, as text that does nothing to a terminal.
+/// Converts untrusted bytes to text that is safe to print on a terminal.
 pub(super) fn text(bytes: &[u8]) -> String {
     printable(&String::from_utf8_lossy(bytes)).into_owned()
 }
 
-/// Bytes for programs: the member `NAME`, or `NAME_base64` if they are not UTF-8.
+/// Adds bytes to a JSON object as `NAME`, or as `NAME_base64` if they are not UTF-8.
 pub(super) fn bytes_member(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     let mut reply = Map::new();
     console::reply_members(&mut reply, bytes);
@@ -93,7 +93,7 @@ pub(super) fn bytes_member(object: &mut Map<String, Value>, name: &str, bytes: &
     }
 }
 
-/// A command for programs: `command` or `command_base64`, and who gave it.
+/// Adds the JSON fields of a command: `command` or `command_base64`, and `caller`.
 pub(super) fn command_members(object: &mut Map<String, Value>, batch: &Batch, ordinal: usize) {
     bytes_member(object, "command", batch.body(ordinal));
     if let Some(caller) = batch.caller(ordinal) {

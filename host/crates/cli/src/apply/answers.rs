@@ -1,11 +1,11 @@
-//! What `--answers` prints.
+//! The output of `coracle apply --answers`.
 
 use coracle_client::{Applied, ClientError};
 use serde_json::{Map, json};
 
 use super::super::{Failure, console};
 
-/// The answer to a line; as JSON like that in a batch over HTTP.
+/// Prints the reply to one line. The JSON format matches that of an HTTP batch response.
 pub(super) fn print(
     line: u64,
     answer: &Result<Applied, ClientError>,
@@ -28,7 +28,7 @@ pub(super) fn print(
         Err(ClientError::Problem(problem)) if json => {
             console::json(&json!({ "line": line, "index": problem.index, "problem": problem }))
         }
-        // The load says on stderr what has become of it.
+        // The caller reports other errors on stderr.
         Err(_) => Ok(()),
     }
 }

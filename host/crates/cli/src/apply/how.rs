@@ -1,4 +1,4 @@
-//! The options of `--lines`, and the name by which a load is resumed.
+//! The options of `coracle apply --lines`, and the token that resumes an interrupted load.
 
 use clap::Args;
 use coracle_client::{InvalidSession, SessionId, SessionOptions};
@@ -35,7 +35,8 @@ pub(super) struct How {
     concurrency: u16,
 }
 
-/// How a load was begun. With another first line, each number of its session would stand for another command.
+/// The session and options of an interrupted load. The options must be reused, because a different first line would map
+/// the session's sequence numbers to different commands.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Begun {
     session: SessionId,
@@ -44,13 +45,13 @@ pub(super) struct Begun {
 }
 
 impl How {
-    /// What `--resume` takes.
+    /// Returns the value that `--resume` needs to continue this load.
     pub(super) fn name(&self, session: SessionId) -> String {
         let mode = if self.keep_going { "k" } else { "s" };
         format!("{mode}{}-{session}", self.from_line)
     }
 
-    /// With the options of the load that is resumed, if one is.
+    /// Applies the options stored in the `--resume` token, if any. Fails if they conflict with the command line.
     pub(super) fn as_it_began(self) -> Result<Self, Failure> {
         let Some(Begun {
             from_line,

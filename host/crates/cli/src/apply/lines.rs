@@ -1,4 +1,4 @@
-//! One command per line.
+//! `coracle apply --lines`: applies one command per input line.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -17,14 +17,14 @@ use super::answers;
 use super::how::How;
 use super::source::{self, Piece};
 
-/// What is printed at the end.
+/// The statistics that are printed at the end of a load.
 #[derive(Debug, Default, Serialize)]
 struct Summary {
     count: u64,
     failed: u64,
-    /// Lines that had their turn before the load was resumed.
+    /// The number of lines that were processed before the load was resumed.
     earlier: u64,
-    /// Lines of which nobody knows any more whether they have failed.
+    /// The number of processed lines whose outcome the cluster no longer remembers.
     forgotten: u64,
     session: Option<String>,
     seconds: f64,
@@ -50,7 +50,7 @@ pub(super) async fn run(
              connected): sending one line at a time".into(),
     });
     let unit = total.map_or(Unit::Commands, |_| Unit::Bytes);
-    // A bar would be drawn among the answers.
+    // A progress bar would be mixed up with the replies.
     let has_progress = !(how.answers && io::stdout().is_terminal());
     let mut load = Load {
         how,
@@ -94,7 +94,7 @@ impl Summary {
             }
         }
         if after_answers {
-            // It would be taken for one of them.
+            // On stdout, the summary could be mistaken for a reply.
             console::say(&text);
             return Ok(());
         }
@@ -160,7 +160,7 @@ impl Load<'_> {
         unread.take().or(first).map_or(Ok(()), Err)
     }
 
-    /// The failure of a line; an error if the load ends there.
+    /// Records a failed line. Returns `Ok` with the failure if the load continues, or `Err` if the load stops.
     fn failed(&mut self, number: u64, error: ClientError) -> Result<Failure, Failure> {
         let had_its_turn = error.problem().is_some_and(|it| it.index.is_some());
         let is_certain = error.outcome() != Outcome::Unknown;

@@ -1,4 +1,4 @@
-//! The commands of `--lines` or the names of `fsm create-many`, read ahead by a thread of their own.
+//! Reads the input lines of `apply --lines` and `fsm create-many` on a background thread.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,22 +11,23 @@ use tokio::sync::mpsc;
 use super::super::Failure;
 use coracle_node::text::{Lines, MAX_LINE_BYTES};
 
-/// The most commands of a piece, and how many pieces are read ahead of what is sent.
+/// The maximum number of lines in a chunk.
 const PIECE_LINES: usize = 8192;
+/// The maximum number of chunks that are read ahead of the consumer.
 const READ_AHEAD: usize = 4;
 
-/// A command and where it comes from.
+/// An input line and its position in the source.
 pub(crate) struct Line {
     pub(crate) number: u64,
     pub(crate) command: Bytes,
-    /// Bytes of the source up to its end; roughly, if that is not UTF-8.
+    /// The byte offset of the end of the line. Approximate if the source is not UTF-8.
     pub(super) offset: u64,
 }
 
-/// Lines of one read.
+/// A group of consecutive lines, or the error that ended reading.
 pub(crate) type Piece = Result<Vec<Line>, Failure>;
 
-/// The commands of a file or of stdin, and the size of the source if it has one.
+/// Starts reading a file, or stdin for `-`. Returns the receiver of the lines and the source's size, if known.
 pub(crate) fn open(
     file: &Path,
     verbatim: bool,
@@ -60,7 +61,7 @@ pub(crate) fn open(
     Ok((pieces, total))
 }
 
-/// Reads lines until the end, an error, or until nobody takes them any more.
+/// Reads lines until the input ends, an error occurs or the receiver is dropped.
 fn read(mut source: impl Read, mut lines: Lines, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
     let mut bytes = 0;
     loop {
@@ -74,11 +75,11 @@ fn read(mut source: impl Read, mut lines: Lines, sender: &mpsc::Sender<Piece>) -
                     offset: u64::saturating_sub(bytes, lines.waiting() as u64),
                 }),
                 Err(error) if piece.is_empty() => return Err(error.into()),
-                // The error comes again when the lines before it are on their way.
+                // `take` returns the error again after the preceding lines have been sent.
                 Ok(None) | Err(_) => break,
             }
         }
-        // What is there goes before anything is waited for.
+        // Send the buffered lines before blocking on more input.
         if !piece.is_empty() {
             if sender.blocking_send(Ok(piece)).is_err() {
                 return Ok(());

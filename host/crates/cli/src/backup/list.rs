@@ -1,4 +1,4 @@
-//! `coracle backup list`.
+//! `coracle backup list`: lists the backups at a location.
 
 use coracle_backup::{Surveyed, Trial};
 use coracle_driver::backups::{OwnedBackup, VerificationStatus};
@@ -40,7 +40,7 @@ pub(super) async fn run(global: &Global, place: &Place) -> Result<(), Failure> {
     }
 }
 
-/// Why it does not restore, if that is known.
+/// Returns the reason why a backup cannot be restored, if one is known.
 pub(super) fn flaw(backup: &Surveyed) -> Option<&String> {
     match &backup.trial {
         Some(Trial::Failed(why)) => backup.hurt.as_ref().or(Some(why)),

@@ -1,4 +1,4 @@
-//! The arguments that say which backups are meant, and the exit codes of their errors.
+//! The arguments that select a backup, and the exit codes of backup errors.
 
 use std::path::{Path, PathBuf};
 
@@ -67,7 +67,7 @@ impl Place {
 }
 
 impl Choice {
-    /// Opens the backup, and says which it is. `target`: the cluster into which it goes, if that runs.
+    /// Opens the selected backup and prints its id. `target` is the destination cluster, if it is running.
     pub(crate) async fn open(&self, target: Option<&Client>) -> Result<Saved, Failure> {
         let (contents, wanted) = (self.place.contents().await?, self.wanted());
         let chosen = contents.choose(&wanted)?;
@@ -95,7 +95,7 @@ impl Choice {
     pub(super) async fn among(&self, contents: &Contents) -> Result<Saved, BackupError> {
         let wanted = self.wanted();
         let chosen = contents.survey.get(&contents.choose(&wanted)?.listing.id);
-        // The part that is wanted may be sound all the same.
+        // Only warn, because the requested part of the backup may be intact.
         if let Some(why) = chosen.and_then(super::list::flaw) {
             let instead = contents.instead(&wanted);
             console::say(&format!(

@@ -1,4 +1,4 @@
-//! `coracle backup prune`.
+//! `coracle backup prune`: removes old backups.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -109,7 +109,7 @@ impl Prune {
             .try_for_each(|id| console::data(&printable(id)))
     }
 
-    /// Those that are to go by their ids, or with their cluster.
+    /// Returns the ids of the backups that `--id` or `--cluster` selects.
     fn named(&self, contents: &Contents) -> Result<Vec<String>, Failure> {
         let absent = |what: String| {
             let words = format!(
@@ -147,7 +147,7 @@ impl Prune {
             let ancestors = contents.catalog.ancestors(&it.owner);
             ancestors.iter().any(|it| it.0 == first.owner)
         };
-        // After a drill, these are the backups that matter.
+        // After a restore drill, the ancestor is the production cluster, so its backups need extra protection.
         if self.all
             && !self.ancestor
             && let Some(successor) = contents.catalog.backups().iter().find(is_successor)
@@ -169,8 +169,10 @@ impl Prune {
         all.filter(|it| Contents::is_named(&it.newest().owner, self.cluster.as_deref()))
     }
 
-    /// Of each series that is too long, verifies the newest backups until one restores. One that did earlier may be
-    /// damaged by now. Answers the backups of the series in which none does.
+    /// Verifies each series that exceeds `keep`, from the newest backup backwards, until a backup restores. Earlier
+    /// results are not trusted, because a backup may have been damaged since.
+    ///
+    /// Returns the backup ids of the series in which no backup restores.
     async fn verify_what_stays(
         &self,
         contents: Contents,

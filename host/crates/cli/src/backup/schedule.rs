@@ -58,7 +58,8 @@ impl Schedule {
                 let keep = if let Some(keep) = self.keep {
                     keep.get()
                 } else {
-                    // A run begins at once and prunes, so a flag that is forgotten would cost backups.
+                    // The first run starts immediately and prunes, so a forgotten `--keep` must not lower the
+                    // retention.
                     let present = client.backup_status().await?.schedule;
                     present.map_or(DEFAULT_KEEP, |it| it.keep.max(DEFAULT_KEEP))
                 };

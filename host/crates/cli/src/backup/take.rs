@@ -1,4 +1,4 @@
-//! `coracle backup LOCATION`: this process reads the cluster as a client, and writes the backup.
+//! `coracle backup LOCATION`: reads the cluster's data through the client API and writes a backup.
 
 use bytes::Bytes;
 use coracle_backup::{Hash, Inventory, ReadBack};
@@ -49,7 +49,7 @@ impl Source for Remote {
     async fn found_plugin(&self, digest: Hash, file: Bytes) {
         let upload = async {
             let inventory = self.inventory().await?;
-            // Uploaded for all, a tenant's own plugin would no longer be private.
+            // Upload a tenant's private plugin for that tenant only, so that it stays private.
             match inventory.plugins.get(&digest).map(|it| it.owners.first()) {
                 Some(Some(owner)) => self.client.put_plugin_for(owner, file).await.map(drop),
                 Some(None) => self.client.put_plugin(file, drop).await.map(drop),
@@ -86,7 +86,7 @@ pub(super) async fn run(
     };
     (remote.of.tenant, remote.of.fsm) = (part.tenant.clone(), part.fsm.clone());
     let repository = place.create().await?;
-    // It also shows a sign of life while S3 is away, or a lock is held.
+    // Keep reporting progress while S3 is unreachable or another process holds the lock.
     let alive = async || {
         remote.progress.add(0);
         let waits = repository.waits_for_lock();

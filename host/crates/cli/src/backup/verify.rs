@@ -1,4 +1,4 @@
-//! `coracle backup verify`: restores backups in this process.
+//! `coracle backup verify`: checks backups by restoring them in this process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use coracle_node::backup::catalog::{Contents, Wanted};
 use coracle_node::backup::saved::{Saved, SavedFsm};
 use coracle_node::backup::verify::{Scratch, Verdict, Verifier};
 
-/// Compiled plugins that are kept for the next fsm or backup.
+/// The maximum number of compiled plugins that are cached across fsms and backups.
 const MAX_STAGED: usize = 8;
 
 const HEALS: &str = "the next backup rewrites damaged files where possible";
@@ -64,7 +64,7 @@ impl Verify {
         let id = contents.choose(&wanted)?.listing.id.clone();
         let saved = match self.choice.among(&contents).await {
             Ok(saved) => Some(saved),
-            // The trial meets it again, and notes it.
+            // The verification below hits the same error and records it.
             Err(BackupError::Repository(_) | BackupError::Unusable { .. }) => None,
             Err(error) => return Err(error.into()),
         };
@@ -128,7 +128,7 @@ async fn verify_all(
     for id in &ids {
         match repository.manifest(id).await {
             Ok(manifest) => chunks.extend(manifest.chunks()),
-            // It was pruned meanwhile.
+            // The backup was pruned concurrently.
             Err(coracle_backup::Error::Missing { .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -178,7 +178,8 @@ async fn verify_all(
     show_all(global, &results, contents.survey.unread.len())
 }
 
-/// `results`: each id, and why that backup is hurt. `unread`: how many of them have no manifest that can be read.
+/// Prints the results of `--all`. Each result is a backup id and its damage, if any. `unread` is the number of backups
+/// whose manifest is unreadable.
 fn show_all(
     global: &Global,
     results: &[(String, Option<String>)],
@@ -231,7 +232,8 @@ fn warn_if_unnoted(error: Option<&coracle_backup::Error>) {
     }
 }
 
-/// Has `work` verify backups on a thread with the stack that plugins need. `bytes`: how many it will read.
+/// Runs `work` with a verifier, on a thread whose stack is large enough for plugins. `bytes` is the total for the
+/// progress bar, if known.
 pub(super) async fn on_this_machine<T: Send + 'static>(
     contents: Contents,
     bytes: Option<u64>,

@@ -35,7 +35,8 @@ impl Where {
         self.plugin.as_deref().or(self.former_plugin.as_deref())
     }
 
-    /// Answers the endpoints, and the nodes if they run in this process; `global` is about them then.
+    /// Returns the endpoints to measure. Without `--endpoint`, also starts and returns a local cluster, and points
+    /// `global` at it.
     pub(super) async fn open(
         &self,
         global: &mut Global,

@@ -1,4 +1,4 @@
-//! The physical limit: how often the disk can make a small write durable.
+//! Measures how many small writes per second the disk can make durable.
 
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use super::super::Failure;
 const WRITE_BYTES: usize = 4096;
 const TIME: Duration = Duration::from_millis(500);
 
-/// Rate of 4 KiB writes, each followed by fdatasync, to one file in `dir`.
+/// Measures the rate of 4 KiB writes, each followed by fdatasync, to one file in `dir`.
 pub(super) async fn fdatasyncs_per_second(dir: PathBuf) -> Result<f64, Failure> {
     let shown = dir.display().to_string();
     let failed = |reason: String| Failure::other(format!("cannot measure {shown}: {reason}"));

@@ -1,4 +1,4 @@
-//! `coracle bench groups`: many fsms; what they cost while nothing happens, and together.
+//! `coracle bench groups`: measures the idle cost and the combined throughput of many fsms.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use super::super::{Failure, Global, console, progress, words};
 use super::cluster::Where;
 use super::{MAX_CLIENTS, MAX_SECONDS};
 
-/// Most fsms of a run.
+/// The maximum number of fsms in a run.
 const MAX_GROUPS: u64 = 10_000;
 
-/// Time for groups that were just created to come to rest.
+/// The time that newly created groups are given to become idle.
 const SETTLE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ pub(crate) struct Groups {
     at: Where,
 }
 
-/// The output.
+/// The results of `bench groups`.
 #[derive(Debug, Serialize)]
 struct Report {
     groups: u64,
@@ -58,7 +58,7 @@ struct Report {
     errors: u64,
 }
 
-/// One node while nothing happens.
+/// The resource usage of one idle node.
 #[derive(Debug, Serialize)]
 struct Idle {
     endpoint: String,
@@ -179,7 +179,7 @@ fn name(number: u64) -> String {
     format!("bench-{number}")
 }
 
-/// The sum of all series of a sample.
+/// Sums all series of the metric `sample` in Prometheus text.
 fn sum(text: &str, sample: &str) -> f64 {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let values = lines.filter_map(|line| {

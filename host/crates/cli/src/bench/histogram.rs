@@ -1,17 +1,17 @@
-//! Latencies in bounded memory: buckets that grow with the value, each at most 1/32 wide.
+//! A fixed-size latency histogram. Each bucket is at most 1/32 as wide as the values that it counts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Bits of precision below the highest one.
+/// The number of bits of precision below a value's highest set bit.
 const PRECISION: u32 = 5;
 const SUB_BUCKETS: usize = 1 << PRECISION;
-/// 2^40 microseconds are twelve days.
+/// The number of bits in the largest latency. 2^40 microseconds is about twelve days.
 const MAX_BITS: u32 = 40;
 const BUCKETS: usize = SUB_BUCKETS * (MAX_BITS - PRECISION + 2) as usize;
 
-/// All clients of a measurement share one: there may be a hundred thousand of them.
+/// A latency histogram whose clones share their counters, because a measurement may have 100,000 clients.
 #[derive(Debug, Clone)]
 pub(super) struct Histogram {
     counts: Arc<[AtomicU64]>,
@@ -33,7 +33,7 @@ impl Histogram {
         self.counts.iter().map(|count| count.load(Relaxed)).sum()
     }
 
-    /// The latency in milliseconds that a share of all (0 to 1) does not exceed.
+    /// Returns the latency in milliseconds at the quantile `share` (0 to 1).
     pub(super) fn quantile_ms(&self, share: f64) -> f64 {
         let rank = (self.total() as f64 * share).ceil().max(1.0) as u64;
         let mut seen = 0;

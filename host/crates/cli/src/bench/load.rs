@@ -1,4 +1,4 @@
-//! Clients that send one command after the other.
+//! A closed-loop load generator: each client sends one command at a time.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use tokio::task::JoinSet;
 use super::super::{Failure, Global};
 use super::histogram::Histogram;
 
-/// A client that fails this often in a row gives up.
+/// The number of consecutive failures after which a client stops.
 const MAX_FAILURES: u32 = 10;
 
-/// One measurement.
+/// The parameters of one measurement.
 pub(super) struct Load<'a> {
-    /// Each has so many clients.
+    /// The target fsms, each of which gets `clients` clients.
     pub(super) fsms: &'a [String],
     pub(super) http: bool,
     pub(super) keys: u64,
@@ -25,7 +25,7 @@ pub(super) struct Load<'a> {
     pub(super) time: Duration,
 }
 
-/// Its result.
+/// The result of one measurement.
 #[derive(Debug, Serialize)]
 pub(super) struct Cell {
     pub(super) clients: u64,
@@ -34,7 +34,7 @@ pub(super) struct Cell {
     pub(super) commands_per_second: f64,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
-    /// Of the node with the most, if nodes count them.
+    /// The highest fsync rate of any node, if the nodes report it.
     pub(super) fsyncs_per_second: Option<f64>,
     pub(super) errors: u64,
 }
@@ -139,7 +139,7 @@ async fn send(
     sent
 }
 
-/// `put kNNNN xxx...`, `size` bytes in all.
+/// Builds the command `put kNNNN xxx...`, padded to `size` bytes.
 fn command(key: u64, size: u64) -> Bytes {
     let mut text = Vec::with_capacity(size as usize);
     write!(text, "put k{key:04} x").expect("invariant: writing to a Vec cannot fail");
@@ -158,7 +158,7 @@ pub(super) async fn statuses(
     Ok(statuses)
 }
 
-/// The endpoints, that of the fsm's leader first.
+/// Returns the endpoints with the fsm's leader first.
 pub(super) fn leader_first(
     fsm: &str,
     nodes: &[Endpoint],

@@ -1,4 +1,4 @@
-//! `coracle bench reads`: queries per second by how fresh they are.
+//! `coracle bench reads`: measures query throughput for each consistency level.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use super::histogram::Histogram;
 use super::load::{leader_first, statuses};
 use super::{MAX_CLIENTS, MAX_SECONDS};
 
-/// A client that fails this often in a row gives up.
+/// The number of consecutive failures after which a client stops.
 const MAX_FAILURES: u32 = 10;
 
-/// The consistencies that are compared.
+/// The consistency levels to compare.
 const MODES: [(&str, Consistency); 4] = [
     ("linearizable", Consistency::Linearizable),
     ("leader", Consistency::Leader),
@@ -50,7 +50,7 @@ pub(crate) struct Reads {
     at: Where,
 }
 
-/// One measurement.
+/// The result of one measurement.
 #[derive(Debug, Serialize)]
 struct Cell {
     consistency: &'static str,

@@ -1,4 +1,4 @@
-//! `coracle demo --languages`: the state of one running fsm goes through every language.
+//! `coracle demo --languages`: upgrades one running fsm through a plugin in every language.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,8 @@ use serde_json::json;
 use super::super::local::LocalCluster;
 use super::{FSM, Failure, begin, console, fsm, progress};
 
-/// A small store in one language after the other. Each writes a key, and knows those of all before it.
+/// Runs the key-value template in each installed language in turn. Each plugin writes one key and must return the keys
+/// that its predecessors wrote.
 pub(super) async fn relay(
     cluster: &LocalCluster,
     client: &Client,
@@ -83,7 +84,7 @@ async fn build(folder: &Path, language: &'static Language) -> Result<PathBuf, Fa
         .map_err(|_| Failure::other("the build panicked: this is a bug in Coracle"))?
 }
 
-/// Reads what every language has written.
+/// Checks the value that each language's plugin has written.
 async fn read_all(client: &Client, written: &[&str]) -> Result<(), Failure> {
     for (number, name) in written.iter().enumerate() {
         let question = Bytes::from(format!("get {name}"));
@@ -101,7 +102,7 @@ async fn read_all(client: &Client, written: &[&str]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The hash of all outcomes, once every node has the same.
+/// Waits until all nodes have the same hash of outcomes, and returns that hash.
 async fn same_chain(cluster: &LocalCluster) -> Result<String, Failure> {
     let same = cluster.wait_for("all nodes to have the same outcome hash", |views| {
         let mut chains = views.iter().map(|view| {

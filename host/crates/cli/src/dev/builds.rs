@@ -1,4 +1,4 @@
-//! Gives the builds of `coracle dev` to an fsm. Only [`Builds::reset`] drops a state, and only its author asks for that.
+//! Deploys the builds of `coracle dev` to an fsm. Only [`Builds::reset`] discards the state, at the user's request.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,21 +11,21 @@ use super::super::failure::Exit;
 use super::super::local::LocalCluster;
 use super::super::{Failure, console, fsm, plugin};
 
-/// How long a busy machine may take to compile a plugin, or to start it.
+/// The maximum time for compiling or starting a plugin on a busy computer.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-/// Time between two tries.
+/// The delay between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What has become of the state when a new build was offered it.
+/// The result of upgrading an fsm to a new build.
 #[derive(Debug)]
 pub(super) enum Takeover {
     Kept,
-    /// The old build could not save it, so the new one has repeated the commands.
+    /// The old build could not save the state, so the new build replayed the commands.
     Repeated,
-    /// There was no fsm.
+    /// The fsm did not exist and was created.
     Begun,
-    /// The old build goes on with it.
+    /// The upgrade failed, and the old build keeps running.
     Refused(Failure),
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Builds<'a> {
     cluster: &'a LocalCluster,
     client: Client,
     fsm: &'static str,
-    /// The last one that the cluster has taken, whether it runs or not.
+    /// The most recently uploaded build, which may not be the running build.
     newest: DigestHex,
 }
 
@@ -55,14 +55,14 @@ impl<'a> Builds<'a> {
         Ok(builds)
     }
 
-    /// Offers the state to a new build.
+    /// Uploads a new build and upgrades the fsm to it.
     pub(super) async fn take_over(&mut self, file: &Path) -> Result<Takeover, Failure> {
         self.newest = upload(self.cluster, &self.client, file).await?;
         match fsm::upgrade(&self.client, self.fsm, &self.named(), false).await {
             Ok(upgraded) if upgraded.done.unsaved.is_some() => Ok(Takeover::Repeated),
             Ok(_) => Ok(Takeover::Kept),
             Err(failure) if failure.is_of_fsm() => Ok(Takeover::Refused(failure)),
-            // The build of the last reset did not start.
+            // The fsm does not exist if the build failed to start at the last reset.
             Err(failure) if failure.has_code(Code::NotFound) => {
                 self.create().await.map(|()| Takeover::Begun)
             }
@@ -70,7 +70,7 @@ impl<'a> Builds<'a> {
         }
     }
 
-    /// Drops the state, and has the newest build begin anew.
+    /// Discards the state and recreates the fsm from the latest build.
     pub(super) async fn reset(&self) -> Result<(), Failure> {
         match self.client.remove_fsm(self.fsm).await {
             Err(error) if error.code() != Some(Code::NotFound) => Err(error.into()),
@@ -90,7 +90,7 @@ impl<'a> Builds<'a> {
         created.map(drop)
     }
 
-    /// The newest build, as a command line names it.
+    /// Returns the latest build's digest in the form of a PLUGIN argument.
     fn named(&self) -> PathBuf {
         self.newest.to_string().into()
     }
@@ -107,7 +107,8 @@ async fn upload(
         .digest)
 }
 
-/// Tries again while it is only time that lacks. A node goes on compiling when a request ends, so no work is lost.
+/// Retries `work` after timeouts and temporary unavailability. A node keeps compiling after a request times out, so no
+/// work is lost.
 async fn retry_while_slow<T>(
     can_succeed: impl Fn() -> bool,
     work: impl AsyncFn() -> Result<T, Failure>,
@@ -139,7 +140,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether work succeeds that first fails in this way.
+    /// Returns whether work that first fails with `exit` is retried and succeeds.
     async fn outlasts(exit: Exit, has_majority: bool) -> bool {
         let has_failed = Cell::new(false);
         let work = async || match has_failed.replace(true) {

@@ -1,4 +1,4 @@
-//! The hooks of `coracle dev`: the author's own server on this machine, or a built-in one that prints its requests.
+//! The webhook targets of `coracle dev`: the user's local server, or a built-in server that prints requests.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,26 +16,26 @@ use tokio::time::{sleep, timeout};
 
 use super::super::{Failure, console, words};
 
-/// Most bytes of a request, with its head.
+/// The maximum size of a request, including its headers.
 const MAX_REQUEST_BYTES: u64 = 2 * MAX_MESSAGE_BYTES as u64;
 
-/// Most connections that are served at a time.
+/// The maximum number of concurrent connections.
 const MAX_CONNECTIONS: usize = 64;
 
-/// How long a connection may last.
+/// The maximum lifetime of a connection.
 const CONNECTION_TIME: Duration = Duration::from_secs(30);
 
-/// After a connection could not be accepted.
+/// The delay after a failure to accept a connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
 
-/// What all hooks sign with. It is the same in each run, so that the author's server is set up once.
+/// Returns the signing secret of all webhooks. It is constant, so the user's server needs configuring only once.
 pub(super) fn secret() -> String {
     format!("whsec_{}", BASE64.encode(b"only for coracle dev use"))
 }
 
-/// Where a hook leads.
+/// The address of a webhook's server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Server {
     pub(super) address: SocketAddr,
@@ -43,7 +43,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Takes only this machine, since everybody knows the secret.
+    /// Parses a URL. Only loopback addresses are accepted, because the signing secret is public.
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
@@ -53,7 +53,7 @@ impl Server {
         };
         let rest = url.strip_prefix("http://").ok_or_else(wrong)?;
         let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        // A node dials loopback only by its address.
+        // A node connects to loopback only if the URL has an IP address.
         let address = host
             .replacen("localhost:", "127.0.0.1:", 1)
             .parse::<SocketAddr>();
@@ -66,7 +66,7 @@ impl Server {
     }
 }
 
-/// The built-in server. It ends when it is dropped.
+/// The built-in server that prints each request. Dropping it stops the server.
 #[derive(Debug)]
 pub(super) struct Printer {
     address: SocketAddr,
@@ -87,7 +87,7 @@ impl Printer {
         })
     }
 
-    /// The path tells it which link a request is of.
+    /// Returns this server's address for `link`. The URL path identifies the link.
     pub(super) fn server(&self, link: &str) -> Server {
         Server {
             address: self.address,
@@ -103,7 +103,7 @@ async fn serve(listener: TcpListener, json: bool) {
             connections.join_next().await;
         }
         match listener.accept().await {
-            // The node tells of a request that fails, and repeats it.
+            // Errors are ignored here, because the node reports and retries a failed request.
             Ok((stream, _)) => {
                 drop(connections.spawn(timeout(CONNECTION_TIME, answer(stream, json))))
             }
@@ -129,7 +129,7 @@ struct Request {
     body: String,
 }
 
-/// Reads a request as nodes write it: with the length of its body.
+/// Reads an HTTP request. Requires `Content-Length`, which nodes always send.
 async fn read(stream: impl AsyncRead + Unpin) -> io::Result<Request> {
     let mut lines = BufReader::new(stream.take(MAX_REQUEST_BYTES)).lines();
     let (mut request, mut length) = (Request::default(), None);

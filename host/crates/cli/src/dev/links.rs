@@ -1,4 +1,4 @@
-//! The links that an author asks of `coracle dev`. They are remembered, because a reset removes them with the fsms.
+//! The links of a `coracle dev` session. They are recorded so that they can be recreated after a reset.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::super::Failure;
 use super::FSM;
 use super::hook::{self, Printer, Server};
 
-/// `[FSM:]LINK`, and behind `=` or a blank where it leads.
+/// A parsed `[FSM:]LINK` argument, optionally followed by `=` or whitespace and a target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wanted<T> {
     pub(super) sender: String,
@@ -18,7 +18,7 @@ pub(super) struct Wanted<T> {
     pub(super) to: Option<T>,
 }
 
-/// Reads a link to a machine: to one that runs, by its name, or else to a project or a plugin.
+/// Parses a link whose target is the name of a running machine, a project or a plugin.
 pub(super) fn to_machine(text: &str) -> Result<Wanted<String>, String> {
     wanted(text, |it| Ok(it.to_owned()))
 }
@@ -45,7 +45,7 @@ fn wanted<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<Wanted<T
     })
 }
 
-/// What to type, if these words of a node say that an fsm lacks a link.
+/// Returns a hint for creating the link if `words`, an error message from a node, reports a missing link.
 pub(super) fn remedy(fsm: &str, words: &str) -> Option<String> {
     let (link, _) = words.split_once("has no link \"")?.1.split_once('"')?;
     let name = match fsm {
@@ -61,7 +61,7 @@ pub(super) fn remedy(fsm: &str, words: &str) -> Option<String> {
 #[derive(Debug)]
 pub(super) struct Links {
     client: Client,
-    /// By sender and name.
+    /// The created links, keyed by sender and link name.
     made: BTreeMap<(String, String), SetLink>,
     printer: Option<Printer>,
 }
@@ -81,7 +81,7 @@ impl Links {
         self.make(sender, link, set).await
     }
 
-    /// Answers where it leads, for people.
+    /// Creates a webhook link. Returns a description of its target.
     pub(super) async fn hook(
         &mut self,
         wanted: &Wanted<Server>,
@@ -126,14 +126,14 @@ impl Links {
             .link(link)
             .is_some_and(|it| it.backlog > 0)
         {
-            // Its next try may be minutes away.
+            // Retry now, because the next scheduled attempt may be minutes away.
             self.client.retry_link(sender, link).await?;
         }
         self.made.insert(key, set);
         Ok(())
     }
 
-    /// Removes all links with their messages, which would keep the fsms from being removed.
+    /// Removes all links and their queued messages, which would otherwise block the removal of the fsms.
     pub(super) async fn cut(&self) -> Result<(), Failure> {
         for (sender, link) in self.made.keys() {
             match self.client.unlink(sender, link, true).await {
@@ -144,7 +144,7 @@ impl Links {
         Ok(())
     }
 
-    /// Makes all links again. One that fails is shown, and does not stop the others.
+    /// Recreates all links. A failure is printed and does not affect the other links.
     pub(super) async fn renew(&self, json: bool) {
         for ((sender, link), set) in &self.made {
             if let Err(error) = self.client.link(sender, link, set).await {

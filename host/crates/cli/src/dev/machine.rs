@@ -1,4 +1,4 @@
-//! One fsm of `coracle dev`, with the project or the plugin from which it is made.
+//! One running fsm of a `coracle dev` session.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use super::traffic;
 
 pub(super) struct Machine<'a> {
     pub(super) name: &'static str,
-    /// Its place among the sources of the session.
+    /// The index of this machine's project or plugin in the session's sources.
     pub(super) source: usize,
     pub(super) builds: Builds<'a>,
     pub(super) shell: Shell<'a>,
@@ -44,7 +44,7 @@ impl<'a> Machine<'a> {
         Ok(machine)
     }
 
-    /// Another build runs. `is_new`: the fsm was created for it.
+    /// Updates the event and link watchers after a new build has started. `is_new` means that the fsm was just created.
     pub(super) async fn follow(&mut self, is_new: bool) {
         self.methods.follow(is_new).await;
         if is_new {

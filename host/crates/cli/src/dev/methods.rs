@@ -1,4 +1,4 @@
-//! What `coracle dev` does for a machine with methods: it takes their names as commands, and shows its events.
+//! Method calls and event output at the `coracle dev` prompt.
 
 use std::fmt::Display;
 
@@ -30,10 +30,11 @@ impl Methods {
         self.watch.is_some()
     }
 
-    /// Another build runs, which may be the first with methods. `is_new`: the fsm was created for it.
+    /// Starts watching events if needed, since a new build may be the first with methods. `is_new` means that the fsm
+    /// was just created.
     pub(super) async fn follow(&mut self, is_new: bool) {
         if is_new || self.watch.is_none() {
-            // What `on_start` emits is there before any watch.
+            // Watch from the start, because `on_start` emits events before any watch exists.
             let all = self.fsm.watch(&[], WatchFrom::Index(0)).await;
             self.watch = match all {
                 Ok(watch) => Some(watch),
@@ -42,12 +43,12 @@ impl Methods {
         }
     }
 
-    /// None if the machine has no methods.
+    /// Starts a watch for future events. Returns `None` if the machine has no methods.
     async fn watch_from_now(&self) -> Option<Watch> {
         self.fsm.watch(&[], WatchFrom::Now).await.ok()
     }
 
-    /// The next event, or why the watch has ended. Nothing is lost if it is cancelled.
+    /// Returns the next event, or the error that ended the watch. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Result<FsmEvent, Failure> {
         match &mut self.watch {
             Some(watch) => Ok(watch.next().await?),
@@ -55,7 +56,7 @@ impl Methods {
         }
     }
 
-    /// Shows what [`next`](Self::next) has answered.
+    /// Prints the result of [`next`](Self::next), and restarts a failed watch.
     pub(super) async fn show(
         &mut self,
         next: Result<FsmEvent, Failure>,
@@ -81,7 +82,7 @@ impl Methods {
         }
     }
 
-    /// The line for the shell: `METHOD NAME=VALUE ...`, with or without `call` before it, becomes an `apply` or a `query`.
+    /// Translates `[call] METHOD NAME=VALUE ...` to an `apply` or `query` line for the shell.
     pub(super) async fn for_shell(&self, line: &str, kept: &Kept) -> Result<String, Failure> {
         let wrong = |error: &dyn Display| Failure::usage(error.to_string());
         let first = line.split_whitespace().next().unwrap_or_default();

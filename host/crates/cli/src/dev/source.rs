@@ -1,4 +1,4 @@
-//! The projects and plugins that `coracle dev` runs, and the wait for their next change.
+//! Builds the projects of `coracle dev` and watches their files for changes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,23 +8,23 @@ use tokio::time::{Instant, sleep_until};
 
 use super::super::{Failure, build};
 
-/// Time between two looks at the files of the project.
+/// The interval between scans of a project's files.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Most files that are watched.
+/// The maximum number of watched files.
 const MAX_FILES: usize = 10_000;
 
-/// Folders in which tools leave what they make.
+/// The directories of build output and dependencies, which are not watched.
 const MADE: [&str; 4] = ["target", "node_modules", "__pycache__", "zig-out"];
 
-/// How many files there are, and when one was last written.
+/// The number of files and their latest modification time.
 type Stamp = (usize, Option<SystemTime>);
 
-/// The folder of a project, or a plugin that something else builds.
+/// A project directory, or a plugin file that another tool builds.
 #[derive(Debug)]
 pub(super) struct Source {
     path: PathBuf,
-    /// Its plugin.
+    /// The path of the built plugin.
     pub(super) file: PathBuf,
     built: Stamp,
     seen: Stamp,
@@ -49,7 +49,7 @@ impl Source {
         fs::canonicalize(path).is_ok_and(|it| fs::canonicalize(&self.path).ok() == Some(it))
     }
 
-    /// Builds the project beside the tasks that keep the cluster alive.
+    /// Builds the project on a blocking thread, so that the cluster's tasks keep running.
     pub(super) async fn build(&mut self) -> Result<(), Failure> {
         if self.path.is_file() && self.path.extension().is_some_and(|it| it == "wasm") {
             return Ok(());
@@ -61,9 +61,9 @@ impl Source {
         Ok(())
     }
 
-    /// Waits until a file is another one, and no more follow at once.
+    /// Waits until the files have changed and then stayed unchanged for one poll interval.
     ///
-    /// It keeps its pace if it is cancelled, or a steady flow of events would keep it from ever looking.
+    /// The next poll time survives cancellation. Otherwise a steady stream of events would postpone polling forever.
     pub(super) async fn change(&mut self) {
         loop {
             sleep_until(self.next_look).await;
@@ -84,7 +84,7 @@ fn newest(folder: &Path) -> Stamp {
     let (mut count, mut newest) = (0, None);
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
-        // Each build writes to the cache, which may lie within the project.
+        // Skip the compilation cache, which each build modifies and which may be inside the project.
         if folder.ends_with("compiled") && folder.with_extension("key").exists() {
             continue;
         }

@@ -1,4 +1,4 @@
-//! What `coracle dev` shows of messages beyond the log of timers: outcomes that no method takes, and what holds a link up.
+//! Reports link activity that the timer log of `coracle dev` omits: outcomes without a callback, and delivery errors.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use tokio::time::sleep;
 use super::super::console;
 use super::links;
 
-/// Time between two looks at an fsm's links and timers.
+/// The interval between polls of an fsm's links and timers.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Follows an fsm until it is dropped. A look that fails is made up for by the next.
+/// Polls an fsm and prints changes until the future is dropped. After a failed poll, the next poll catches up.
 pub(super) async fn follow(client: Client, fsm: &'static str) {
     let (mut links, mut timers) = (FsmLinks::default(), FsmTimers::default());
     let say = |line: String| console::say(&printable(&line));
@@ -44,7 +44,7 @@ pub(super) async fn follow(client: Client, fsm: &'static str) {
     }
 }
 
-/// What has happened between two looks at a link.
+/// Describes the changes between two polls of a link.
 fn news(before: &OutgoingLink, now: &OutgoingLink) -> Vec<String> {
     let (mut lines, mut counts, mut reason) = (Vec::new(), Vec::new(), None);
     for outcome in MessageOutcome::ALL {

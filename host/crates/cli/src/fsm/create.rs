@@ -1,4 +1,4 @@
-//! `coracle fsm create`: one fsm, empty or from a saved snapshot.
+//! `coracle fsm create`: creates one fsm, empty or from a saved snapshot.
 
 use std::path::{Path, PathBuf};
 
@@ -53,21 +53,21 @@ pub(crate) struct Create {
     properties: Properties,
 }
 
-/// An fsm as its creation has returned it.
+/// The result of creating an fsm.
 struct Created {
     info: FsmInfo,
-    /// The warning that its log does not begin as high as was asked for.
+    /// A warning, if the log could not start above the requested index.
     low_index: Option<String>,
 }
 
 /// The fsm into which a snapshot is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Target {
-    /// An fsm that was there before. One that an interrupted attempt has left gets the state; any other stays as it is.
+    /// An existing fsm. It receives the state only if an interrupted attempt left it behind.
     Existing,
     /// A new fsm that serves nothing until it has the state.
     Awaiting,
-    /// A new fsm that serves at once, because the cluster cannot make it wait.
+    /// A new fsm that serves requests immediately, because the cluster cannot make it wait for the restore.
     Serving,
 }
 
@@ -89,8 +89,8 @@ impl Create {
         }
     }
 
-    /// Creates the fsm with a log that begins above `index`. Where the cluster cannot do that, as beside nodes of an earlier
-    /// release, it begins at 1, and there is a warning for the caller to show.
+    /// Creates the fsm with a log that starts above `index`. If the cluster cannot do that, for example because a node
+    /// runs an earlier release, the log starts at 1 and the result contains a warning.
     async fn create_above(
         &self,
         client: &Client,
@@ -104,7 +104,7 @@ impl Create {
         options.index_above = (index > 0).then_some(index);
         let created = client.create_fsm_with(name, spec, options);
         let why = match progress::during(&label, created).await {
-            // If it has another cause, the second try is refused too.
+            // Retry without the index. If the error has another cause, the second attempt fails too.
             Err(ClientError::Problem(it))
                 if index > 0 && matches!(it.code, Code::Conflict | Code::BadRequest) =>
             {
@@ -125,7 +125,7 @@ impl Create {
         Ok(Created { info, low_index })
     }
 
-    /// Creates the fsm for a restore, waiting for it if the cluster can do that.
+    /// Creates the target of a restore. If the cluster supports it, the fsm serves nothing until it is restored.
     async fn create_target(
         &self,
         client: &Client,
@@ -215,7 +215,7 @@ impl Create {
         })
     }
 
-    /// Takes separate steps only for an fsm that exists already, or in a cluster without operations.
+    /// Creates and restores the fsm. Uses separate steps only if the fsm exists or the cluster has no operations.
     async fn create_and_restore(
         &self,
         client: &Client,
@@ -251,11 +251,12 @@ impl Create {
             .low_index
             .iter()
             .for_each(|warning| console::say(warning));
-        // It was waiting when it was created.
+        // Fetch the status again, because `created.info` predates the restore.
         Ok(client.get_fsm(name).await.unwrap_or(created.info))
     }
 
-    /// Has the cluster refuse a number that it does not allow. For a restore it has taken the nearest one instead.
+    /// Sets the replica count explicitly, so that the cluster rejects a count that its rules do not allow. Creating an
+    /// fsm for a restore would silently use the nearest allowed count.
     async fn insist_on_replicas(&self, client: &Client, target: Target) -> Result<(), Failure> {
         if let Some(count) = self.properties.replicas
             && let Err(error) = client.set_replicas(&self.name, count).await
@@ -274,7 +275,7 @@ impl Create {
     }
 }
 
-/// The plugin that wrote a snapshot, if the cluster has it.
+/// Returns `digest`, the plugin that wrote a snapshot, or fails if the cluster does not have that plugin.
 async fn known_plugin(client: &Client, digest: DigestHex) -> Result<DigestHex, Failure> {
     let known = client.list_plugins().await?.plugins;
     if known.iter().any(|it| it.digest == digest) {
@@ -294,7 +295,7 @@ fn staying(failure: Failure, name: &str) -> Failure {
     ))
 }
 
-/// Removes a new fsm whose restore has failed, if nothing is lost by that. Returns what the user is told.
+/// Removes a new fsm after a failed restore, unless that could lose data. Returns the failure to report.
 async fn clean_up(
     client: &Client,
     (name, target): (&str, Target),
@@ -335,8 +336,8 @@ mod tests {
 
     use super::*;
 
-    /// Cleans up after a restore that has failed with `code`, at a node that shows `kv` in this exact state. Returns the
-    /// failure, and whether the fsm was removed.
+    /// Cleans up after a restore that has failed with `code`, at a node that shows `kv` in this exact state. Returns
+    /// the failure, and whether the fsm was removed.
     async fn cleaned(target: Target, code: Code, exact_state: Option<&str>) -> (Failure, bool) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());

@@ -137,7 +137,7 @@ impl Deploy {
     }
 }
 
-/// The error names only keys, because values may be secrets.
+/// Fails if `wanted` differs from the fsm's settings. The error lists only keys, because values may be secrets.
 fn check_settings(current: &FsmInfo, wanted: &BTreeMap<String, String>) -> Result<(), Failure> {
     let mut keys = BTreeSet::from_iter(current.config.keys().chain(wanted.keys()).cloned());
     keys.retain(|key| current.config.get(key) != wanted.get(key));
@@ -154,7 +154,7 @@ fn check_settings(current: &FsmInfo, wanted: &BTreeMap<String, String>) -> Resul
     )))
 }
 
-/// Removing `--limit` from a script does not reset that limit, which must not go unnoticed.
+/// Prints the non-default limits that `wanted` omits, because removing `--limit` from a script does not reset them.
 fn report_kept_limits(current: &FsmInfo, wanted: &BTreeMap<String, u64>) {
     let defaults = Vec::from_iter(
         Limits::default()

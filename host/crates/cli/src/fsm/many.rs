@@ -1,4 +1,4 @@
-//! `coracle fsm create-many`: equal fsms, from a file of names.
+//! `coracle fsm create-many`: creates identically configured fsms from a file of names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,10 +18,10 @@ use crate::failure::Exit;
 use crate::progress::{Progress, Unit};
 use crate::{Failure, Global, console};
 
-/// Names of one file. All are held in memory, since they are checked before the first is sent.
+/// The maximum number of names in a file. All names are kept in memory, so that they can be validated first.
 const MAX_NAMES: usize = 1_000_000;
 
-/// Failures that are printed as text; JSON has all.
+/// The maximum number of failures in text output. JSON output lists all failures.
 const SHOWN_FAILURES: usize = 20;
 
 #[derive(Debug, Args)]
@@ -70,7 +70,7 @@ impl CreateMany {
     }
 }
 
-/// The names of a file, each once, and those of a tenant together.
+/// Reads the names in a file, without duplicates and grouped by tenant.
 async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
     let (mut pieces, _) = source::open(file, false)?;
     let mut names = BTreeSet::new();
@@ -94,7 +94,7 @@ async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-/// None if the line has nothing that can be seen.
+/// Parses and validates the name on a line. Returns `None` if the line has no visible characters.
 fn name_in(line: &[u8]) -> Result<Option<&str>, String> {
     let name = text::value(line).map_err(|_| "the file is not UTF-8: save it as UTF-8")?;
     if name.is_empty() {
@@ -113,17 +113,17 @@ fn without_tenant(name: &str) -> &str {
     name.split_once('/').map_or(name, |(_, bare)| bare)
 }
 
-/// What goes into one request each. None is empty.
+/// Splits the names into non-empty batches, each for one tenant and small enough for one request.
 fn batches(names: &[String]) -> impl Iterator<Item = &[String]> {
     let tenants = names.chunk_by(|a, b| tenant_of(a) == tenant_of(b));
     tenants.flat_map(|it| it.chunks(MAX_CREATED_FSMS))
 }
 
-/// What has become of the names.
+/// The results for all names.
 #[derive(Default)]
 struct Tally {
     created: BTreeMap<String, u64>,
-    /// Each failure behind the names that it is for: one, or those of a whole request.
+    /// Each failure with the names that it affects: a single name, or all names of a request.
     failed: Vec<(Vec<String>, Failure)>,
     untried: Vec<String>,
 }
@@ -142,7 +142,7 @@ impl Tally {
         }
     }
 
-    /// An unknown outcome comes first, since the other codes would say that an fsm does not exist.
+    /// Returns the exit code. An unknown outcome takes priority, because other codes imply that no fsm was created.
     fn exit(&self) -> Option<Exit> {
         let exits = self.failed.iter().map(|(_, failure)| failure.exit);
         exits.min_by_key(|it| *it != Exit::TimedOut)

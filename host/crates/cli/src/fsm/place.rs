@@ -1,4 +1,4 @@
-//! `coracle fsm place`: where an fsm runs.
+//! `coracle fsm place`: chooses the nodes on which an fsm runs.
 
 use clap::Args;
 use coracle_client::{Client, ClientError, PlaceFsm};

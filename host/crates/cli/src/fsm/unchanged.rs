@@ -66,7 +66,8 @@ async fn is_rebuild(client: &Client, file: &Path, running: DigestHex) -> Result<
     }
 }
 
-/// A signature covers exact bytes, so it cannot be transferred to the running plugin.
+/// Returns whether `file` has a signer that the running plugin lacks. A signature covers exact bytes, so it cannot be
+/// transferred to the running plugin.
 async fn has_new_signer(client: &Client, file: &Path, running: DigestHex) -> Result<bool, Failure> {
     let signatures = plugin::signatures(file)?;
     if signatures.is_empty() {

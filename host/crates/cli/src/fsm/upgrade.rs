@@ -160,7 +160,7 @@ pub(super) async fn with_warnings(
     Ok(upgraded)
 }
 
-/// Uploads the plugin if it is a file, and has the fsm go on with it.
+/// Uploads the plugin if it is a file, and upgrades the fsm to it.
 pub(crate) async fn upgrade(
     client: &Client,
     fsm: &str,

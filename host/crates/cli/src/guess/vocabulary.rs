@@ -1,9 +1,9 @@
-//! The words of kubectl, etcdctl, nomad, docker and their like, and what they are here.
+//! Maps the command names of kubectl, etcdctl, nomad, docker and similar tools to Coracle's commands.
 
-/// What people type, and what it stands for.
+/// A list of alternative spellings, each with its replacement or hint.
 pub(super) type Table = &'static [(&'static [&'static str], &'static str)];
 
-/// Other names of commands at the top, in the singular.
+/// Synonyms of top-level commands, in the singular.
 pub(super) const NOUNS: Table = &[
     (&["console", "dashboard", "web"], "ui"),
     (&["machine"], "fsm"),
@@ -14,10 +14,10 @@ pub(super) const NOUNS: Table = &[
     (&["replica", "replication"], "placement"),
 ];
 
-/// Commands at the top that only show something, so that asking for them runs them.
+/// Read-only top-level commands, which `get NAME` and `list NAME` may run directly.
 pub(super) const REPORTS: &[&str] = &["audit", "events", "health", "log", "slow", "status"];
 
-/// Verbs that mean the same. The tables below have only ours.
+/// Synonyms of verbs. The other tables use only the canonical verbs.
 pub(super) const VERBS: Table = &[
     (&["ls", "ps"], "list"),
     (
@@ -29,11 +29,11 @@ pub(super) const VERBS: Table = &[
     (&["use", "switch"], "select"),
 ];
 
-/// Those of other programs for backups. They have no one meaning here, and nobody means a folder by them.
+/// The verbs of other backup tools. They have no single equivalent, but must not be taken for a directory name.
 pub(super) const OTHER_VERBS: &str = "cancel check clean cleanup compact disable enable expire find forget gc help \
     history init keys mount now off on pause purge repair resume run save start stop take unlock";
 
-/// Commands that are looked for in another place.
+/// Commands that users expect under a different path.
 pub(super) const ELSEWHERE: Table = &[
     (&["version"], "--version"),
     (&["ls", "ps", "list"], "fsm list"),
@@ -89,7 +89,7 @@ pub(super) const ELSEWHERE: Table = &[
     (&["benchmark"], "bench apply"),
 ];
 
-/// What may mean several things, or does not exist.
+/// Hints for commands that are ambiguous or do not exist.
 pub(super) const HINTS: Table = &[
     (
         &["show"],
@@ -185,7 +185,7 @@ pub(super) const HINTS: Table = &[
     ),
 ];
 
-/// Commands to which people give a name, although they take none.
+/// Hints for commands that take no argument but are often given a name.
 pub(super) const WITHOUT_ARGUMENTS: Table = &[
     (
         &["node drain", "node undrain", "node ready"],

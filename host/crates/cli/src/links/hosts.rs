@@ -1,4 +1,4 @@
-//! `coracle tenant hooks`: where the hooks of a tenant may lead.
+//! `coracle tenant hooks`: manages the hosts that a tenant's webhooks may contact.
 
 use clap::Args;
 use coracle_client::Client;
@@ -49,7 +49,7 @@ impl Hosts {
 
     fn change(&self, hosts: &mut Vec<String>) -> Result<(), Failure> {
         let removed = Vec::from_iter(self.remove.iter().map(HookHost::to_string));
-        // After a typing error, the admin would believe that the host is off the list.
+        // Reject unknown hosts. Otherwise a typo would leave the intended host allowed without the admin noticing.
         if let Some(host) = removed.iter().find(|it| !hosts.contains(it)) {
             let text = format!("{host} is not on the list of allowed hosts; nothing was changed");
             let hint = format!("see `coracle tenant hooks {}`", self.name);

@@ -1,4 +1,4 @@
-//! Links as people read them: tables, and below those what needs a person.
+//! Formats links as tables, followed by warnings about links that need attention.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ const OUTGOING: [&str; 9] = [
 ];
 const INCOMING: [&str; 5] = ["RECEIVER", "LINK", "FROM", "STATE", "RECEIVED"];
 
-/// Both directions of one fsm; none if it has no links.
+/// Formats an fsm's outgoing and incoming links. Returns `None` if it has no links.
 pub(crate) fn of_fsm(links: &FsmLinks) -> Option<String> {
     let incoming = links.incoming.iter().map(|it| incoming_row(&links.fsm, it));
     paragraphs(&[
@@ -23,7 +23,7 @@ pub(crate) fn of_fsm(links: &FsmLinks) -> Option<String> {
     ])
 }
 
-/// Each link once, as the leader of its sender has it, or else the replica that has applied most.
+/// Formats each link of the cluster once, using the report of the sender's leader or else its most current replica.
 pub(crate) fn of_cluster<'a>(reports: impl Iterator<Item = &'a StatusReport>) -> Option<String> {
     let mut all = Vec::new();
     for report in reports {
@@ -50,7 +50,7 @@ fn paragraphs(all: &[String]) -> Option<String> {
     (!filled.is_empty()).then(|| filled.join("\n\n"))
 }
 
-/// Empty without rows.
+/// Formats a table, or returns an empty string if there are no rows.
 fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let head = head.iter().map(|it| (*it).to_owned()).collect();
     let rows = Vec::from_iter(std::iter::once(head).chain(rows));
@@ -114,7 +114,7 @@ fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
         Some("rejected") => ", since its receiver may have received different messages",
         _ => "",
     };
-    // In a copy, linking by the name alone would lead to the original's receiver.
+    // In a copied fsm, linking by name alone would connect to the original fsm's receiver.
     let remedy = match link.to.is_none() && link.origin.is_none() {
         true => format!(
             "run `coracle fsm link {fsm} {name}` with --to or --url to specify the receiver, or remove the link"

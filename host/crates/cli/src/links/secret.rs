@@ -1,4 +1,4 @@
-//! Reads the secret of a hook. No error shows any of it.
+//! Reads a webhook's signing secret. Error messages never contain any part of the secret.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,12 +9,12 @@ use coracle_node::text::{self, Lines};
 
 use crate::Failure;
 
-/// A longer file is another than was meant.
+/// The maximum size of a secret file. A larger file was probably given by mistake.
 const MAX_SECRET_FILE_BYTES: usize = 4096;
 
 const PREFIX: &str = "whsec_";
 
-/// The secret in a file, or on stdin for `-`.
+/// Reads the secret from a file, or from stdin if `path` is `-`.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
     let name = path.to_string_lossy();
     let found = match &*name {
@@ -33,7 +33,7 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
     })
 }
 
-/// Joins the lines, since `openssl` and `base64` wrap a long secret.
+/// Parses a secret. Lines are joined, because `openssl` and `base64` wrap long output.
 fn parse(mut source: impl Read) -> io::Result<String> {
     let (mut lines, mut bytes) = (Lines::new(MAX_SECRET_FILE_BYTES), 0);
     while !lines.has_ended() {
@@ -48,7 +48,7 @@ fn parse(mut source: impl Read) -> io::Result<String> {
     while let Some(line) = lines.take()? {
         joined += text::value(line.text()?.as_bytes())?;
     }
-    // The `echo` of Windows keeps quotes.
+    // On Windows, `echo` writes the quotes too.
     let secret = joined.trim_matches(['"', '\'']);
     secret.parse::<HookSecret>().map_err(io::Error::other)?;
     Ok(secret.to_owned())

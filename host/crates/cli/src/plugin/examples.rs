@@ -1,18 +1,19 @@
-//! The plugins that this program carries, for the demo and the manual's first steps.
+//! The example plugins embedded in this program, for the demo and the manual.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::Failure;
 
-/// A store and its next version. `cargo xtask examples` builds them from `plugins/`; they are checked in, so that whoever
-/// compiles this program needs no target for WebAssembly.
+/// Two versions of a key-value store, which `cargo xtask examples` builds from `plugins/`. The files are checked in so
+/// that compiling this program does not require a WebAssembly target.
 pub(crate) const EXAMPLES: [(&str, &[u8]); 2] = [
     ("kv.wasm", include_bytes!("../demo/kv.wasm")),
     ("kv-v2.wasm", include_bytes!("../demo/kv-v2.wasm")),
 ];
 
-/// Writes them into a folder, and answers the files. Another file of such a name may be somebody's own plugin, and stays.
+/// Writes the examples to `folder` and returns their paths. Refuses to overwrite a different file, which may be the
+/// user's own plugin.
 pub(crate) fn write(folder: &Path) -> Result<[PathBuf; 2], Failure> {
     let files = EXAMPLES.map(|(name, bytes)| (folder.join(name), bytes));
     for (file, bytes) in &files {

@@ -1,4 +1,4 @@
-//! A plugin of the cluster by what commands print of it: its digest, the beginning of that, or its name.
+//! Looks up an uploaded plugin by digest, digest prefix or name.
 
 use std::path::Path;
 
@@ -7,10 +7,10 @@ use coracle_client::{Client, DigestHex, PluginInfo};
 use crate::Failure;
 use crate::failure::Exit;
 
-/// Fewer digits are more likely a slip than a digest.
+/// The minimum length of a digest prefix. A shorter match is probably accidental.
 const MIN_DIGITS: usize = 6;
 
-/// The text, if it is no file and does not look like one.
+/// Returns `given` as a plugin name or digest, unless it is an existing file or looks like a path.
 pub(crate) fn word(given: &Path) -> Option<&str> {
     let text = given.to_str().filter(|_| !given.exists())?;
     (!text.is_empty() && !text.contains(['/', '.'])).then_some(text)

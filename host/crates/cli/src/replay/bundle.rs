@@ -1,4 +1,4 @@
-//! `coracle replay BUNDLE`: where a replica that has diverged differs from this machine.
+//! `coracle replay BUNDLE`: finds the first entry at which a diverged replica differs from a local replay.
 
 use std::path::Path;
 
@@ -12,21 +12,21 @@ use coracle_node::bundle::{REPORT, Report};
 
 const EARLIER: &str = "the bundle begins with the node's own snapshot, which may differ already";
 
-/// What the replay of a bundle has shown.
+/// The results of replaying a diagnostic bundle.
 #[derive(Debug, Default, Serialize)]
 struct Found {
     node: u64,
-    /// The last entry at which the node's chain is that of this machine.
+    /// The last index at which the node's outcome hash matches the local hash.
     equal_through: Option<Index>,
-    /// The first at which it is known to be another.
+    /// The first index at which the hashes are known to differ.
     differs_at: Option<Index>,
-    /// The commands of that entry, with their outcomes on this machine.
+    /// The commands of the entry at `differs_at`, with their local outcomes.
     #[serde(skip)]
     lines: Vec<String>,
-    /// The chain covers rows too, so equal outcomes prove nothing then.
+    /// Whether the fsm has rows. The hash also covers rows, so it can differ even if all outcomes are equal.
     #[serde(skip)]
     has_rows: bool,
-    /// Whether this machine has the majority's chain, if the bundle can tell.
+    /// Whether the local hash matches the majority's hash, if the bundle contains that.
     agrees_with_majority: Option<bool>,
     /// Whether the bundle begins with the node's own snapshot, which may be wrong already.
     begins_with_snapshot: bool,
@@ -73,7 +73,7 @@ fn replay(history: &History, report: &Report) -> Result<Found, Failure> {
         ..Found::default()
     };
     for entry in &history.entries {
-        // An upgrade that has failed has its link in the chain, and the bundle lacks its plugin.
+        // Stop at a failed upgrade. It is part of the hash, but the bundle lacks the plugin needed to replay it.
         let Some(applied) = side.step()?.filter(|it| it.entry == *entry) else {
             break;
         };

@@ -1,4 +1,4 @@
-//! A plugin on this machine that is given what an fsm was given.
+//! A local replica that replays an fsm's log with one build of a plugin.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -20,25 +20,25 @@ use super::super::history::{History, repeated};
 use super::super::{Failure, plugin};
 use coracle_node::migration::saved;
 
-/// Bytes of a snapshot that are copied at once.
+/// The chunk size for copying a snapshot.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Stands for the group where there is no snapshot that names it. No guest sees it.
+/// The placeholder group id for a replay without a snapshot. Plugins cannot observe it.
 const GROUP: GroupId = GroupId(1);
 
-/// A replica, and the folder of its snapshots.
+/// A local replica with a temporary directory for its snapshots.
 #[derive(Debug)]
 pub(in super::super) struct Side {
     solo: Solo,
     files: SnapshotFiles,
     group: GroupId,
     plugin: Arc<SolePlugin>,
-    /// The snapshot that it began with.
+    /// The snapshot from which the replica started.
     first: Option<SnapshotRef>,
     _folder: TempDir,
 }
 
-/// What runs plugins: one per process.
+/// Creates the engine that runs plugins. A process needs only one.
 pub(in super::super) fn engine() -> Result<Arc<Engine>, Failure> {
     crate::build::engine().map(Arc::new).map_err(failed)
 }
@@ -53,14 +53,14 @@ pub(in super::super) fn stage(
     Ok(Arc::new(staged))
 }
 
-/// Runs something that calls plugins, on a thread with the stack that they need.
+/// Runs `work` on a thread whose stack is large enough for calling plugins.
 pub(in super::super) async fn with_stack<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
     let started = thread.spawn(move || {
-        // Whoever waited may have gone.
+        // The receiver may already have been dropped.
         let _ = sender.send(work());
     });
     started.map_err(failed)?;
@@ -69,7 +69,7 @@ pub(in super::super) async fn with_stack<T: Send + 'static>(
 }
 
 impl Side {
-    /// The plugin at the beginning of a history, with its entries up to `to` before it.
+    /// Starts a replica at the beginning of `history`, and queues the entries up to `to`.
     pub(in super::super) fn begin(
         plugin: &Arc<SolePlugin>,
         history: &History,
@@ -81,7 +81,7 @@ impl Side {
         Ok(side)
     }
 
-    /// The plugin with the state of a saved snapshot, or with none; or why it cannot begin with that.
+    /// Starts a replica from a snapshot file, or with no state. The inner error is the plugin's reason for failing.
     pub(super) fn with(
         plugin: &Arc<SolePlugin>,
         snapshot: Option<&Path>,
@@ -97,7 +97,8 @@ impl Side {
         })
     }
 
-    /// Another plugin with the state that this one has now; or why it cannot begin with that.
+    /// Starts a replica of `plugin` from this replica's current state. The inner error is a plugin's reason for
+    /// failing.
     pub(super) fn hand_over(
         &mut self,
         plugin: &Arc<SolePlugin>,
@@ -137,7 +138,7 @@ impl Side {
         }
     }
 
-    /// What a rehearsal would say of the state that it has just begun with. `digest`: that of its plugin.
+    /// Runs an upgrade's round-trip check on the initial snapshot. `digest` identifies this replica's plugin.
     pub(super) fn rehearse(self, digest: Digest) -> Result<Finding, Failure> {
         drop(self.solo);
         let Some(first) = &self.first else {
@@ -145,11 +146,11 @@ impl Side {
         };
         let opened = self.files.open(self.group, first.last, &first.digest);
         let mut file = opened.map_err(failed)?;
-        // The fsm's limit of a snapshot is the only one here.
+        // Only the fsm's own snapshot size limit applies here.
         Ok(RoundTrip::new(&*self.plugin, Some(digest), &mut |_| Ok(())).of_file(file.as_mut()))
     }
 
-    /// Lays the entries up to `to` before it that it has not applied yet.
+    /// Queues the entries up to `to` that this replica has not applied yet.
     pub(super) fn give(&mut self, history: &History, to: Index) {
         let applied = self.solo.status().applied;
         let next = history.entries.iter();
@@ -158,13 +159,13 @@ impl Side {
         self.solo.commit(next.map(|entry| repeated(entry, plugin)));
     }
 
-    /// Applies the next entry; none if all are applied.
+    /// Applies the next queued entry. Returns `None` if the queue is empty.
     pub(in super::super) fn step(&mut self) -> Result<Option<Ran>, Failure> {
         let applied = self.solo.step().map_err(failed)?;
         Ok(applied.map(|applied| Ran::new(applied, self.solo.take_changes())))
     }
 
-    /// Applies all that is before it.
+    /// Applies all queued entries.
     pub(super) fn finish(&mut self) -> Result<(), Failure> {
         while self.step()?.is_some() {}
         Ok(())
@@ -174,23 +175,23 @@ impl Side {
         self.solo.rows()
     }
 
-    /// Whether the fsm was created.
+    /// Returns whether the fsm has been created.
     pub(super) fn runs(&self) -> bool {
         self.solo.status().spec.is_some()
     }
 
-    /// What it would say if chains were compared at the entry that it has just applied.
+    /// Returns the hash that replicas would compare at `index`, which must be the entry just applied.
     pub(super) fn head_at(&self, index: Index) -> Option<Digest> {
         self.solo.head_at(index)
     }
 
-    /// The digest of all that came out, as `coracle status` shows it.
+    /// Returns the hash of all outcomes, as `coracle status` shows it.
     pub(super) fn chain(&self) -> String {
         self.solo.status().chain.to_string()
     }
 }
 
-/// Copies a snapshot file of so many bytes into the folder of a replica, which verifies it.
+/// Copies a snapshot of `bytes` bytes into a replica's snapshot store, which verifies it.
 fn copy(
     files: &SnapshotFiles,
     group: GroupId,

@@ -1,4 +1,4 @@
-//! An fsm between its creation and the restore that gives it its state.
+//! Handles fsms that have been created but are still waiting for their restore.
 
 use coracle_client::{
     AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo, FsmState,
@@ -7,13 +7,15 @@ use coracle_driver::payload::Body;
 
 use crate::{Failure, history};
 
-/// Whether an fsm has no state yet, so that nothing is lost with it.
+/// Returns whether an fsm has no state yet, so that removing it loses nothing.
 pub(crate) fn is_awaiting(fsm: &Exact<FsmInfo>) -> bool {
     fsm.word("/state") == Some(AWAITING_RESTORE)
 }
 
-/// Creates an fsm that waits for its restore. Where the cluster cannot do that, as beside a node that is down or of an
-/// earlier release, it answers a warning for whoever goes on with an fsm that serves at once.
+/// Creates an fsm that serves nothing until it is restored.
+///
+/// If the cluster cannot do that, for example because a node is down or runs an earlier release, the inner error is a
+/// warning to print when falling back to an ordinary fsm.
 pub(crate) async fn create(
     client: &Client,
     name: &str,
@@ -25,7 +27,7 @@ pub(crate) async fn create(
     (options.replicas, options.index_above) = (replicas, Some(index));
     options.for_restore = true;
     match client.create_fsm_with(name, spec, options).await {
-        // If it has another cause, the ordinary creation is refused too.
+        // If the error has another cause, the caller's fallback fails too.
         Err(ClientError::Problem(it)) if matches!(it.code, Code::Conflict | Code::BadRequest) => {
             Ok(Err(format!(
                 "warning: {name} serves an empty state until it is restored, and any command before then makes \
@@ -39,7 +41,8 @@ pub(crate) async fn create(
 
 /// Removes an fsm whose restore has failed, if it still waits for one. Returns whether it is gone.
 pub(crate) async fn remove_if_awaiting(client: &Client, name: &str) -> Result<bool, ClientError> {
-    // Without a leader, the cancellation would only wait for its whole timeout. A retired fsm may be of one that was cut off.
+    // Check first, because without a leader the cancellation would only time out. A retired fsm may be the result of an
+    // interrupted cancellation.
     let fsm = client.exact().get_fsm(name).await?;
     if !is_awaiting(&fsm) && fsm.state != FsmState::Retired {
         return Ok(false);
@@ -49,7 +52,8 @@ pub(crate) async fn remove_if_awaiting(client: &Client, name: &str) -> Result<bo
     };
     match error.code() {
         Some(Code::NotFound) => Ok(true),
-        // The second is from a node without that route. A plain removal could meet what another restore has just filled.
+        // `MethodNotAllowed` comes from a node without this route. An ordinary removal is not a safe fallback, because
+        // it could delete a state that another restore has just installed.
         Some(Code::Conflict | Code::MethodNotAllowed) => Ok(false),
         _ => Err(error),
     }
@@ -59,7 +63,7 @@ pub(super) fn is_restore(body: &Body) -> bool {
     body.restored_upload().is_some()
 }
 
-/// The whole log of an fsm, if the node has that and it has no command.
+/// Returns an fsm's complete log, if the node still has all of it and it contains no commands.
 pub(super) async fn unused_log(client: &Client, fsm: &str) -> Result<Option<Vec<Body>>, Failure> {
     let barrier = client.barrier(fsm).await?;
     let entries = history::page(client, fsm, 0).await?;

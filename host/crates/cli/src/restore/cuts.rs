@@ -1,4 +1,4 @@
-//! Restores linked fsms together. They agree only if all of them go back, or none.
+//! Restores each cut, a set of linked fsms, as a unit. Linked fsms stay consistent only if all or none are restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(super) struct CutRestorer<'a> {
     pub(super) saved: &'a Arc<Saved>,
     pub(super) around: Surroundings<'a>,
     pub(super) uploads: &'a Uploads<'a>,
-    /// A link is a permission, which a backup that is not trusted does not get.
+    /// Whether to restore links. A link grants permission to send, so an untrusted backup must not create one.
     pub(super) may_link: bool,
     pub(super) tenant_ids: TenantIds,
 }
@@ -76,7 +76,8 @@ impl CutRestorer<'_> {
         Ok(())
     }
 
-    /// Takes everything out of the backup before any fsm changes, so that a prune cannot leave the restore half done.
+    /// Stages all plugins and states before any fsm changes, so that a concurrent prune cannot leave the restore half
+    /// done.
     async fn stage_all(&mut self, jobs: &[Job<'_>]) -> Result<(), Failure> {
         for job in jobs.iter().filter(|job| job.needs_state()) {
             let staged = async {
@@ -96,7 +97,7 @@ impl CutRestorer<'_> {
                 Err(failure) if failure.is_outage() || !failure.is_answer() => {
                     return Err(failure.at(job.fsm));
                 }
-                // The node repeats a refusal when the fsm's turn comes, and only that cut fails.
+                // The same error recurs when this fsm is restored, and then fails only its cut.
                 _ => {}
             }
         }

@@ -1,4 +1,4 @@
-//! Links after a restore: those of a whole cut go on, and the user hears of all that stay held.
+//! Resumes the links between fsms that were restored together, and reports the links that stay held.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::failure::Exit;
 use crate::{Failure, console};
 
-/// Looks at an fsm whose leader does not answer.
+/// The maximum number of attempts to fetch an fsm's links while its leader does not respond.
 const MAX_LOOKS: u32 = 5;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
@@ -29,9 +29,9 @@ An fsm that reverted to an earlier state has lost the messages that it received 
 Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which discards it as `unknown`.
 If `coracle fsm links` shows no receiver, as for a copied fsm, specify the receiver with `--to`.";
 
-/// The links that wait to be made again, in the cuts that are restored whole. `fsms`: those that are in the cluster.
+/// Returns the links to resume in the cuts that are fully restored. `fsms` lists the fsms that exist in the cluster.
 ///
-/// It goes by the holds at both ends, so it also finds those that an interrupted restore has left.
+/// The decision uses the link states at both ends, so it also finds links left by an interrupted restore.
 pub(super) async fn waiting<'a>(
     client: &Client,
     saved: &'a Saved,
@@ -62,7 +62,7 @@ pub(super) async fn waiting<'a>(
     Ok(waiting)
 }
 
-/// The links of an fsm as its leader has them.
+/// Fetches an fsm's links, retrying until the leaders have reported their states.
 async fn known_links(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
     for _ in 0..MAX_LOOKS {
         let links = client.links(fsm).await?;
@@ -79,7 +79,7 @@ async fn known_links(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
 
 fn is_known(links: &FsmLinks) -> bool {
     let has_silent_sender = links.outgoing.iter().any(|it| {
-        // So its link is shown if the receiver holds it.
+        // This combination means that only the receiver, which holds the link, has reported its state.
         let is_hearsay = it.hold_reason.as_deref() == Some("rejected") && it.last_error.is_some();
         it.state == LinkState::Unknown || is_hearsay
     });
@@ -90,7 +90,8 @@ fn is_known(links: &FsmLinks) -> bool {
             .all(|it| it.state != LinkState::Unknown)
 }
 
-/// Whether both ends are as a restore leaves them, or else go on already. None if only one was restored.
+/// Returns `Some(true)` if a restore holds both ends, `Some(false)` if the link has already resumed, and `None` if only
+/// one end was restored.
 fn waits(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
     let [from, to] = link.ends()?;
     let queue = shown.get(from)?.link(&link.name)?;
@@ -108,7 +109,8 @@ fn waits(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
     }
 }
 
-/// Links as a person would, so the nodes check the token's rights, and that nothing is lost or doubled.
+/// Resumes a link with an ordinary request, so that the nodes check permissions and that no message is lost or
+/// duplicated.
 pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Failure> {
     let mut wanted = SetLink::default();
     (wanted.to, wanted.queue_bytes) = (link.to.clone(), Some(link.queue_bytes));
@@ -151,7 +153,7 @@ pub(super) async fn wait_until_open(
     Ok(())
 }
 
-/// Says which links of an fsm are held, if any.
+/// Prints a warning for each held link of an fsm.
 pub(crate) async fn warn_of_held(client: &Client, fsm: &str) {
     warn(&held(client, fsm).await);
 }
@@ -165,11 +167,11 @@ pub(super) fn warn(held: &[String]) {
     }
 }
 
-/// A line for each held link of an fsm.
+/// Describes each held link of an fsm.
 pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
     let links = match client.links(fsm).await.map_err(Failure::from) {
         Ok(links) if is_known(&links) => links,
-        // A node of an earlier release has none.
+        // Nodes of earlier releases do not support links.
         Err(failure) if !failure.is_outage() => return Vec::new(),
         _ => {
             return vec![format!(
@@ -198,7 +200,8 @@ pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
     outgoing.chain(incoming).collect()
 }
 
-/// A line for each held link of a new cluster, read from the states. This blocks, so call it beside the `runtime`.
+/// Describes each held link of a new cluster, based on the saved states. This function blocks, so do not call it on a
+/// worker thread of `runtime`.
 pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, BackupError> {
     let open = BTreeSet::from_iter(
         saved
@@ -225,7 +228,7 @@ pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, Ba
 }
 
 fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route: bool) -> String {
-    // Without `--resend`, the command says what is at stake before anything leaves.
+    // The hint omits `--resend`, so that the command explains the risk before any message is sent.
     let (flags, lost) = match (is_hook, has_route) {
         (_, true) => ("", ""),
         (true, false) => (

@@ -11,7 +11,7 @@ use crate::Failure;
 use crate::backup::place::Choice;
 use crate::failure::Exit;
 
-/// Those of `names` that have no state in the cluster. Without `--replace`, a restore is not asked for the others.
+/// Returns the `names` that have no state in the cluster. Without `--replace`, only these need restoring.
 pub(super) async fn without_state(
     client: &Client,
     names: Vec<String>,
@@ -27,7 +27,7 @@ pub(super) async fn without_state(
     Ok(found)
 }
 
-/// The failure for these fsms, which the backup `id` lacks.
+/// Returns the failure for the fsms `names`, which the backup `id` lacks.
 pub(super) async fn failure(choice: &Choice, id: &str, names: &[String]) -> Failure {
     let words = format!(
         "these fsms were not restored, because backup {} lacks their state: {}",
@@ -37,7 +37,7 @@ pub(super) async fn failure(choice: &Choice, id: &str, names: &[String]) -> Fail
     naming_backups(Failure::new(Exit::NotFound, words), choice, names).await
 }
 
-/// Adds the backup that has the fsm of `--fsm` to a failure to open the chosen one.
+/// Extends a failure to open a backup with a hint that names a backup containing the fsm of `--fsm`.
 pub(super) async fn explain(failure: Failure, choice: &Choice) -> Failure {
     match choice.wanted().scope {
         Some(Scope::Fsm(name)) => naming_backups(failure, choice, &[name]).await,

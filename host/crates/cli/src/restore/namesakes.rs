@@ -89,7 +89,7 @@ async fn compare(client: &Client, saved: &Saved) -> Result<(TenantIds, BTreeSet<
     Ok((ids, others))
 }
 
-/// The inventory of a tenant, or else of the token's scope. Returns `None` if it is missing or forbidden.
+/// Fetches the inventory of a tenant, or else of the token's scope. Returns `None` if it is missing or forbidden.
 async fn inventory(client: &Client, tenant: Option<&str>) -> Result<Option<Inventory>, Failure> {
     let mut of = BackupOf::default();
     of.tenant = tenant.map(str::to_owned);

@@ -1,4 +1,4 @@
-//! `coracle restore --new-cluster`: lays out a cluster like `coracle init`, with all of a backup in its folders.
+//! `coracle restore --new-cluster`: creates node directories like `coracle init`, and fills them from a backup.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -22,11 +22,12 @@ use coracle_node::files::create_private_folder;
 use coracle_node::init::{self, InitError};
 use coracle_node::{access, text};
 
-/// With the old authority, ids go on at the next multiple of this that leaves as much as half of it free. So an old node
-/// that comes back is refused as a removed one, also if it had joined after the backup.
+/// The spacing of node ids when the old certificate authority is reused. New ids start after the next multiple of this
+/// value that leaves a gap of at least half of it. A returning old node is therefore rejected as removed, even if it
+/// joined after the backup.
 const ID_STEP: u64 = 100;
 
-/// Ends the name of the folder in which the cluster is made.
+/// The extension of the directory in which the cluster is assembled.
 const PARTIAL: &str = "coracle-partial";
 
 #[derive(Debug, Args)]
@@ -114,8 +115,8 @@ impl Options {
         let more =
             json!({ "id": saved.id, "fsms": Vec::from_iter(saved.fsms.keys()), "tokens": tokens });
         if self.ca_key.is_some() {
-            // In a drill the old cluster lives, and its context may hold the only copy of a token.
-            // That cluster may be a restored one itself.
+            // Use a new context name. In a restore drill the old cluster still runs, and its context may hold the only
+            // copy of a token. That cluster may itself have been restored.
             let endpoints = Vec::from_iter(cluster.nodes.iter().map(|it| it.http.clone()));
             let name = format!("{}-restored", cluster.cluster);
             cluster.cluster = context::free_name(&name, &endpoints);
@@ -126,7 +127,7 @@ impl Options {
         Ok(())
     }
 
-    /// The authority, and the id of the first node.
+    /// Returns the new cluster's certificate authority and its first node id.
     fn identity(&self, global: &Global, saved: &Saved) -> Result<(Authority, u64), Failure> {
         let Some(key) = &self.ca_key else {
             return Ok((init::new_authority(None)?, 1));
@@ -169,7 +170,7 @@ impl Options {
             }
         }
         if let Some(key) = &self.ca_key {
-            // No backup says which authority its cluster had.
+            // A backup does not record the certificate authority, so an outdated key cannot be detected.
             console::say(&format!(
                 "note: the new cluster trusts anyone who has {}; if that key was replaced or may have leaked, \
                  run `coracle authority replace`",
@@ -185,14 +186,15 @@ impl Options {
     }
 }
 
-/// The last of these authorities whose key is among `keys`. While one is being replaced, both files have it and its successor.
+/// Returns the last authority in `certificates` whose key is in `keys`. During a replacement, both files contain the
+/// old authority followed by the new one.
 fn newest_authority(certificates: &str, keys: &str) -> Option<Authority> {
     let each = certificates.split_inclusive("-----END CERTIFICATE-----");
     let found = each.filter_map(|it| Authority::find(&format!("{}\n", it.trim()), keys).ok());
     found.last()
 }
 
-/// A folder beside the one that is wanted, so that this has all or nothing. It goes when it is dropped.
+/// A staging directory next to the destination, so that the cluster appears atomically. It is deleted on drop.
 struct Draft {
     path: PathBuf,
     _lock: File,
@@ -236,7 +238,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // What stays goes with the next try.
+        // The next attempt removes any leftovers.
         let _stays = fs::remove_dir_all(&self.path);
     }
 }

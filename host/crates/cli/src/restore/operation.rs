@@ -19,7 +19,7 @@ pub(crate) enum Attempt {
     Unsupported(String),
 }
 
-/// Restores fsms whose uploads are complete, and have `bytes` in total.
+/// Restores fsms whose uploads are complete. `bytes` is the total size of the uploads.
 pub(crate) async fn restore(
     client: &Client,
     request: &RestoreFsms,
@@ -50,7 +50,7 @@ pub(crate) async fn restore(
     progress::during(&label, attempt).await
 }
 
-/// The failure of an operation, as if a request had returned it.
+/// Returns an operation's error as if a request had returned it.
 pub(crate) fn error_of(operation: &OperationInfo) -> Option<ClientError> {
     Some(ClientError::Problem(Box::new(operation.error.clone()?)))
 }
@@ -80,7 +80,7 @@ pub(super) async fn wait_for_earlier(
     Ok(())
 }
 
-/// Returns `None` if the node's release has no operations.
+/// Lists the cluster's operations. Returns `None` if the node's release does not support them.
 async fn list(client: &Client) -> Result<Option<Vec<OperationInfo>>, ClientError> {
     match client.operations().await {
         Err(error) if error.code() == Some(Code::NotFound) => Ok(None),

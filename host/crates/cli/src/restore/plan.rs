@@ -8,14 +8,14 @@ use super::awaiting::{is_awaiting, is_restore, unused_log};
 use crate::failure::Exit;
 use crate::{Failure, Global, console, snapshot};
 
-/// What is to become of an fsm, or has.
+/// The planned or completed action for an fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Step {
     Created,
-    /// The fsm was there and had never had a command, as an interrupted restore leaves it.
+    /// The fsm exists but has never applied a command, as after an interrupted restore.
     Filled,
-    /// The fsm was restored and has had no command since, so an interrupted restore may have left its placement out.
+    /// The fsm is restored and unused since, but an interrupted restore may not have set its placement.
     Placed,
     Replaced,
     Kept,
@@ -32,7 +32,7 @@ pub(super) struct Job<'a> {
     /// The linked fsm whose failure has kept this one from being restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stopped_by: Option<&'a str>,
-    /// The fsm as the plan has found it.
+    /// The existing fsm at the time of planning, if any.
     #[serde(skip)]
     pub(super) existing: Option<FsmInfo>,
     /// The name of the fsm in the backup.
@@ -43,7 +43,7 @@ pub(super) struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Whether the fsm has yet to get the saved state.
+    /// Returns whether the saved state still has to be restored.
     pub(super) fn needs_state(&self) -> bool {
         self.index.is_none() && matches!(self.result, Step::Created | Step::Filled | Step::Replaced)
     }
@@ -54,7 +54,7 @@ impl Job<'_> {
             .is_some_and(|fsm| fsm.plugin.0 != self.saved.plugin().0)
     }
 
-    /// The flags that choose this fsm and no other.
+    /// Returns the flags that select only this fsm.
     pub(super) fn choice(&self) -> String {
         match (self.saved_as, self.fsm) {
             (saved_as, name) if saved_as == name => format!("--fsm {name}"),
@@ -62,7 +62,7 @@ impl Job<'_> {
         }
     }
 
-    /// The failure for an error with which the cluster has refused the state.
+    /// Converts the cluster's rejection of the state to a failure with a hint.
     pub(super) fn refusal(&self, error: ClientError) -> Failure {
         let name = self.fsm;
         match self.has_other_plugin() {
@@ -144,7 +144,7 @@ impl<'a> Planner<'a> {
         }
         Ok(match is_ready_for(client, found, saved).await {
             Ok(true) => Step::Filled,
-            // Without its leader, not even an fsm that waits for its restore says so.
+            // Without a leader, the fsm cannot report whether it is waiting for a restore.
             Err(failure) if failure.is_outage() => {
                 failures.push(unanswered(fsm, &failure));
                 Step::Failed
@@ -165,8 +165,8 @@ fn unanswered(fsm: &str, outage: &Failure) -> Failure {
         .hint("run the restore again when the fsm is available; see `coracle health`")
 }
 
-/// The failure of an fsm that runs another plugin than the `saved` one.
-/// A plugin's own advice is for upgrades, and may lose data.
+/// Adds a hint for an fsm whose plugin differs from `saved`. The plugin's own advice is meant for upgrades, and
+/// following it here could lose data.
 fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
     let failure = Failure::from(error);
     match failure.has_code(Code::RestoreFailed) {
@@ -178,12 +178,12 @@ fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
     }
 }
 
-/// Whether a look at its log could only time out.
+/// Returns whether no replica of the fsm is reachable, so that reading its log would time out.
 async fn is_unseen(global: &Global, fsm: &FsmInfo) -> Result<bool, Failure> {
     Ok(fsm.state == FsmState::Elsewhere && global.is_out_of_reach(&fsm.name).await?)
 }
 
-/// Whether an fsm is as a restore would have created it.
+/// Returns whether an fsm has the plugin, config and limits that a restore would create it with.
 fn is_created_for(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
     let wanted = creation(saved);
     (fsm.plugin, &fsm.config) == (wanted.plugin, &wanted.config)
@@ -193,8 +193,8 @@ fn is_created_for(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
             .all(|(limit, it)| fsm.limits.get(limit) == Some(it))
 }
 
-/// Whether an fsm that serves is as an interrupted restore leaves it.
-/// The restore's entry checks again that it is unused.
+/// Returns whether a running fsm looks like the empty result of an interrupted restore. The restore's log entry checks
+/// again that the fsm is unused.
 async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> Result<bool, Failure> {
     let name = &fsm.name;
     Ok(is_created_for(fsm, saved)
@@ -217,7 +217,7 @@ async fn is_just_restored(client: &Client, fsm: &str) -> bool {
     log.is_some_and(|log| log.iter().any(is_restore))
 }
 
-/// Whether an fsm may be created on other nodes than it had: they were named, or all of them despite a default.
+/// Returns whether an fsm needs explicit placement: it ran on named nodes, or on all nodes despite a placement rule.
 fn is_placed_afterwards(saved: &Saved, name: &str) -> bool {
     saved.placed(name).is_some()
         || saved.inventory.placement.is_some() && saved.replicas(name).is_none()

@@ -1,4 +1,4 @@
-//! Restores the fsms of a backup into a cluster that runs.
+//! Restores the fsms of a backup into a running cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::failure::Exit;
 use crate::progress::{Progress, Unit};
 use crate::{Failure, Global, console, times};
 
-/// The number of fsms that are asked at a time what they would lose.
+/// The maximum number of fsms queried concurrently for the data that they would lose.
 const MAX_DESCRIBED: usize = 8;
 
 #[derive(Debug, Args)]
@@ -111,14 +111,14 @@ impl Options {
         saved: &'a Saved,
         jobs: &[Job<'_>],
     ) -> Result<Vec<&'a LinkRecord>, Failure> {
-        // A link is a permission, which neither a copy nor a backup that is not trusted gets.
+        // A link grants permission to send, so links are not restored for a copy or from an untrusted backup.
         let there = jobs
             .iter()
             .filter(|it| !self.data_only && it.fsm == it.saved_as && it.result != Step::Failed);
         links::waiting(client, saved, &there.map(|it| it.fsm).collect()).await
     }
 
-    /// Links the cuts that were restored in several steps, and says what stays held.
+    /// Resumes the links of cuts that were restored in several steps, and reports the links that stay held.
     async fn resume_links(
         &self,
         client: &Client,
@@ -172,7 +172,7 @@ fn conclude(global: &Global, saved: &Saved, mut failures: Vec<Failure>) -> Resul
     last.map_or(Ok(()), |failure| Err(naming_backup(failure, &saved.id)))
 }
 
-/// Says how to repeat the restore from the same backup, since the schedule may take a newer one meanwhile.
+/// Adds a hint to retry with the same backup, because the schedule may take a newer backup in the meantime.
 fn naming_backup(failure: Failure, id: &str) -> Failure {
     failure.then(&format!(
         "retry only with `--id {}`, because a newer backup would contain the partial result of this restore",
@@ -180,7 +180,7 @@ fn naming_backup(failure: Failure, id: &str) -> Failure {
     ))
 }
 
-/// Says which states are about to be lost. It asks nothing, since scripts rely on that.
+/// Prints which states will be overwritten. There is no confirmation prompt, because scripts rely on its absence.
 async fn announce(client: &Client, saved: &Saved, jobs: &[Job<'_>]) {
     let taken = times::moment(saved.inventory.time / 1_000_000);
     let replaced = jobs.iter().filter(|job| job.result == Step::Replaced);
@@ -201,7 +201,7 @@ async fn announce(client: &Client, saved: &Saved, jobs: &[Job<'_>]) {
     }
 }
 
-/// Reads all that will be needed, before anything changes.
+/// Reads and checks all required plugins and states before anything changes.
 async fn check<'a>(
     saved: &Saved,
     jobs: &[Job<'a>],

@@ -31,7 +31,7 @@ pub(super) async fn restore(
             tried.inspect_err(|_| job.result = Step::Failed)?;
         }
     }
-    // The likeliest refusals come first, while no state is overwritten yet.
+    // Restore the fsms that are most likely to fail first, before any state is overwritten.
     jobs.sort_by_key(|job| (!job.has_other_plugin(), job.result == Step::Replaced));
     let mut restored = Vec::new();
     for job in jobs {
@@ -87,7 +87,7 @@ async fn restore_one(
     }
 }
 
-/// Creates the fsm so that it waits for its restore. Where the cluster cannot do that, it serves meanwhile.
+/// Creates an fsm that waits for its restore, or an fsm that serves immediately if the cluster cannot do that.
 async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Failure> {
     let (name, fsm) = (job.fsm, job.saved);
     let (spec, index) = (creation(fsm), saved.index_above(fsm.header.last.index)?);
@@ -99,7 +99,7 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
     {
         return Ok(());
     }
-    // Its state matters more than its number, which the cluster may be unable to take.
+    // The cluster may not support the replica count. Restoring the state matters more, so continue without it.
     let waiting = awaiting::create(client, name, &spec, index, None).await?;
     if let Err(warning) = &waiting {
         client.create_fsm_above(name, &spec, index).await?;
@@ -115,7 +115,7 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
     Ok(())
 }
 
-/// Removes the fsm that a failed restore has created, if that loses nothing. Returns what the user is told.
+/// Removes the fsm that a failed restore created, unless that could lose data. Returns the failure to report.
 async fn give_up(job: &Job<'_>, client: &Client, error: ClientError) -> Result<Failure, Failure> {
     let (name, failure) = (job.fsm, Failure::from(error));
     if job.result == Step::Created && awaiting::remove_if_awaiting(client, name).await? {

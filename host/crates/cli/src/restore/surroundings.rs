@@ -1,6 +1,6 @@
-//! What fsms need around them in a running cluster: plugins, and what only its admin may bring back.
+//! Restores what fsms depend on: plugins and, for a cluster admin, tenants, placement rules and settings.
 //!
-//! All goes by ordinary requests, so it is the nodes that decide what a token may do.
+//! Only ordinary requests are used, so the nodes enforce the token's permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,17 +17,17 @@ use crate::{Failure, console, progress};
 use coracle_node::backup::saved::Saved;
 use coracle_node::backup::{is_carried, place_of};
 
-/// The total size of the plugins that wait in memory for the restore of their fsms.
+/// The maximum total size of the plugins kept in memory until their fsms are restored.
 const MAX_KEPT_PLUGIN_BYTES: usize = 128 << 20;
 
 pub(super) struct Surroundings<'a> {
     client: &'a Client,
     saved: &'a Saved,
-    /// Whether the word of the backup counts for quotas, signatures, placement and settings.
+    /// Whether to restore the backup's quotas, signatures, placement and settings.
     is_trusted: bool,
-    /// No plugin becomes everybody's, whatever the backup says.
+    /// Whether to upload every plugin as private to its tenant, even if the backup marks it as shared.
     is_data_only: bool,
-    /// Plugins, each with the tenant for which it was uploaded.
+    /// The uploaded plugins, each with the tenant for which it was uploaded.
     uploaded: BTreeSet<(Hash, Option<String>)>,
     kept_plugins: BTreeMap<Hash, Bytes>,
 }
@@ -57,7 +57,7 @@ impl<'a> Surroundings<'a> {
         })
     }
 
-    /// The plugins of the wanted part that none of its fsms runs, each with a tenant that had it.
+    /// Returns the plugins in the selected scope that no fsm runs, each paired with an owning tenant.
     pub(super) fn unused_plugins(&self) -> Vec<(Hash, &'a str)> {
         let saved = self.saved;
         let used = BTreeSet::from_iter(saved.fsms.values().map(|it| it.plugin()));
@@ -80,8 +80,8 @@ impl<'a> Surroundings<'a> {
         each.filter(is_wanted).collect()
     }
 
-    /// A tenant that is in use keeps today's quotas and signers. One without fsms gets those that it lacks, which also
-    /// completes a restore that was interrupted between the two.
+    /// Restores tenants. A tenant that has fsms keeps its current quotas and signers. A tenant without fsms receives
+    /// the quotas or signers that it lacks, which also completes an interrupted restore.
     pub(super) async fn tenants(&self) -> Result<(), Failure> {
         if !self.is_trusted {
             return Ok(());
@@ -120,7 +120,8 @@ impl<'a> Surroundings<'a> {
         let mut saved = RestoreTenant::default();
         (saved.id, saved.created) = (tenant.id.map(|id| DigestHex(id.0)), tenant.created);
         match self.client.restore_tenant(name, &saved).await {
-            // A node that is down or of an earlier release must not prevent a restore, but a new tenant must.
+            // A node that is down or runs an earlier release must not block the restore. A concurrently created tenant
+            // with the same name must.
             Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
                 let tenants = self.client.list_tenants().await?.tenants;
                 if tenants.iter().any(|present| present.name == name) {
@@ -136,14 +137,14 @@ impl<'a> Surroundings<'a> {
         }
     }
 
-    /// The rules for replicas that this cluster lacks. As with quotas, a tenant that is in use stays as it is.
+    /// Restores the placement rules that the cluster lacks. Tenants that have fsms are not changed.
     pub(super) async fn rules(&self) -> Result<(), Failure> {
         let rules = self.saved.inventory.placement.as_ref();
         let Some(rules) = rules.filter(|_| self.is_trusted) else {
             return Ok(());
         };
         match self.set_rules(rules).await {
-            // Beside a node that is down or of an earlier release, the states are still worth having.
+            // If a node is down or runs an earlier release, the states are still worth restoring.
             Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
                 console::say(&format!(
                     "warning: cannot restore the placement rules: {error}; see `coracle placement set`"
@@ -179,8 +180,8 @@ impl<'a> Surroundings<'a> {
         Ok(())
     }
 
-    /// Makes the plugin of an fsm independent of the backup. Memory is preferred, because a cluster keeps only a
-    /// limited number of plugins that no fsm runs.
+    /// Copies an fsm's plugin out of the backup, into memory or else to the cluster. Memory is preferred, because a
+    /// cluster keeps only a limited number of unused plugins.
     pub(super) async fn keep_plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
         let Some(file) = self.plugin_file(digest).await? else {
             return Ok(());
@@ -201,12 +202,12 @@ impl<'a> Surroundings<'a> {
         }
     }
 
-    /// Has the plugin of an fsm there.
+    /// Uploads an fsm's plugin, unless this restore has already done so.
     pub(super) async fn plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
         self.plugin(digest, tenant_of(fsm)).await
     }
 
-    /// Has a plugin there: for this tenant alone if it was private.
+    /// Uploads a plugin once. A private plugin is uploaded only for `tenant`.
     pub(super) async fn plugin(&mut self, digest: Hash, tenant: &str) -> Result<(), Failure> {
         let Some(record) = self.saved.inventory.plugins.get(&digest) else {
             return Ok(());
@@ -239,8 +240,8 @@ impl<'a> Surroundings<'a> {
         Ok(())
     }
 
-    /// Places `fsm` as the one was placed that the backup calls `saved_as`. Answers false if that cannot be done, which
-    /// leaves it a sound fsm on other nodes.
+    /// Gives `fsm` the placement of the backup's fsm `saved_as`. Returns false if that is not possible, in which case
+    /// the fsm still works on other nodes.
     pub(super) async fn place(&self, saved_as: &str, fsm: &str) -> Result<bool, Failure> {
         match self.try_to_place(saved_as, fsm).await {
             Err(failure) if !failure.is_outage() => {
@@ -268,13 +269,13 @@ impl<'a> Surroundings<'a> {
         Ok(false)
     }
 
-    /// The nodes for the fsm that the backup calls `saved_as`, unless the cluster chooses them.
+    /// Returns the nodes for the backup's fsm `saved_as`, or `None` if the cluster chooses them.
     pub(super) async fn placement(&self, saved_as: &str) -> Result<Option<PlaceFsm>, Failure> {
         if !self.is_trusted {
             return Ok(None);
         }
         if self.saved.placed(saved_as).is_none() {
-            // An fsm that ran on all nodes must not get a default number that has come back with it.
+            // An fsm that ran on all nodes must not pick up a default replica count restored from the same backup.
             let had_rules = self.saved.inventory.placement.is_some();
             let is_everywhere = had_rules && self.saved.replicas(saved_as).is_none();
             return Ok(is_everywhere.then_some(PlaceFsm { nodes: None }));
@@ -287,7 +288,7 @@ impl<'a> Surroundings<'a> {
         Ok(nodes.is_some().then_some(PlaceFsm { nodes }))
     }
 
-    /// Those that nobody has chosen in this cluster.
+    /// Restores the runtime-changeable settings that still have their default values in this cluster.
     pub(super) async fn settings(&self) -> Result<(), Failure> {
         if !self.is_trusted || self.saved.scope != Scope::Cluster {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Tries a state on this machine, for clusters that cannot try it without installing it.
+//! Test-loads a state locally, for clusters that cannot check a state without installing it.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) async fn check_limits(saved: &Arc<Saved>, job: &Job<'_>) -> Result<()
         .existing
         .as_ref()
         .and_then(|fsm| header.spec.limits.with(&fsm.limits).ok());
-    // The state has run under its own limits, and says nothing about the needs of another plugin.
+    // Skip the check if the limits are unchanged, or if the fsm runs another plugin, whose needs may differ.
     let Some(limits) =
         limits.filter(|limits| *limits != header.spec.limits && !job.has_other_plugin())
     else {

@@ -1,4 +1,4 @@
-//! The state of an fsm on its way from a backup to a node, as a snapshot file that lies nowhere between.
+//! Streams an fsm's state from a backup to a node in snapshot format, without a temporary file.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,7 +19,7 @@ use coracle_node::backup::saved::{Saved, SavedFsm};
 /// How often completed uploads are renewed. A node discards an upload that nobody has used for 20 minutes.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// The uploads of one restore, by the name of the fsm that gets each.
+/// The uploads of one restore, keyed by the name of the target fsm.
 #[derive(Debug, Default)]
 pub(super) struct Uploads<'a>(BTreeMap<&'a str, Upload>);
 
@@ -92,7 +92,7 @@ impl<'a> Uploads<'a> {
     }
 }
 
-/// Goes on from what the node has of it.
+/// Uploads a state, skipping the parts that the node has already received.
 async fn bring(
     client: &Client,
     saved: &Saved,

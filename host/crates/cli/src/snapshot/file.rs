@@ -1,4 +1,4 @@
-//! Saved snapshots: files on this machine.
+//! Downloads, inspects and uploads snapshot files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,16 +20,16 @@ use coracle_node::config::within_ceilings;
 use coracle_node::files::{make_private, private_file};
 use coracle_node::migration::saved;
 
-/// Ending of the name of a file that is not complete yet.
+/// The extension of a partially downloaded file.
 const PARTIAL: &str = "partial";
 
 const UNKNOWN: &str = "unknown: the file does not record this (earlier releases did not)";
 
-/// A saved snapshot that matches its digest.
+/// The metadata of a snapshot file whose digest has been verified.
 #[derive(Debug, Serialize)]
 pub(in super::super) struct Image {
     pub(in super::super) digest: DigestHex,
-    /// This and the other names are unknown in files of earlier releases.
+    /// The fsm's name. Files from earlier releases do not record the fsm, cluster and plugin names.
     fsm: Option<String>,
     cluster: Option<String>,
     pub(in super::super) bytes: u64,
@@ -40,7 +40,7 @@ pub(in super::super) struct Image {
     time: u64,
     configuration: String,
     pub(in super::super) plugin: DigestHex,
-    /// With its version.
+    /// The plugin's name and version.
     plugin_name: Option<String>,
     pub(in super::super) config: BTreeMap<String, String>,
     contract: String,
@@ -48,10 +48,10 @@ pub(in super::super) struct Image {
     sessions: u64,
     session_bytes: u64,
     state_bytes: u64,
-    /// Compressed.
+    /// The compressed size of the memory image.
     image_bytes: u64,
     image_only: bool,
-    /// By name, with the indexes.
+    /// The tables and indexes, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     tables: BTreeMap<String, Table>,
     #[serde(skip)]
@@ -158,7 +158,7 @@ impl Image {
         )
     }
 
-    /// Says so if it is to go into an fsm of another name.
+    /// Prints a note if the snapshot was saved from an fsm other than `into`.
     pub(in super::super) fn note_other_name(&self, into: &str) {
         if let (Some(fsm), Some(cluster)) = (&self.fsm, &self.cluster)
             && fsm != into
@@ -170,19 +170,21 @@ impl Image {
         }
     }
 
-    /// The limits of its fsm, for a new one.
+    /// Returns the saved limits, for creating a new fsm.
     pub(in super::super) fn limits(&self) -> BTreeMap<String, u64> {
         by_name(self.limits, self.has_rows)
     }
 
-    /// Lower ones, if a cluster may refuse those: the first engine epoch had far higher ceilings.
+    /// Returns reduced limits if a cluster may reject the saved limits. The first engine epoch allowed much higher
+    /// values.
     pub(in super::super) fn lower_limits(&self) -> Option<BTreeMap<String, u64>> {
         let lower = within_ceilings(self.limits);
         (is_first_epoch(self.epoch) && lower != self.limits).then(|| by_name(lower, self.has_rows))
     }
 }
 
-/// The limits of an fsm for a new one, lowered if they are of the first engine epoch.
+/// Returns a snapshot's limits for creating a new fsm. Limits from the first engine epoch are capped at today's
+/// maximums.
 pub(in super::super) fn limits_for_new(header: &SnapshotHeader) -> BTreeMap<String, u64> {
     let (spec, has_rows) = (&header.spec, header.rows.is_some());
     match is_first_epoch(spec.epoch) {
@@ -191,8 +193,8 @@ pub(in super::super) fn limits_for_new(header: &SnapshotHeader) -> BTreeMap<Stri
     }
 }
 
-/// Only those that are stored: an older node refuses a name that it does not know. Rows need their limit in any case,
-/// because the cluster may have a lower default.
+/// Returns the stored limits by name. Others are omitted, because older nodes reject unknown names. `store_bytes` is
+/// always included for an fsm with rows, because the cluster's default may be lower.
 fn by_name(limits: Limits, has_rows: bool) -> BTreeMap<String, u64> {
     let stored = limits.by_name().take(Vec::from(limits).len());
     stored
@@ -201,7 +203,7 @@ fn by_name(limits: Limits, has_rows: bool) -> BTreeMap<String, u64> {
         .collect()
 }
 
-/// Refuses to write over a file.
+/// Fails if `out` already exists.
 pub(in super::super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
     match out.exists() {
         true => Err(Failure::other(format!("{} already exists", out.display()))),
@@ -209,8 +211,8 @@ pub(in super::super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Fetches a snapshot from a node into a file beside `out`, which gets its name when it is
-/// complete, verified and durable. Continues where an interrupted attempt stopped. Answers what the file is.
+/// Downloads a snapshot to a temporary file, and renames it to `out` once it is complete, verified and durable. Resumes
+/// an interrupted download. Returns the file's metadata.
 pub(in super::super) async fn save(
     client: &Client,
     fsm: &str,
@@ -223,7 +225,8 @@ pub(in super::super) async fn save(
     let partial = partial(out, wanted);
     let failed = |e| Failure::other(format!("cannot write {}: {e}", partial.display()));
     let mut file = private_file().append(true).open(&partial).map_err(failed)?;
-    // An earlier release may have begun it. Some file systems have no modes, and can still take a backup.
+    // An earlier release may have created the file with wider permissions. Only warn, because some file systems do not
+    // support permissions.
     if let Err(error) = make_private(&file) {
         console::say(&format!(
             "warning: other users may be able to read {}: {error}",
@@ -259,8 +262,7 @@ pub(in super::super) async fn save(
     Ok(wanted.clone())
 }
 
-/// The name of the incomplete file. It contains the digest, so that another snapshot is not
-/// appended.
+/// Returns the path for an incomplete download. It contains the digest, so that two snapshots are never mixed.
 fn partial(out: &Path, wanted: &SnapshotInfo) -> PathBuf {
     let name = out.file_name().unwrap_or_default().to_string_lossy();
     let digest = wanted.digest.to_string();

@@ -1,4 +1,4 @@
-//! `coracle start --peers`: a node founds or joins the cluster of those who have its secret.
+//! `coracle start --peers`: creates or joins a cluster of the nodes that share a secret.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
             secret,
             answerer,
         };
-        // The first process of a container gets only the signals that it waits for.
+        // As PID 1 in a container, the process receives only the signals for which it has a handler.
         let terminate = signal(SignalKind::terminate());
         let mut terminate =
             terminate.map_err(|it| Failure::other(format!("cannot install a signal handler: {it}")))?;

@@ -17,7 +17,7 @@ use coracle_node::config::Config;
 use coracle_node::join::{FolderError, JoinFailure, Joiner, NodeFolder, Wanted};
 use coracle_node::ticket::Ticket;
 
-/// Time between two looks at how far the node has come.
+/// The interval between checks of the node's progress.
 const POLL: Duration = Duration::from_millis(300);
 
 pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<(), Failure> {
@@ -61,7 +61,7 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
     start.serve(&folder.config(), beside).await
 }
 
-/// What was asked for and is not so: a node that has joined is what its configuration says.
+/// Returns a warning for each ignored flag. Once a node has joined, only its configuration file applies.
 fn unused(start: &Start, config: &Config) -> Vec<String> {
     let Some(own) = config.own_peer() else {
         return Vec::new();
@@ -95,7 +95,7 @@ fn unused(start: &Start, config: &Config) -> Vec<String> {
     moved.chain(named).chain(zone).collect()
 }
 
-/// Shows how the node catches up, until it is what its ticket makes of it.
+/// Shows the node's progress until it has caught up and has the role that its ticket specifies.
 async fn watch(service: Arc<dyn Service>) {
     let bar = Progress::new("catching up", Unit::Commands, None);
     loop {

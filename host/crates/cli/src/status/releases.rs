@@ -1,9 +1,9 @@
-//! What `coracle status` says of versions, features and missing tokens.
+//! The lines of `coracle status` about versions, features and disabled access tokens.
 
 use coracle_client::{Client, Code, NodeRelease, Releases};
 use coracle_contract::printable;
 
-/// What a node says of releases; nothing if it has stopped answering.
+/// Fetches a node's release information. Returns `None` if the request fails.
 pub(super) async fn ask(client: &Client) -> Option<Releases> {
     match client.releases().await {
         Err(error) if error.code() == Some(Code::NotFound) => {
@@ -21,7 +21,7 @@ pub(super) fn version(releases: &Releases, node: u64) -> Option<&str> {
     found?.version.as_deref()
 }
 
-/// The lines below the table, in which the nodes `shown` stand already.
+/// Returns the lines that follow the node table. `shown` lists the nodes that are already in the table.
 pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
     let others = releases.nodes.iter().filter(|it| !shown.contains(&it.node));
     let others = others.filter_map(|it| {
@@ -30,7 +30,7 @@ pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
     });
     let features = releases.features.iter().filter_map(|feature| {
         let name = printable(&feature.name);
-        // Of a node that is down nobody knows what it would name.
+        // Skip nodes that are down, because their supported features are unknown.
         let lacking = feature
             .lacking
             .iter()

@@ -1,14 +1,14 @@
-//! What `coracle status` says of zones: where the voters stand, and whether all of them keep the rule for commits.
+//! The lines of `coracle status` about the voters' zones and the `raft.commit_zones` rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_client::{StatusReport, ZoneStatus};
 use coracle_contract::printable;
 
-/// Fsms that a warning names; the others are counted.
+/// The maximum number of fsms named in a warning. Further fsms are only counted.
 const NAMED_FSMS: usize = 5;
 
-/// The lines below the table of nodes, from what those say that answer.
+/// Returns the zone lines that follow the node table, based on the nodes that responded.
 pub(super) fn lines(reports: &[&StatusReport]) -> Vec<String> {
     let statuses = || reports.iter().filter_map(|it| it.zones.as_ref());
     let mut voters: BTreeMap<u64, Option<&str>> = BTreeMap::new();
@@ -40,7 +40,8 @@ fn places(voters: &BTreeMap<u64, Option<&str>>) -> String {
     format!("voters: {}", places.collect::<Vec<_>>().join(", "))
 }
 
-/// Whoever leads commits by its own setting, so the rule holds only if every voter has it.
+/// Reports whether all voters require `needed` zones. Each leader uses its own setting, so the rule holds only if every
+/// voter has it.
 fn rule(needed: u64, mut unheard: BTreeSet<u64>, reports: &[&StatusReport]) -> Vec<String> {
     let mut lax = BTreeSet::new();
     for report in reports {

@@ -9,10 +9,10 @@ use tokio::time::{Duration, Instant, sleep};
 use super::json_line;
 use crate::Failure;
 
-/// The node also limits the bytes of a page, and so the memory of an export.
+/// The maximum number of rows per page. The node also limits a page's size, which bounds the memory of an export.
 const PAGE_ROWS: u16 = 10_000;
 
-/// How long one page may wait for the tenant's share or for a free view.
+/// The maximum time to retry a page while the tenant is throttled or the node has no free read view.
 const MAX_PAGE_WAIT: Duration = Duration::from_secs(5 * 60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -72,7 +72,7 @@ impl Export {
     }
 }
 
-/// Unlike other output, an export fails on a closed pipe: exit code 0 promises that every row was written.
+/// Writes to stdout. A closed pipe is an error here, because exit code 0 promises that every row was written.
 fn write(lines: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let written = out.write_all(lines.as_bytes()).and_then(|()| out.flush());

@@ -1,4 +1,4 @@
-//! `coracle token enable`: a migrated cluster gets its first access token.
+//! `coracle token enable`: creates the first access token of a migrated cluster.
 
 use clap::Args;
 use coracle_client::{Client, Code, Endpoint};
@@ -24,7 +24,7 @@ impl Enable {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let endpoints = global.endpoints()?;
         let with = |token: &str| global.of(endpoints.clone(), token).client();
-        // Whatever token this machine has, the cluster does not know it yet.
+        // Connect without a token, because the cluster would not recognize any token yet.
         let mut without = Client::builder(endpoints.clone());
         if let Some(timeout) = global.timeout {
             without = without.timeout(timeout);
@@ -40,7 +40,7 @@ impl Enable {
                 keep(&members.cluster, &endpoints, &token, authority)?;
                 let enabled = match without.enable_tokens(&token).await {
                     Ok(enabled) => enabled,
-                    // If only the answer was lost, the token is good now.
+                    // If only the response was lost, the token is already valid.
                     Err(first) => with(&token)?
                         .enable_tokens(&token)
                         .await
@@ -48,7 +48,7 @@ impl Enable {
                 };
                 (token, enabled)
             }
-            // An earlier run may have got through.
+            // An earlier run may have succeeded.
             Err(error) if error.code() == Some(Code::Unauthorized) => {
                 let token = global.token()?.ok_or(error)?;
                 let enabled = with(&token)?.enable_tokens(&token).await?;
@@ -69,7 +69,7 @@ impl Enable {
     }
 }
 
-/// The variable's token, that of an earlier run whose request may still arrive, or a new one.
+/// Returns the token from `CORACLE_TOKEN`, or from an earlier run whose request may still arrive, or a new token.
 fn choose(cluster: &str) -> Result<String, Failure> {
     let earlier = || context::find(Some(cluster)).ok()??.token;
     match token_variable()?.or_else(earlier) {
@@ -83,7 +83,7 @@ fn choose(cluster: &str) -> Result<String, Failure> {
     }
 }
 
-/// A token that is kept nowhere must not become the only way in.
+/// Saves the token in a context. Fails if the token would not be stored anywhere, which could lock the user out.
 fn keep(
     cluster: &str,
     endpoints: &[Endpoint],

@@ -1,4 +1,4 @@
-//! `coracle token recover`: a new token for an admin, for whoever has the folder of a node and the cluster's key.
+//! `coracle token recover`: creates an admin token for a user who has a node's directory and the cluster's CA key.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use coracle_node::config::Config;
 use coracle_node::server::admin_request::{self, Progress};
 use coracle_node::{access, text};
 
-/// Time that the node gets to take the request.
+/// The default time to wait for the node to process the request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two looks whether it has.
+/// The interval between checks of the request's status.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
@@ -80,7 +80,7 @@ impl Recover {
     }
 }
 
-/// The node looks for itself. This says it at once, also while the node is down.
+/// Checks the CA key. The node repeats this check, but checking here reports the error even while the node is down.
 fn check_key(config: &Config) -> Result<(), Failure> {
     let path = config.authority_key();
     let refused = |why: String| {
