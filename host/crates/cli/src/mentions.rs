@@ -47,8 +47,6 @@ fn texts(path: &str) -> Vec<(String, String)> {
         "examples",
         "mentions.rs",
         "node_modules",
-        // Generated from the help and the SDKs, which are checked directly.
-        "reference",
         // Symbolic links to `guest-sdk`.
         "sdk",
         "target",
@@ -59,6 +57,8 @@ fn texts(path: &str) -> Vec<(String, String)> {
     let names = names.filter(|name| !skipped.contains(&name.as_str()));
     names
         .flat_map(|name| texts(&format!("{path}/{name}")))
+        // Generated pages repeat the help and the SDKs, which are checked directly.
+        .filter(|(_, text)| !text.contains("<!-- Written by `cargo xtask reference`"))
         .collect()
 }
 
