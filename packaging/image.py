@@ -15,7 +15,7 @@ LIBRARIES = ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.s
 
 @cache
 def apt(program: Program) -> list[str]:
-    """Uses separate apt package lists, so that the system's lists do not change."""
+    """Returns an `apt-get` command with separate package lists, so that the system's lists do not change."""
     folder, processor = program.work / "apt", program.architecture.debian
     (folder / "lists/partial").mkdir(parents=True)
     command = ["apt-get", "-qq", *(f"-o={it}" for it in [

@@ -47,8 +47,8 @@ fn dead_links(folder: &Path, pages: &[File]) -> Vec<String> {
             "" => page.to_owned(),
             file => page.with_file_name(file),
         };
-        let text = fs::read(file).map(|it| String::from_utf8_lossy(&it).into_owned());
-        text.is_ok_and(|text| anchor.is_empty() || anchors(&text).any(|it| it == anchor))
+        let text = fs::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        text.is_ok_and(|text| anchor.is_empty() || anchors(&text).any(|heading| heading == anchor))
     };
     let mut dead = Vec::new();
     for page in pages {
@@ -156,13 +156,18 @@ fn fetched_by_our_name(line: &str) -> Option<&str> {
         "apt install ",
         "apt-get install ",
     ];
-    let commands = INSTALLERS.iter().filter_map(|it| line.split_once(it));
+    let commands = INSTALLERS
+        .iter()
+        .filter_map(|installer| line.split_once(installer));
     let commands = commands.filter_map(|(_, rest)| rest.split(['`', '#', ';', '&']).next());
-    let commands = commands.filter(|it| !it.contains("--git ") && !it.contains("--path "));
+    let commands =
+        commands.filter(|command| !command.contains("--git ") && !command.contains("--path "));
     let words = commands.flat_map(str::split_whitespace);
     let mut words = words.map(|word| word.trim_start_matches(['\'', '"']));
     words.find(|word| {
-        let is_file = [".whl", ".tgz", ".deb"].iter().any(|it| word.contains(it));
+        let is_file = [".whl", ".tgz", ".deb"]
+            .iter()
+            .any(|suffix| word.contains(suffix));
         // A name that is filled in could be any.
         let is_filled_in = word.starts_with('{') && word.contains('}');
         (word.starts_with("coracle") || is_filled_in) && !is_file
