@@ -49,6 +49,9 @@ use crate::server::peers::{Peers, is_answer};
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::{Failure, FailureKind, request};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library";
+
 #[derive(Debug)]
 pub(super) struct ArtifactStore {
     pub(super) plugins: Arc<Plugins>,
@@ -189,9 +192,14 @@ impl ArtifactStore {
         match removed.await {
             // The file may have been requested but never received.
             Ok(None | Some(0)) => {}
-            Ok(Some(bytes)) => info!(%what, bytes, "removed an unreferenced file"),
+            Ok(Some(bytes)) => {
+                info!(target: LOG_TARGET, %what, bytes, "removed an unreferenced file")
+            }
             Err(reason) => {
-                warn!(%what, reason, "cannot remove an unreferenced file; will retry at the next start")
+                warn!(
+                    target: LOG_TARGET, %what, reason,
+                    "cannot remove an unreferenced file; will retry at the next start"
+                )
             }
         }
     }
@@ -222,7 +230,7 @@ impl ArtifactStore {
         for source in self.others(sources) {
             match self.fetch_plugin(source, digest).await {
                 Ok(bytes) => {
-                    info!(%digest, from = %source, "a plugin was fetched");
+                    info!(target: LOG_TARGET, %digest, from = %source, "a plugin was fetched");
                     return Ok((bytes.clone(), self.add_plugin(digest, bytes, None).await?));
                 }
                 Err(reason) => tried.push((source, reason)),
@@ -263,7 +271,10 @@ impl ArtifactStore {
             Failure::from(FailureKind::CannotStage { node, why })
         })?;
         for reason in self.check_copies(asked, group, &format!("plugin {digest}"))? {
-            warn!(%digest, reason, "a node has not staged the plugin, and will fetch it after reconnecting");
+            warn!(
+                target: LOG_TARGET, %digest, reason,
+                "a node has not staged the plugin, and will fetch it after reconnecting"
+            );
         }
         Ok(plugin)
     }

@@ -132,7 +132,7 @@ pub(super) fn assemble(
     let parts = &services.parts;
 
     let (transfers, transferred) = mpsc::channel(MAX_TRANSFERS);
-    let (strangers, met) = mpsc::channel(MAX_STRANGERS);
+    let (strangers, unknown_peers) = mpsc::channel(MAX_STRANGERS);
     let groups = recovered.groups.iter();
     let dispatch = Dispatch {
         inherited: groups
@@ -197,7 +197,12 @@ pub(super) fn assemble(
         &services.relays,
     );
     let reconciler = Poller::new(parts, &services.certificates, &executor);
-    tasks.push(tokio::spawn(reconciler.run(mark, book, required, met)));
+    tasks.push(tokio::spawn(reconciler.run(
+        mark,
+        book,
+        required,
+        unknown_peers,
+    )));
     Ok(Running {
         services,
         log,

@@ -91,10 +91,10 @@ impl Clocks {
         for node in time.with(|keeper, now| keeper.poll(now, company)) {
             let (peers, time) = (Arc::clone(&self.peers), Arc::clone(time));
             answers.spawn(async move {
-                let asked = time.with(|_, now| now.monotonic);
+                let sent_at = time.with(|_, now| now.monotonic);
                 let answer = peers.request(node, request::Clock, Instant::now() + ANSWER_TIMEOUT);
-                if let Ok(told) = answer.await {
-                    time.with(|keeper, now| keeper.heard(now, node, asked, told));
+                if let Ok(response) = answer.await {
+                    time.with(|keeper, now| keeper.heard(now, node, sent_at, response));
                 }
             });
         }

@@ -142,7 +142,10 @@ impl Features {
     async fn try_to_use(&self, features: &[Feature], deadline: Instant) {
         for &feature in features {
             if let Err(failure) = self.use_feature(feature, deadline).await {
-                warn!(%feature, %failure, "restores need this feature: run `coracle feature use operations` when all nodes are up");
+                warn!(
+                    %feature, %failure,
+                    "restores need this feature: run `coracle feature use operations` when all nodes are up"
+                );
                 return;
             }
         }
@@ -161,10 +164,10 @@ impl Features {
     pub(crate) async fn use_on_demand(&self, name: &str, deadline: Instant) -> Result<(), Failure> {
         let Some(feature) = ON_DEMAND.into_iter().find(|feature| feature.name() == name) else {
             let names = ON_DEMAND.map(Feature::name).join(", ");
-            let words = format!(
+            let message = format!(
                 "{name:.80?} is not a feature that can be enabled manually: expected {names}"
             );
-            return Err(Failure::not_applied(Code::NotFound, words));
+            return Err(Failure::not_applied(Code::NotFound, message));
         };
         self.use_feature_soon(feature, deadline)
             .await

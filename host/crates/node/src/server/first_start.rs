@@ -37,21 +37,25 @@ impl FirstStart {
     /// Durably removes the markers once the log exists. An undeletable marker would allow any number of empty starts,
     /// so this fails if no marker can be removed, unless the node `has_taken_part` in the cluster.
     pub(super) fn consume(self, has_taken_part: bool) -> anyhow::Result<()> {
-        let (mut removed, mut stays) = (false, None);
+        let (mut removed, mut removal_error) = (false, None);
         for file in self.0 {
             match remove(&file) {
                 Ok(()) => removed = true,
                 // The same file was found under two paths.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => stays = Some(format!("cannot remove {}: {error}", file.display())),
+                Err(error) => {
+                    removal_error = Some(format!("cannot remove {}: {error}", file.display()))
+                }
             }
         }
-        match stays {
+        match removal_error {
             None => {}
-            Some(stays) if removed || has_taken_part => warn!("{stays}; delete the file manually"),
-            Some(stays) => bail!(
-                "{stays}. If this node has never run, move that file into its data directory. If the node has run \
-                 before, its data is lost, and it must not rejoin with the same id"
+            Some(removal_error) if removed || has_taken_part => {
+                warn!("{removal_error}; delete the file manually")
+            }
+            Some(removal_error) => bail!(
+                "{removal_error}. If this node has never run, move that file into its data directory. If the node \
+                 has run before, its data is lost, and it must not rejoin with the same id"
             ),
         }
         Ok(())

@@ -178,7 +178,7 @@ impl Fsms {
         let (sender, receiver) = oneshot::channel();
         let read = Box::new(move |worker: &Worker| {
             if !sender.is_closed() {
-                let _gone = sender.send(read(worker));
+                let _ignored = sender.send(read(worker));
             }
         });
         let visit = WorkerMessage::Visit { wakes, read };

@@ -311,9 +311,9 @@ impl Monitor {
         loop {
             sleep(CHECK_INTERVAL).await;
             let is_stalled = self.backlog.stall() >= LOG_STALL_TIMEOUT;
-            let words = "a log write is blocked; check the node's disk";
+            let message = "a log write is blocked; check the node's disk";
             self.eligibility
-                .set(Unfit::Stall, is_stalled.then(|| words.into()));
+                .set(Unfit::Stall, is_stalled.then(|| message.into()));
             self.cluster.lag.set_stalled(is_stalled);
             let system = self.cluster.workers.get(GroupId::SYSTEM);
             let lags = system.and_then(|status| self.cluster.lag.lags(&status, Instant::now()));
@@ -575,7 +575,7 @@ impl Monitor {
             let mut introductions = nodes.iter().map(|node| self.peers.introduction(*node));
             !directory.uses(feature)
                 && introductions
-                    .all(|said| said.is_some_and(|said| said.features.contains(feature.name())))
+                    .all(|peer| peer.is_some_and(|peer| peer.features.contains(feature.name())))
         };
         let wanted = [
             directory.uses(Feature::Methods).then_some((

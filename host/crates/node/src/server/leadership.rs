@@ -465,8 +465,8 @@ impl LeadershipManager {
         match self.eligibility.reasons().first() {
             None => Ok(()),
             Some(reason) => {
-                let words = format!("{} must not lead: {}", self.node, reason.detail);
-                Err(Failure::not_applied(Code::Conflict, words))
+                let message = format!("{} must not lead: {}", self.node, reason.detail);
+                Err(Failure::not_applied(Code::Conflict, message))
             }
         }
     }
@@ -494,8 +494,8 @@ impl LeadershipManager {
 /// Fails unless `node` is a voter of the configuration and not a witness.
 fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result<(), Failure> {
     let Some(set) = configuration else {
-        let words = "this node has no replica of that group";
-        return Err(Failure::not_applied(Code::Conflict, words));
+        let message = "this node has no replica of that group";
+        return Err(Failure::not_applied(Code::Conflict, message));
     };
     let able: Vec<u64> = set
         .voters

@@ -144,10 +144,10 @@ impl Peers {
         )
         .await;
         let permit = permit.map_err(|_| {
-            let words = format!(
+            let message = format!(
                 "too many calls for the same fsm or tenant wait for {node}: send fewer at a time"
             );
-            Failure::not_applied(Code::Unavailable, words)
+            Failure::not_applied(Code::Unavailable, message)
         })?;
         let patience = deadline.saturating_duration_since(Instant::now());
         let asked = self

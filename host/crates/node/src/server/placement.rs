@@ -132,7 +132,7 @@ impl Placements {
                 .is_none_or(|node| !node.leaving)
         });
         let (nodes, zones) = (nodes.len(), self.settings.get().raft.commit_zones as usize);
-        let words = match usize::from(count) {
+        let message = match usize::from(count) {
             count if count > nodes => format!(
                 "{count} replicas require as many nodes that run fsms, but the cluster has {nodes}: request fewer \
                  replicas, or add nodes"
@@ -142,7 +142,7 @@ impl Placements {
             ),
             _ => return Ok(()),
         };
-        Err(Failure::not_applied(Code::Conflict, words))
+        Err(Failure::not_applied(Code::Conflict, message))
     }
 
     /// Returns the placement overview, including the capacity that each node reports.
@@ -230,12 +230,12 @@ fn replicas(directory: &DirectoryState, name: String) -> Result<FsmReplicas, Fai
     let Some(fsm) = directory.fsm(&name) else {
         return Err(FailureKind::NoFsm { name }.into());
     };
-    let mut its = FsmReplicas::default();
-    its.replicas = fsm.replica_set().map(|set| set.count);
-    its.nodes = holders(fsm).collect();
-    its.moving = move_of(&name, fsm);
-    its.rule = rule_to_api(directory.placement.of(tenant_of(&name)));
-    Ok(its)
+    let mut response = FsmReplicas::default();
+    response.replicas = fsm.replica_set().map(|set| set.count);
+    response.nodes = holders(fsm).collect();
+    response.moving = move_of(&name, fsm);
+    response.rule = rule_to_api(directory.placement.of(tenant_of(&name)));
+    Ok(response)
 }
 
 fn rule_from_api(

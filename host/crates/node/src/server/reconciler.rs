@@ -42,6 +42,9 @@ use crate::server::security::certificates::Certificates;
 use crate::server::settings::Settings;
 use crate::server::settings::required::RequiredFeatures;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward";
+
 /// The newest engine epoch of 944e5cb, which is the oldest release that can be in a cluster with this one.
 const EPOCH_OF_ALL_RELEASES: u32 = 4;
 
@@ -108,8 +111,11 @@ impl Poller {
             self.peers.transport.require(&directory.features);
             let marked = required.add(&directory.features);
             if let (Err(error), false) = (&marked, is_unmarked) {
-                tracing::warn!(%error, "cannot record the required features in the data directory, so older \
-                     releases can still open it");
+                tracing::warn!(
+                    target: LOG_TARGET, %error,
+                    "cannot record the required features in the data directory, so older releases can still open \
+                     it"
+                );
             }
             is_unmarked = marked.is_err();
             // After a restart, `required` has the feature before the cluster directory is loaded.
@@ -231,15 +237,17 @@ impl Poller {
             ReconcileAction::Tell(event) => {
                 match &event {
                     Event::Remove { group, .. } => {
-                        info!(%group, "removing this node's replica of the group")
+                        info!(target: LOG_TARGET, %group, "removing this node's replica of the group")
                     }
-                    event => debug!(?event, "sending a reconciler event to consensus"),
+                    event => {
+                        debug!(target: LOG_TARGET, ?event, "sending a reconciler event to consensus")
+                    }
                 }
                 self.inbox.push(event);
             }
             ReconcileAction::Retry(group) => self.executor.retry(group),
             ReconcileAction::Disconnect(node) => {
-                info!(%node, "disconnecting a removed node");
+                info!(target: LOG_TARGET, %node, "disconnecting a removed node");
                 book.forget(node);
                 self.peers.transport.drop_peer(node);
             }
@@ -299,8 +307,12 @@ impl RunningTasks {
             return;
         };
         match before.is_some_and(|(_, before)| before == reason) {
-            true => debug!(?errand, reason, "a reconciler task failed; will retry"),
-            false => warn!(?errand, reason, "a reconciler task failed; will retry"),
+            true => {
+                debug!(target: LOG_TARGET, ?errand, reason, "a reconciler task failed; will retry")
+            }
+            false => {
+                warn!(target: LOG_TARGET, ?errand, reason, "a reconciler task failed; will retry")
+            }
         }
         self.failed.push_back((errand.clone(), reason));
         if self.failed.len() > MAX_FAILED {

@@ -33,6 +33,9 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::storage::fill_random;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::couriers";
+
 /// The maximum pause of an outbox relay, in case the requester never resumes it.
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(60);
 
@@ -164,8 +167,11 @@ impl RelayManager {
             .await
             .is_err()
         {
-            warn!(%group, "timed out recording the state of webhook deliveries: the next leader may report \
-                 rejected messages as `unknown`");
+            warn!(
+                target: LOG_TARGET, %group,
+                "timed out recording the state of webhook deliveries: the next leader may report rejected \
+                 messages as `unknown`"
+            );
         }
         Some(guard)
     }
@@ -262,8 +268,8 @@ impl RelayManager {
         match timeout_at(deadline, quiet).await {
             Ok(quiet) => quiet.ok_or_else(|| FailureKind::NotLeader.into()),
             Err(_) => {
-                let words = "messages of the fsm are still under way: `coracle fsm links` shows what holds them up";
-                Err(Failure::not_applied(Code::Busy, words))
+                let message = "messages of the fsm are still under way: `coracle fsm links` shows what holds them up";
+                Err(Failure::not_applied(Code::Busy, message))
             }
         }
     }

@@ -27,7 +27,7 @@ use coracle_client::{FsmRecovery, FsmTimers, SlowCommands};
 use coracle_client::{OperationInfo, OperationList, RestoreFsms};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
-use coracle_driver::directory::{Deed, Scope};
+use coracle_driver::directory::{AuditedOperation, Scope};
 use coracle_driver::events::Page;
 use coracle_driver::shares::weight;
 use coracle_runtime::CONTRACTS;
@@ -416,7 +416,7 @@ impl AccessService for Services {
     serve! {
         fn enable_tokens(wanted: EnableTokens, deadline: Instant) -> TokensEnabled
             = tokenless.enable_access_tokens(&wanted.token, deadline);
-        fn begin_deed(deed: Deed, deadline: Instant) -> Option<u64> = audit.begin(deed, deadline);
+        fn begin_deed(deed: AuditedOperation, deadline: Instant) -> Option<u64> = audit.begin(deed, deadline);
         fn end_deed(id: u64, outcome: String, deadline: Instant) -> ()
             = audit.end(id, outcome, deadline);
         fn audit_trail(caller: Caller, deadline: Instant) -> AuditTrail

@@ -8,6 +8,9 @@ use tracing::{info, warn};
 
 use crate::config::Config;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::surroundings";
+
 /// The minimum memory at which the log caches and client requests fit in the node's own quarter.
 const SMALL_BYTES: u64 = 512 << 20;
 
@@ -52,8 +55,10 @@ pub(super) fn check(config: &Config) -> anyhow::Result<()> {
         _ if config.for_author => {}
         (Ok(()), _) => {}
         (Err(error), true) => {
-            warn!(%error, "seccomp is unavailable: a plugin that exploits the compiler would gain this node's \
-                 privileges")
+            warn!(
+                target: LOG_TARGET, %error,
+                "seccomp is unavailable: a plugin that exploits the compiler would gain this node's privileges"
+            )
         }
         (Err(error), false) => bail!(
             "seccomp is unavailable ({error}), so the process that compiles plugins cannot drop its privileges. \
@@ -62,7 +67,7 @@ pub(super) fn check(config: &Config) -> anyhow::Result<()> {
     }
     if let Some(seconds) = getrlimit(Resource::Cpu).current {
         warn!(
-            seconds,
+            target: LOG_TARGET, seconds,
             "CPU time is limited (ulimit -t): the kernel will kill the node when it reaches the limit"
         );
     }
@@ -75,7 +80,7 @@ pub(super) fn memory(config: &Config) -> Memory {
     let data = getrlimit(Resource::Data).current.unwrap_or(u64::MAX);
     if data < limit {
         warn!(
-            bytes = data,
+            target: LOG_TARGET, bytes = data,
             "memory is limited (ulimit -d), and all thread stacks count toward the limit: use a cgroup instead"
         );
     }
@@ -84,15 +89,16 @@ pub(super) fn memory(config: &Config) -> Memory {
         0 => limit.min(data) / 2,
         bytes => bytes,
     };
-    info!(limit, guests, with_compilers, "available bytes of memory");
+    info!(target: LOG_TARGET, limit, guests, with_compilers, "available bytes of memory");
     if guests > with_compilers {
         warn!(
+            target: LOG_TARGET,
             "limits.guest_memory_bytes is more than 3/4 of the memory of the host or cgroup: the kernel may kill \
              the node"
         );
     } else if limit < SMALL_BYTES {
         warn!(
-            "the host or cgroup has less than {} MiB of memory: lower storage.cache_bytes",
+            target: LOG_TARGET, "the host or cgroup has less than {} MiB of memory: lower storage.cache_bytes",
             SMALL_BYTES >> 20
         );
     }
@@ -107,10 +113,12 @@ pub(super) fn report(engine: &Engine) {
     match engine.paging() {
         Paging::Tracked => {}
         Paging::Shared => info!(
+            target: LOG_TARGET,
             "large fsms will pause longer for snapshots: tracking their memory writes requires Linux 6.7 and the \
              userfaultfd system call"
         ),
         Paging::Copied => warn!(
+            target: LOG_TARGET,
             "large fsms will be slow: sharing pages between their memory images requires Linux 5.14, 4 KiB pages, \
              /proc, and an fallocate that punches holes"
         ),
@@ -118,6 +126,7 @@ pub(super) fn report(engine: &Engine) {
     let memories = engine.memories();
     if memories < FEW_MEMORIES {
         warn!(
+            target: LOG_TARGET,
             "there is little address space (ulimit -v): only {memories} guest memories of 4 GiB fit, and an fsm \
              that serves queries needs two. Fsms that do not fit will wait"
         );

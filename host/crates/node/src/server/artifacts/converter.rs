@@ -21,6 +21,9 @@ use super::uses::ArtifactTracker;
 use crate::server::artifacts::machines::Sandboxes;
 use crate::server::rpc::{Failure, FailureKind};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library::converter";
+
 /// The maximum number of concurrent conversions per node. Each uses a thread and guest memory.
 const MAX_CONVERSIONS: usize = 4;
 
@@ -82,9 +85,9 @@ impl Converter {
         let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
             let _place = place;
             if let Err(error) = Urgency::Background.apply() {
-                warn!(%error, "cannot change the thread priority");
+                warn!(target: LOG_TARGET, %error, "cannot change the thread priority");
             }
-            let _gone = answer.send((converter.run(conversion), turn));
+            let _ignored = answer.send((converter.run(conversion), turn));
         });
         let internal = |reason: String| Failure::not_applied(Code::Internal, reason);
         spawned.map_err(|error| internal(format!("cannot start a thread: {error}")))?;
@@ -124,17 +127,17 @@ impl Converter {
 }
 
 fn failure(plugin: Digest, error: ConvertError) -> Failure {
-    let words = format!(
+    let message = format!(
         "the file has only an image of plugin {plugin}, and {error}; everything is as before"
     );
     match error {
         ConvertError::Load(detail) | ConvertError::Save(detail) => Failure {
             detail: Some(Box::new(detail)),
-            ..Failure::not_applied(Code::RestoreFailed, words)
+            ..Failure::not_applied(Code::RestoreFailed, message)
         },
-        ConvertError::NoMemory(_) => Failure::not_applied(Code::Busy, words),
-        ConvertError::NoSpace(_) => Failure::not_applied(Code::DiskFull, words),
-        ConvertError::Host(_) => Failure::not_applied(Code::Internal, words),
+        ConvertError::NoMemory(_) => Failure::not_applied(Code::Busy, message),
+        ConvertError::NoSpace(_) => Failure::not_applied(Code::DiskFull, message),
+        ConvertError::Host(_) => Failure::not_applied(Code::Internal, message),
     }
 }
 

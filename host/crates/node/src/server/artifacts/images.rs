@@ -23,6 +23,9 @@ use crate::server::artifacts::{ArtifactStore, FetchError, fetch_failed_everywher
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::{Failure, FailureKind, request};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library::images";
+
 /// The size allowed in addition to an image's state, for its header and remembered commands.
 const METADATA_BYTES: u64 = 64 << 20;
 
@@ -204,7 +207,7 @@ impl ArtifactStore {
         for source in self.others(sources) {
             match self.fetch_image(source, image).await {
                 Ok(found) => {
-                    info!(%image, from = %source, "an upload was fetched");
+                    info!(target: LOG_TARGET, %image, from = %source, "an upload was fetched");
                     return Ok(found);
                 }
                 Err(reason) => tried.push((source, reason)),
@@ -270,7 +273,10 @@ impl ArtifactStore {
             .await;
         let asked = asked.map_err(|(_, failure)| failure)?;
         for reason in self.check_copies(asked, Some(group), &format!("the upload {image}"))? {
-            warn!(%image, reason, "a node has no copy of the upload, and will fetch it after reconnecting");
+            warn!(
+                target: LOG_TARGET, %image, reason,
+                "a node has no copy of the upload, and will fetch it after reconnecting"
+            );
         }
         Ok(())
     }

@@ -18,6 +18,9 @@ use tracing::error;
 use super::compile_queue::{CompilePermit, CompileQueue, Purpose};
 use crate::metrics::Metrics;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library::plugins";
+
 /// The directory of the plugin files.
 const FOLDER: &str = "plugins";
 
@@ -255,8 +258,10 @@ impl Plugins {
         if actual == Some(digest) {
             return Ok(bytes);
         }
-        error!(file = %file.display(), ?actual, "removing a damaged plugin file; the plugin will be fetched from \
-             another node");
+        error!(
+            target: LOG_TARGET, file = %file.display(), ?actual,
+            "removing a damaged plugin file; the plugin will be fetched from another node"
+        );
         let failed = |source| PluginError::Io {
             digest,
             context: "removing its damaged file",

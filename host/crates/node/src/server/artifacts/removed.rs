@@ -13,6 +13,9 @@ use tracing::warn;
 
 use crate::server::state_file;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library::removed";
+
 /// The file in the data directory, with one `NAME INDEX` line per fsm, oldest first.
 const FILE: &str = "removed-fsms.txt";
 
@@ -32,7 +35,7 @@ impl RemovedFsms {
     pub(super) fn open(disk: Arc<dyn Disk>) -> Self {
         let read = state_file::read(&*disk, FILE);
         let bytes = read.inspect_err(|error| {
-            warn!(%error, "cannot read the last log indexes of removed fsms; \
+            warn!(target: LOG_TARGET, %error, "cannot read the last log indexes of removed fsms; \
              continuing without them")
         });
         let bytes = bytes.ok().flatten().unwrap_or_default();

@@ -26,6 +26,9 @@ use crate::files::{create_private_folder, empty_folder};
 use crate::server::artifacts::segments::{Segment, first_missing};
 use crate::server::consensus::Inbox;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library::kept";
+
 const FOLDER: &str = "rollback";
 
 /// The subdirectory of `FOLDER` for the temporary snapshots of replays and backups.
@@ -271,10 +274,15 @@ impl RollbackStore {
                 )
         });
         for index in damaged.iter().map(|snapshot| snapshot.last.index) {
-            warn!(%group, index, "a snapshot retained for rollback is damaged on this disk, and is discarded");
+            warn!(
+                target: LOG_TARGET, %group, index,
+                "a snapshot retained for rollback is damaged on this disk, and is discarded"
+            );
             if let Err(error) = self.remove(group, index, inbox) {
-                warn!(%group, index, %error, "cannot delete the damaged rollback snapshot; will retry at the next \
-                     start");
+                warn!(
+                    target: LOG_TARGET, %group, index, %error,
+                    "cannot delete the damaged rollback snapshot; will retry at the next start"
+                );
             }
         }
         !damaged.is_empty()

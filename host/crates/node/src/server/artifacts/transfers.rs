@@ -29,6 +29,9 @@ use crate::server::consensus::Inbox;
 use crate::server::peers::Peers;
 use crate::server::rpc::bulk::{Bulk, FetchedSnapshot, LinkedLengths, SnapshotOffer};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::library::transfers";
+
 /// The timeout for consensus to accept or decline an offered snapshot.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -129,7 +132,7 @@ impl Transfers {
         let older = if keep.is_empty() { 0 } else { self.older };
         let retained = on_disk(move || files.retain(group, &keep, older)).await;
         if let Err(error) = retained {
-            warn!(%group, %error, "cannot remove old snapshot files");
+            warn!(target: LOG_TARGET, %group, %error, "cannot remove old snapshot files");
         }
     }
 
@@ -143,13 +146,13 @@ impl Transfers {
         raft.snapshot_ends(Direction::Sent, began, result.as_ref().ok().copied());
         match &result {
             Ok(bytes) => {
-                info!(%group, %to, %last, bytes, "snapshot sent");
+                info!(target: LOG_TARGET, %group, %to, %last, bytes, "snapshot sent");
                 let (to, index, bytes) = (to.node.0, last.index, *bytes);
                 let what = Happening::SnapshotSent { to, index, bytes };
                 self.cluster.events.publish(group, what);
             }
             Err(reason) => {
-                warn!(%group, %to, %reason, "snapshot not sent; will retry");
+                warn!(target: LOG_TARGET, %group, %to, %reason, "snapshot not sent; will retry");
                 let file = (last, what.snapshot.digest);
                 if suspected.try_recv().is_ok() && self.detect_damage(group, file).await {
                     tokio::time::sleep(DAMAGE_PAUSE).await;
@@ -179,7 +182,10 @@ impl Transfers {
             ))
         );
         if is_damaged {
-            warn!(%group, %last, "the snapshot is damaged on this disk; a new snapshot will be taken");
+            warn!(
+                target: LOG_TARGET, %group, %last,
+                "the snapshot is damaged on this disk; a new snapshot will be taken"
+            );
             self.inbox.push(Event::SnapshotDamaged { group, last });
         }
         is_damaged
@@ -308,7 +314,7 @@ impl Transfers {
         };
         let mut incoming = on_disk(move || incoming.check_capacity()).await?;
         if had > 0 {
-            info!(%group, %from, %last, had, total, "resuming an interrupted snapshot transfer");
+            info!(target: LOG_TARGET, %group, %from, %last, had, total, "resuming an interrupted snapshot transfer");
         }
         reader.resume_at(had).await?;
         loop {
@@ -325,7 +331,7 @@ impl Transfers {
         let offered = Some((last, digest));
         let (_, header) = on_disk(move || incoming.receiver.finish(offered)).await?;
         let header = SnapshotHeader::decode(&header)?;
-        info!(%group, %from, %last, total, "snapshot received");
+        info!(target: LOG_TARGET, %group, %from, %last, total, "snapshot received");
         Ok((had, header.reference(digest)))
     }
 
@@ -475,7 +481,7 @@ impl SnapshotSource {
                 ..Self::new(reader, last, digest)
             }),
             Err(error) => {
-                let _gone = suspect.send(());
+                let _ignored = suspect.send(());
                 Err(error)
             }
         }
@@ -505,7 +511,7 @@ impl BulkSource for SnapshotSource {
         if (read.is_err() || count as u64 == left)
             && let Some(suspect) = self.suspect.take()
         {
-            let _gone = suspect.send(());
+            let _ignored = suspect.send(());
         }
         read.map_err(std::io::Error::other)?;
         self.offset += count as u64;

@@ -31,7 +31,7 @@ struct Use {
 #[derive(Debug)]
 pub(crate) struct ArtifactGuard {
     uses: Arc<ArtifactTracker>,
-    what: Attachment,
+    artifact: Attachment,
 }
 
 impl ArtifactTracker {
@@ -42,25 +42,27 @@ impl ArtifactTracker {
             stored: Mutex::default(),
             removing: Mutex::default(),
         });
-        found.into_iter().for_each(|what| uses.touch(what, 0));
+        found
+            .into_iter()
+            .for_each(|artifact| uses.touch(artifact, 0));
         uses
     }
 
     /// Records a use. Blocks during a deletion, so that the caller then finds the file either intact or fully removed.
-    pub(crate) fn record_use(&self, what: Attachment) {
+    pub(crate) fn record_use(&self, artifact: Attachment) {
         let _removing = self.removing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.touch(what, 0);
+        self.touch(artifact, 0);
     }
 
     /// Prevents a file's deletion until the guard is dropped. Waits for a deletion as [`record_use`](Self::record_use)
     /// does, but on a blocking thread.
-    pub(crate) async fn hold(self: &Arc<Self>, what: Attachment) -> ArtifactGuard {
-        self.touch(what, 1);
+    pub(crate) async fn hold(self: &Arc<Self>, artifact: Attachment) -> ArtifactGuard {
+        self.touch(artifact, 1);
         let uses = Arc::clone(self);
-        let held = ArtifactGuard { uses, what };
+        let held = ArtifactGuard { uses, artifact };
         let uses = Arc::clone(self);
         // This fails only if the node is stopping.
-        let _ = tokio::task::spawn_blocking(move || uses.record_use(what)).await;
+        let _ = tokio::task::spawn_blocking(move || uses.record_use(artifact)).await;
         held
     }
 
@@ -68,22 +70,22 @@ impl ArtifactTracker {
     /// charged to the tenant that started it.
     pub(crate) fn record_upload<E>(
         &self,
-        what: Attachment,
+        artifact: Attachment,
         tenant: &str,
         end: u64,
         check: impl FnOnce(u64) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut stored = self.stored();
         check(uploaded_by(&stored, tenant))?;
-        let its = self.used(&mut stored, what);
-        let uploaded = its.uploaded.get_or_insert_with(|| (tenant.to_owned(), 0));
+        let usage = self.used(&mut stored, artifact);
+        let uploaded = usage.uploaded.get_or_insert_with(|| (tenant.to_owned(), 0));
         uploaded.1 = uploaded.1.max(end);
         Ok(())
     }
 
     /// Stops counting a file that has been renamed or removed.
-    pub(crate) fn release(&self, what: Attachment) {
-        if let Some(entry) = self.stored().get_mut(&what) {
+    pub(crate) fn release(&self, artifact: Attachment) {
+        if let Some(entry) = self.stored().get_mut(&artifact) {
             entry.uploaded = None;
         }
     }
@@ -94,51 +96,56 @@ impl ArtifactTracker {
     }
 
     /// Whether a request on this node is using the file.
-    pub(crate) fn is_held(&self, what: Attachment) -> bool {
+    pub(crate) fn is_held(&self, artifact: Attachment) -> bool {
         self.stored()
-            .get(&what)
+            .get(&artifact)
             .is_some_and(|used| used.holders > 0)
     }
 
     /// Returns the files that are not held, with their times of last use.
     pub(crate) fn idle(&self) -> BTreeMap<Attachment, Instant> {
         let stored = self.stored();
-        let idle = stored.iter().filter(|(_, its)| its.holders == 0);
-        idle.map(|(what, its)| (*what, its.last)).collect()
+        let idle = stored.iter().filter(|(_, usage)| usage.holders == 0);
+        idle.map(|(artifact, usage)| (*artifact, usage.last))
+            .collect()
     }
 
     /// Calls `remove` and returns its result, unless the file is held or was used after `last`.
     pub(crate) fn end<T>(
         &self,
-        what: Attachment,
+        artifact: Attachment,
         last: Instant,
         remove: impl FnOnce() -> T,
     ) -> Option<T> {
         let _removing = self.removing.lock().unwrap_or_else(PoisonError::into_inner);
         {
             let mut stored = self.stored();
-            let its = stored.get(&what)?;
-            if its.holders > 0 || its.last != last {
+            let usage = stored.get(&artifact)?;
+            if usage.holders > 0 || usage.last != last {
                 return None;
             }
-            stored.remove(&what);
+            stored.remove(&artifact);
         }
         Some(remove())
     }
 
-    fn touch(&self, what: Attachment, more: usize) {
-        self.used(&mut self.stored(), what).holders += more;
+    fn touch(&self, artifact: Attachment, more: usize) {
+        self.used(&mut self.stored(), artifact).holders += more;
     }
 
-    fn used<'a>(&self, stored: &'a mut BTreeMap<Attachment, Use>, what: Attachment) -> &'a mut Use {
+    fn used<'a>(
+        &self,
+        stored: &'a mut BTreeMap<Attachment, Use>,
+        artifact: Attachment,
+    ) -> &'a mut Use {
         let last = self.clock.now();
-        let its = stored.entry(what).or_insert(Use {
+        let usage = stored.entry(artifact).or_insert(Use {
             last,
             holders: 0,
             uploaded: None,
         });
-        its.last = last;
-        its
+        usage.last = last;
+        usage
     }
 
     fn stored(&self) -> MutexGuard<'_, BTreeMap<Attachment, Use>> {
@@ -147,7 +154,7 @@ impl ArtifactTracker {
 }
 
 fn uploaded_by(stored: &BTreeMap<Attachment, Use>, tenant: &str) -> u64 {
-    let uploaded = stored.values().filter_map(|its| its.uploaded.as_ref());
+    let uploaded = stored.values().filter_map(|usage| usage.uploaded.as_ref());
     let own = uploaded.filter(|(owner, _)| owner == tenant);
     own.map(|(_, bytes)| bytes).sum()
 }
@@ -155,9 +162,9 @@ fn uploaded_by(stored: &BTreeMap<Attachment, Use>, tenant: &str) -> u64 {
 impl Drop for ArtifactGuard {
     fn drop(&mut self) {
         let last = self.uses.clock.now();
-        if let Some(its) = self.uses.stored().get_mut(&self.what) {
-            its.last = last;
-            its.holders -= 1;
+        if let Some(usage) = self.uses.stored().get_mut(&self.artifact) {
+            usage.last = last;
+            usage.holders -= 1;
         }
     }
 }

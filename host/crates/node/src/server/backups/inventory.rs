@@ -277,12 +277,12 @@ fn plugins(
         .iter()
         .flat_map(|(_, fsm)| fsm.planned.into_iter().chain([fsm.plugin]));
     let used = BTreeSet::from_iter(used);
-    let its = directory.plugins.iter().filter(|(digest, _)| match scope {
+    let visible = directory.plugins.iter().filter(|(digest, _)| match scope {
         Scope::Cluster => true,
         Scope::Tenant(name) => used.contains(digest) || directory.owns(name, digest),
         Scope::Fsm(_) => used.contains(digest),
     });
-    let records = its.map(|(digest, plugin)| {
+    let records = visible.map(|(digest, plugin)| {
         let owners = directory.owners_of(digest);
         let owners = owners.filter(|owner| scope.tenant().is_none_or(|tenant| tenant == *owner));
         let record = PluginRecord {

@@ -107,9 +107,9 @@ impl Schedules {
         let Some(backups) = &directory.backups else {
             return status;
         };
-        let (its, now) = (&backups.schedule, self.cluster.time.seconds());
-        let mut schedule = BackupSchedule::new(&its.to, its.every_seconds, its.keep.get());
-        schedule.key_file.clone_from(&its.key_file);
+        let (stored, now) = (&backups.schedule, self.cluster.time.seconds());
+        let mut schedule = BackupSchedule::new(&stored.to, stored.every_seconds, stored.keep.get());
+        schedule.key_file.clone_from(&stored.key_file);
         if directory.uses(Feature::VerifiedBackups) {
             let Verification {
                 every_seconds,
@@ -146,10 +146,10 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
     let location = wanted.to.parse::<Location>();
     let location = location.map_err(|error| bad_request(format!("to: {error}")))?;
     if matches!(&location, Location::Folder(path) if path.is_relative()) {
-        let words = format!(
+        let message = format!(
             "{location} is a relative path: specify the absolute path of a directory on the nodes"
         );
-        return Err(bad_request(words));
+        return Err(bad_request(message));
     }
     // The error leaves the value out, since that may be the key itself.
     let key_file = wanted.key_file;
@@ -157,9 +157,9 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
         .as_ref()
         .is_some_and(|path| Path::new(path).is_relative())
     {
-        let words =
+        let message =
             "the key file has a relative path: specify the absolute path of a file on the nodes";
-        return Err(bad_request(words));
+        return Err(bad_request(message));
     }
     for (name, seconds) in [
         ("every", Some(wanted.every_seconds)),
@@ -167,10 +167,10 @@ fn validate_schedule(wanted: BackupSchedule) -> Result<directory::BackupSchedule
     ] {
         if let Some(seconds) = seconds.filter(|seconds| !(1..=MAX_EVERY_SECONDS).contains(seconds))
         {
-            let words = format!(
+            let message = format!(
                 "invalid interval `{name}` of {seconds} s: expected 1 to {MAX_EVERY_SECONDS}"
             );
-            return Err(bad_request(words));
+            return Err(bad_request(message));
         }
     }
     Ok(directory::BackupSchedule {

@@ -76,7 +76,7 @@ pub(super) async fn verify(
             runtime: &runtime,
             progress: &drop,
         };
-        let _gone = answer.send(verifier.verify(&id, None));
+        let _ignored = answer.send(verifier.verify(&id, None));
     });
     spawned.map_err(VerifyTaskError::Spawn)?;
     answered.await.map_err(|_| VerifyTaskError::Ended)

@@ -172,16 +172,16 @@ impl States {
         // The error makes the backup incomplete, so that it does not push out the one from which the fsm is being
         // restored.
         if self.router.awaits_restore(group, budget.deadline()).await {
-            let words = format!(
+            let message = format!(
                 "{fsm} waits for a restore to give it its state: repeat that, or remove the fsm"
             );
-            return Err(ApiError::new(Code::Conflict, words));
+            return Err(ApiError::new(Code::Conflict, message));
         }
         tokio::select! {
             taken = self.open_or_take((fsm, group), may_fetch, budget) => taken,
             file = self.lost_everywhere(group) => {
-                let words = format!("{file} is lost on every replica of {fsm}: see `coracle health`");
-                Err(ApiError::new(Code::Conflict, words))
+                let message = format!("{file} is lost on every replica of {fsm}: see `coracle health`");
+                Err(ApiError::new(Code::Conflict, message))
             }
         }
     }
@@ -272,8 +272,9 @@ impl States {
             .await
             .map_err(|there| {
                 let node = self.cluster.node;
-                let words = format!("no node gives the snapshot of {fsm}: {node}: {here}; {there}");
-                ApiError::new(Code::Unavailable, words)
+                let message =
+                    format!("no node gives the snapshot of {fsm}: {node}: {here}; {there}");
+                ApiError::new(Code::Unavailable, message)
             })
     }
 
@@ -483,7 +484,7 @@ impl States {
                     if let Some(file) = own.filter(|_| !sender.is_closed()) {
                         runtime.block_on(states.report_damage(group, file));
                     }
-                    let _gone =
+                    let _ignored =
                         sender.blocking_send(Kind::Failed.encode(error.to_string().as_bytes()));
                 }
             });

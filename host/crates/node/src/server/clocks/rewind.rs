@@ -169,12 +169,15 @@ impl TimeCorrector {
         write: bool,
         deadline: Instant,
     ) -> Round {
-        let (mut round, mut asked) = (Round::default(), JoinSet::new());
+        let (mut round, mut sent_at) = (Round::default(), JoinSet::new());
         let mut groups = groups.into_iter();
         loop {
-            for group in groups.by_ref().take(MAX_CONCURRENT_REQUESTS - asked.len()) {
+            for group in groups
+                .by_ref()
+                .take(MAX_CONCURRENT_REQUESTS - sent_at.len())
+            {
                 let this = Arc::clone(self);
-                asked.spawn(async move {
+                sent_at.spawn(async move {
                     let here = |request| this.rewind_here(request, deadline);
                     (
                         group,
@@ -185,7 +188,7 @@ impl TimeCorrector {
                     )
                 });
             }
-            match asked.join_next().await {
+            match sent_at.join_next().await {
                 None => return round,
                 Some(Ok((group, Ok(TimeIfAhead(time))))) => {
                     round.ahead.extend(time.map(|time| (group, time)));
@@ -282,11 +285,11 @@ impl TimeCorrector {
                 .map_or("the cluster directory", |entry| entry.0);
             format!("{name}: {failure}")
         });
-        let words = format!(
+        let message = format!(
             "the time may still be wrong in {} of the groups; fix these errors and repeat the command: {}",
             failed.len(),
             named.collect::<Vec<_>>().join("; ")
         );
-        Failure::not_applied(Code::Conflict, words).in_doubt()
+        Failure::not_applied(Code::Conflict, message).in_doubt()
     }
 }

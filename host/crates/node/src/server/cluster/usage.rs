@@ -109,7 +109,9 @@ impl Accounts {
 
 #[cfg(test)]
 mod tests {
-    use coracle_driver::directory::{Deed, DirectoryCommand as C, Quota, Quotas, Scope};
+    use coracle_driver::directory::{
+        AuditedOperation, DirectoryCommand as C, Quota, Quotas, Scope,
+    };
 
     use super::*;
 
@@ -126,7 +128,7 @@ mod tests {
     }
 
     fn begin_removal(tenant: &str) -> C {
-        let deed = Deed {
+        let deed = AuditedOperation {
             token: 7,
             principal: "admin".into(),
             from: "127.0.0.1:1".into(),

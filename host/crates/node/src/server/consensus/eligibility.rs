@@ -10,6 +10,9 @@ use tracing::{info, warn};
 
 use crate::server::consensus::Inbox;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::consensus::fitness";
+
 #[derive(Debug)]
 pub(crate) struct LeaderEligibility {
     inbox: Inbox,
@@ -36,11 +39,11 @@ impl LeaderEligibility {
             if on != reasons.contains_key(&why) {
                 match &detail {
                     Some(detail) => warn!(
-                        reason,
+                        target: LOG_TARGET, reason,
                         "this node is giving up leadership of its groups: {detail}"
                     ),
                     None => info!(
-                        reason,
+                        target: LOG_TARGET, reason,
                         "a condition that prevented this node from leading has cleared"
                     ),
                 }
@@ -82,8 +85,8 @@ impl LeaderEligibility {
     /// Returns the active reasons, for `status`.
     pub(crate) fn reasons(&self) -> Vec<UnfitReason> {
         let reasons = self.reasons.borrow();
-        let told = |(why, detail): (&Unfit, &String)| UnfitReason::new(why.name(), detail);
-        reasons.iter().map(told).collect()
+        let to_reason = |(why, detail): (&Unfit, &String)| UnfitReason::new(why.name(), detail);
+        reasons.iter().map(to_reason).collect()
     }
 
     /// Returns a failing `/readyz` check for each active reason.

@@ -205,7 +205,7 @@ impl Feeds {
                     reading.until
                 }
                 Err(FeedError::Asleep) if Instant::now() < deadline => {
-                    let _gone = self.fsms.send(group, Task::Wake);
+                    let _ignored = self.fsms.send(group, Task::Wake);
                     deadline
                 }
                 Err(FeedError::Behind(_) | FeedError::NoMethods) if !is_current => {

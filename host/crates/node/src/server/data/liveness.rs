@@ -52,11 +52,11 @@ impl LivenessProbes {
         let now = Instant::now();
         let silent_since = self.probe_if_due(status.group, now);
         if let Some(behind) = self.cluster.lag.lags(status, now) {
-            let words = format!(
+            let message = format!(
                 "the replica on {} cannot serve requests: {behind}",
                 self.cluster.node
             );
-            return Err(Failure::not_applied(Code::Unavailable, words));
+            return Err(Failure::not_applied(Code::Unavailable, message));
         }
         match silent_since.is_none_or(|since| now - since < LEADER_SILENCE_TIMEOUT) {
             true => Ok(()),

@@ -95,8 +95,8 @@ impl Methods {
     fn listed_plugin(&self, group: GroupId) -> Option<Digest> {
         let directory = self.cluster.directory();
         let (_, fsm) = directory.fsm_of(group)?;
-        let stays = fsm.planned.is_none_or(|planned| planned == fsm.plugin);
-        (stays && self.replicas.keeps_up(GroupId::SYSTEM)).then_some(fsm.plugin)
+        let is_unchanged = fsm.planned.is_none_or(|planned| planned == fsm.plugin);
+        (is_unchanged && self.replicas.keeps_up(GroupId::SYSTEM)).then_some(fsm.plugin)
     }
 
     fn cached_schema(&self, group: GroupId, plugin: Digest) -> Option<Arc<Schema>> {

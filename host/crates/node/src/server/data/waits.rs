@@ -149,7 +149,7 @@ impl Waits {
                 (_, Ok(_)) => {}
                 (_, Err(failure)) => {
                     for sender in std::mem::take(&mut waiters.senders).into_values() {
-                        let _gone = sender.send(Err(failure.clone()));
+                        let _ignored = sender.send(Err(failure.clone()));
                     }
                     by_group.remove(&group);
                     return;
@@ -224,7 +224,7 @@ impl Waiters {
     /// Wakes the waiters that are due, and returns the next wakeup time.
     fn wake_due(&mut self, now: coracle_proto::Instant) -> Option<coracle_proto::Instant> {
         for id in self.room.poll(now) {
-            let _gone = self.senders.remove(&id).map(|sender| sender.send(Ok(())));
+            let _ignored = self.senders.remove(&id).map(|sender| sender.send(Ok(())));
         }
         self.room.deadline()
     }

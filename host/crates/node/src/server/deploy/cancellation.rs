@@ -196,6 +196,6 @@ impl Cancellations {
 }
 
 fn refusal(reason: &str) -> Failure {
-    let words = format!("the fsm was not removed, because {reason}: see `coracle fsm remove`");
-    Failure::not_applied(Code::Conflict, words)
+    let message = format!("the fsm was not removed, because {reason}: see `coracle fsm remove`");
+    Failure::not_applied(Code::Conflict, message)
 }

@@ -254,7 +254,7 @@ impl Catalog {
             });
         }
         let mut nodes: Vec<_> = asked.join_all().await;
-        nodes.sort_by_key(|its| its.node);
+        nodes.sort_by_key(|entry| entry.node);
         Staging { nodes }
     }
 

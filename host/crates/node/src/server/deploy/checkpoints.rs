@@ -128,11 +128,12 @@ impl Checkpoints {
         tokio::select! {
             taken = self.replicas.host_entry(group, entry, deadline) => taken,
             () = lacks_room => {
-                let words = format!(
-                    "the disk of {} has no room for the snapshot, which is taken once it has: free some space there, or remove an fsm",
+                let message = format!(
+                    "the disk of {} has no room for the snapshot, which is taken once it has: free some space \
+                     there, or remove an fsm",
                     self.cluster.node
                 );
-                Err(Failure::not_applied(Code::DiskFull, words).in_doubt())
+                Err(Failure::not_applied(Code::DiskFull, message).in_doubt())
             }
         }
     }

@@ -130,8 +130,8 @@ impl Creator {
             self.cluster.directory(),
         );
         if directory.fsm(name).is_some() {
-            let words = format!("fsm {name} exists already: see `coracle fsm show {name}`");
-            return Err(Failure::not_applied(Code::Conflict, words));
+            let message = format!("fsm {name} exists already: see `coracle fsm show {name}`");
+            return Err(Failure::not_applied(Code::Conflict, message));
         }
         directory
             .check_signed(name, plugin)
@@ -191,11 +191,11 @@ impl Creator {
         if request.more.len() >= MAX_CREATED_FSMS
             || request.names().any(|name| tenant_of(name) != tenant)
         {
-            let words = format!(
+            let message = format!(
                 "a batch may contain at most {MAX_CREATED_FSMS} fsms, which must belong to the \
                  same tenant"
             );
-            return Err(Failure::not_applied(Code::BadRequest, words));
+            return Err(Failure::not_applied(Code::BadRequest, message));
         }
         let allowed = self.settings.file.check_limits(&fsm.limits, None);
         allowed
@@ -282,12 +282,12 @@ impl Creator {
             zones.are_spanned(&Configuration::initial(nodes.iter().copied()), |_| true)
         };
         if zones.are_awaited() && !chosen.iter().all(spans) {
-            let words = format!(
+            let message = format!(
                 "commits wait for {} zones, but {count} replicas on the ready nodes would span fewer zones: \
                  request more replicas, or restart the nodes of an unavailable zone",
                 zones.needed()
             );
-            return Err(Failure::not_applied(Code::Conflict, words));
+            return Err(Failure::not_applied(Code::Conflict, message));
         }
         Ok(chosen)
     }

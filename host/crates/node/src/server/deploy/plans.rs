@@ -381,7 +381,9 @@ impl Plans {
             .iter()
             .map(|(method, count)| format!("`{}` ({count})", differences::preview(method)));
         let all = Vec::from_iter(each).join(", ");
-        Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are taken. If `coracle fsm links` shows dormant answers that hold them up, raise `--queue-bytes`")))
+        Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are \
+                                              taken. If `coracle fsm links` shows dormant answers that hold them \
+                                              up, raise `--queue-bytes`")))
     }
 
     /// Whether [`stranded_answers`](Self::stranded_answers) may find anything. This takes no snapshot.

@@ -154,13 +154,13 @@ impl Restores {
         request::RestoreBy(restore, by): request::RestoreBy,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
-        let (group, brought, fresh) = (restore.group, restore.image, restore.fresh);
+        let (group, uploaded, fresh) = (restore.group, restore.image, restore.fresh);
         self.replicas.check_leads(group)?;
         let point = self
             .replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
-        let upload = self.distribute(group, brought, point, deadline).await?;
+        let upload = self.distribute(group, uploaded, point, deadline).await?;
         let (image, fills_indexes) = (upload.image, upload.fills_indexes);
         let (revisions, replicas) = (Arc::clone(&self.revisions), Arc::clone(&self.replicas));
         let enter = move |runs: MachineSpec, seen, deadline| async move {
@@ -197,7 +197,7 @@ impl Restores {
         &self,
         id: OperationId,
         group: GroupId,
-        (brought, fresh): (Digest, bool),
+        (uploaded, fresh): (Digest, bool),
         routes: BTreeMap<String, Route>,
         deadline: Instant,
     ) -> Result<(), Failure> {
@@ -211,7 +211,7 @@ impl Restores {
         if status.operation.as_ref().is_some_and(|mark| mark.id >= id) {
             return Ok(());
         }
-        let upload = self.distribute(group, brought, point, deadline).await?;
+        let upload = self.distribute(group, uploaded, point, deadline).await?;
         let spec = self
             .revisions
             .spec_of(group)
@@ -248,19 +248,19 @@ impl Restores {
     async fn distribute(
         &self,
         group: GroupId,
-        brought: Digest,
+        uploaded: Digest,
         point: Index,
         deadline: Instant,
     ) -> Result<DistributedUpload, Failure> {
         let artifacts = &self.artifacts;
-        let _brought = artifacts.uses.hold(Attachment::Image(brought)).await;
+        let _upload_guard = artifacts.uses.hold(Attachment::Image(uploaded)).await;
         // A client uploads to whichever node it has reached, which may be a witness.
         let sources = self.cluster.nodes.serving();
-        let file = artifacts.image_here(brought, &sources).await?;
+        let file = artifacts.image_here(uploaded, &sources).await?;
         // A peer that has forwarded the request does not say how long its client waits.
         let deadline = deadline + time_for_bytes(file.bytes);
         // A replica of an earlier release would refuse the file, while the others take it.
-        if artifacts.needs_store(brought).await? {
+        if artifacts.needs_store(uploaded).await? {
             self.features
                 .use_feature_soon(Feature::Store, deadline)
                 .await?;
@@ -269,13 +269,13 @@ impl Restores {
             Ok(header) if !header.has_state() => {
                 self.replicas.wait_as_leader(group, point, deadline).await?;
                 let (image, turn) = self
-                    .ensure_loadable(group, brought, header, deadline)
+                    .ensure_loadable(group, uploaded, header, deadline)
                     .await?;
                 (image, Some(turn))
             }
-            Ok(_) => (brought, None),
+            Ok(_) => (uploaded, None),
             // Convert a file from an earlier release. For any other bad header, the worker reports the error.
-            Err(_) => (artifacts.present_image(brought).await?, None),
+            Err(_) => (artifacts.present_image(uploaded).await?, None),
         };
         let held = artifacts.uses.hold(Attachment::Image(image)).await;
         let links = artifacts.links_in(image).await;
@@ -299,7 +299,10 @@ impl Restores {
             && self.can_fill_indexes(group, deadline).await?;
         if point < file.last.index {
             let saved_at = file.last.index;
-            warn!(%group, saved_at, "the fsm's index is below that of the restored state, so fencing tokens may repeat");
+            warn!(
+                %group, saved_at,
+                "the fsm's index is below that of the restored state, so fencing tokens may repeat"
+            );
         }
         Ok(DistributedUpload {
             image,
@@ -402,11 +405,11 @@ impl Restores {
 /// Refuses a plugin to which the fsm could not be upgraded. Another tenant's plugin is reported as unknown.
 fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Result<(), Failure> {
     if !directory.may_use(tenant_of(fsm), &plugin) {
-        let words = format!(
-            "the file has only an image of plugin {plugin}, which is needed to read it and is not known here: upload it with \
-             `coracle plugin add FILE` and try again"
+        let message = format!(
+            "the file has only an image of plugin {plugin}, which is needed to read it and is not known here: \
+             upload it with `coracle plugin add FILE` and try again"
         );
-        return Err(Failure::not_applied(Code::RestoreFailed, words));
+        return Err(Failure::not_applied(Code::RestoreFailed, message));
     }
     Ok(directory
         .check_signed(fsm, plugin)
@@ -425,10 +428,10 @@ fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> R
         .sum();
     let needed = bytes.div_ceil(QUEUE_OVERSHOOT);
     if kept > MAX_KEPT_BYTES || needed > MAX_OUTGOING_LINKS as u64 * MAX_QUEUE_BYTES {
-        let words = format!(
+        let message = format!(
             "the file has {bytes} bytes of messages and {kept} of outcomes, more than a node writes: use another"
         );
-        return Err(Failure::not_applied(Code::RestoreFailed, words));
+        return Err(Failure::not_applied(Code::RestoreFailed, message));
     }
     let (tenant, quota) = (
         tenant_of(directory.fsm_of(group).ok_or(FailureKind::NotHosted)?.0),

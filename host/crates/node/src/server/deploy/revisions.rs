@@ -296,9 +296,9 @@ impl Revisions {
         let assumed = own().find(|epoch| Gate::Images.is_open_in(*epoch));
         let mut others = self.cluster.nodes.fsm_hosts();
         others.retain(|node| *node != self.cluster.node);
-        let said = Vec::from_iter(others.into_iter().map(|node| self.peers.epochs_of(node)));
+        let peer_epochs = Vec::from_iter(others.into_iter().map(|node| self.peers.epochs_of(node)));
         own().rfind(|epoch| {
-            Some(*epoch) == assumed || said.iter().all(|epochs| epochs.contains(epoch))
+            Some(*epoch) == assumed || peer_epochs.iter().all(|epochs| epochs.contains(epoch))
         })
     }
 

@@ -415,12 +415,12 @@ impl Rollbacks {
         if nodes.is_empty() {
             return RollbackUnavailable::Nowhere.into();
         }
-        let words = format!(
+        let message = format!(
             "{} lacks the state from before the upgrade: send the request to {}",
             self.cluster.node,
             nodes.join(" or ")
         );
-        Failure::not_applied(Code::Unavailable, words)
+        Failure::not_applied(Code::Unavailable, message)
     }
 
     pub(crate) async fn roll_back_here(
@@ -550,10 +550,10 @@ impl Rollbacks {
 }
 
 fn replay_outdated_error(after: Index) -> Failure {
-    let words = format!(
+    let message = format!(
         "commands or timers came after index {after}, where the replay ends; everything is as before"
     );
-    Failure::not_applied(Code::Conflict, words)
+    Failure::not_applied(Code::Conflict, message)
 }
 
 /// Adds the hint for an outdated replay. The hint depends on the order, which the leader does not see.

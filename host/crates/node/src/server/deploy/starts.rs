@@ -139,11 +139,11 @@ impl StartMonitor {
         for &group in groups {
             if self.router.awaits_restore(group, deadline).await {
                 let name = self.cluster.events.fsm_name(group).unwrap_or_default();
-                let words = format!(
+                let message = format!(
                     "there is an fsm {name} that is waiting for a restore: repeat the restore, or remove the fsm \
                      first"
                 );
-                each.push(Err(Failure::not_applied(Code::Conflict, words)));
+                each.push(Err(Failure::not_applied(Code::Conflict, message)));
                 continue;
             }
             let started = || match self.cluster.workers.get(group)?.state.clone() {

@@ -148,19 +148,19 @@ impl Upgrades {
         let (percent, duration_ms) = (terms.percent, terms.duration_ms);
         let most = self.settings.file.snapshot.rollback_ms;
         if percent >= 100 || !(1..=most).contains(&duration_ms) {
-            let words = format!(
+            let message = format!(
                 "invalid probation of {percent}% for {duration_ms} ms: expected 0 to 99%, and 1 to {most} ms \
                  (`snapshot.rollback_ms`)"
             );
-            return Err(Failure::not_applied(Code::BadRequest, words));
+            return Err(Failure::not_applied(Code::BadRequest, message));
         }
         let tried = self.plans.dry_run(&upgrade.name, upgrade.plugin, deadline);
         if let Some(why) = tried.await?.rollback_error {
-            let words = format!(
+            let message = format!(
                 "cannot upgrade with a probation, because the rollback fails its dry run: {why}; nothing was \
                  changed"
             );
-            return Err(Failure::not_applied(Code::Conflict, words));
+            return Err(Failure::not_applied(Code::Conflict, message));
         }
         self.features
             .use_feature(Feature::History, deadline)

@@ -23,12 +23,13 @@ use crate::server::router::Router;
 use crate::server::rpc::hints::near;
 use crate::server::rpc::{Failure, FailureKind, Hints};
 
-const FORCE_SAVE: &str = "`coracle snapshot save --force` saves the state anyway, for use with a plugin build that can read it";
+const FORCE_SAVE: &str = "`coracle snapshot save --force` saves the state anyway, for use with a plugin build \
+                          that can read it";
 const FORCE_UPGRADE: &str =
     "`coracle upgrade --force` upgrades anyway, and keeps the state as the new plugin restores it";
 
-const REHEARSE_ELSEWHERE: &str = "send the request to the fsm's leader or another node that runs the fsm; `coracle upgrade --force` skips the \
-     dry run";
+const REHEARSE_ELSEWHERE: &str = "send the request to the fsm's leader or another node that runs the fsm; \
+                                  `coracle upgrade --force` skips the dry run";
 
 /// The result of the check before an export.
 #[derive(Debug)]

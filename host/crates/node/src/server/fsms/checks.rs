@@ -211,7 +211,7 @@ impl Checks {
             let took = (processor_time() + time_beside()).as_nanos();
             let (cluster, fuel) = (&checks.cluster, u64::try_from(took).unwrap_or(u64::MAX));
             cluster.usage.charge(group, (0, fuel));
-            let _gone = answer.send(done);
+            let _ignored = answer.send(done);
         });
         spawned.map_err(|error| Unverified::Host(format!("cannot start a thread: {error}")))?;
         let ended = |_| Unverified::Host("the thread of the check has ended".into());

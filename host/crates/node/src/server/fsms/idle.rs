@@ -82,7 +82,7 @@ impl Fsms {
     pub(in crate::server) fn reclaim(&self) -> Vec<(GroupId, Index)> {
         let awake = self.awake.borrow().clone();
         let ended = awake.into_iter().filter_map(|(group, _)| {
-            let _gone = self.send(group, Task::Reclaim);
+            let _ignored = self.send(group, Task::Reclaim);
             Some((
                 group,
                 self.hosted().get(&group)?.published.take_compaction()?,
@@ -124,7 +124,7 @@ impl Fsms {
                 && let Some(task) = idle.task(sleep_after, status.memory_bytes)
             {
                 sweep.sleepers += usize::from(task == Task::Sleep);
-                let _gone = self.send(*group, task);
+                let _ignored = self.send(*group, task);
             }
         }
         sweep

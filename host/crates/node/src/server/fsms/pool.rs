@@ -440,7 +440,7 @@ mod tests {
                 .send(("handles", messages.drain(..).collect()))
                 .unwrap();
             // The test may have ended.
-            let _gone = self.go.recv();
+            let _ignored = self.go.recv();
             false
         }
 

@@ -207,10 +207,10 @@ mod tests {
         );
         assert!(record.is_due(state_version(2, 3), HOUR, HOUR, then + HOUR));
 
-        let mended = Some(Newer::FsmExportable { index: 8 });
+        let fixed = Some(Newer::FsmExportable { index: 8 });
         assert_eq!(
             record.record_result(Some(state_version(2, 3)), 8, &Ok(())),
-            mended
+            fixed
         );
     }
 

@@ -20,7 +20,7 @@ impl Savers {
     /// Notifies a group's saver that an image is ready to be written.
     pub(super) fn notify_image_ready(&self, group: GroupId) {
         // Errors are harmless: one queued message covers all images, and a removed group has none.
-        let _needless = self.send(group, (), 1);
+        let _already_queued = self.send(group, (), 1);
     }
 }
 
@@ -55,7 +55,7 @@ impl Actor for SaverActor {
         #[cfg(feature = "failpoints")]
         crate::server::failpoints::pass(crate::server::failpoints::Place::AfterCheckpoint);
         if let Some(fsms) = self.fsms.upgrade() {
-            let _gone = fsms.send(self.group, Task::Saved);
+            let _ignored = fsms.send(self.group, Task::Saved);
         }
         self.saver.is_due()
     }

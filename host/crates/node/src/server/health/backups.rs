@@ -71,7 +71,7 @@ fn verification_findings(
              verify` on another host",
         )
     });
-    let hurt = (found.hurt > 0).then(|| {
+    let damaged = (found.hurt > 0).then(|| {
         let problem = match found.hurt {
             1 => "a backup is damaged and cannot be fully restored".to_owned(),
             count => format!("{count} backups are damaged and cannot be fully restored"),
@@ -91,7 +91,7 @@ fn verification_findings(
              would be removed",
         )
     });
-    [overdue, hurt, unpruned]
+    [overdue, damaged, unpruned]
         .into_iter()
         .flatten()
         .map(|finding| finding.with_lasting(true))

@@ -132,15 +132,17 @@ impl Situation {
                 Condition::Unavailable,
                 format!("{NO_MAJORITY}; a replica survives on {}", node_list(nodes)),
                 format!(
-                    "see what may be lost with `coracle fsm recover {name}`, and keep the rest with `coracle fsm recover {name} --yes`"
+                    "see what may be lost with `coracle fsm recover {name}`, and keep the rest with `coracle fsm \
+                     recover {name} --yes`"
                 ),
             ),
             RecoveryState::Lost(Some(backup)) => (
                 Condition::Unavailable,
                 format!("{NO_MAJORITY}, and no usable replica is reachable"),
                 format!(
-                    "check its newest scheduled backup with `coracle backup verify LOCATION --id {backup} --fsm {name}`. \
-                     If that succeeds, run `coracle fsm remove {name}` and `coracle restore LOCATION --id {backup} --fsm {name}`"
+                    "check its newest scheduled backup with `coracle backup verify LOCATION --id {backup} --fsm \
+                     {name}`. If that succeeds, run `coracle fsm remove {name}` and `coracle restore LOCATION --id \
+                     {backup} --fsm {name}`"
                 ),
             ),
             RecoveryState::Lost(None) => (

@@ -114,12 +114,15 @@ impl Watcher {
         followed.retain(|group| !self.cluster.leaders.is_local(*group));
         followed.truncate(MAX_QUIESCENCE_CHECKS);
         let found = self.inbox.inspect(move |node| {
-            let said = |group: GroupId| -> Option<(GroupId, PolledPosition)> {
+            let announced = |group: GroupId| -> Option<(GroupId, PolledPosition)> {
                 let raft = node.status(group)?.raft;
                 let seen = (raft.commit, raft.leader?.node, Some(raft.hard_state.term));
                 raft.quiet.then_some((group, seen))
             };
-            followed.into_iter().filter_map(said).collect::<Vec<_>>()
+            followed
+                .into_iter()
+                .filter_map(announced)
+                .collect::<Vec<_>>()
         });
         found.await.unwrap_or_default()
     }

@@ -45,7 +45,8 @@ pub(super) enum DeliveryError {
     #[error("the server needs TLS 1.2 or 1.3 and a certificate that the node trusts: {0}")]
     Tls(io::Error),
     #[error(
-        "the server's certificate is unfit, even if trusted: it must be of version 3, with a subjectAltName and basicConstraints=CA:FALSE: {0}"
+        "the server's certificate is unfit, even if trusted: it must be of version 3, with a subjectAltName and \
+         basicConstraints=CA:FALSE: {0}"
     )]
     UnfitCertificate(io::Error),
     #[error("the URL makes no valid request: link the hook with another")]

@@ -276,11 +276,11 @@ impl LeaderBalancer {
         let elsewhere = self.leaderships.led_elsewhere(deadline).await;
         let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
         let led = fsms.filter_map(|(name, fsm)| {
-            let told = elsewhere.get(&fsm.group).map(|(_, leader)| *leader);
+            let reported = elsewhere.get(&fsm.group).map(|(_, leader)| *leader);
             Some(LedGroup {
                 fsm: name.clone(),
                 group: fsm.group,
-                leader: told.or_else(|| self.cluster.leaders.get(fsm.group))?,
+                leader: reported.or_else(|| self.cluster.leaders.get(fsm.group))?,
                 configuration: self.staying_voters(directory, fsm),
             })
         });

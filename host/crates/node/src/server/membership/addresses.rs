@@ -57,17 +57,17 @@ pub(super) async fn check_family(state: &DirectoryState, new: &Address) -> Resul
     for (id, node) in state.members.nodes.iter().filter(|(_, node)| !node.leaving) {
         members.extend(address(&node.quic).ok().map(|at| (*id, at)));
     }
-    let theirs: Vec<_> = members.iter().map(|(_, at)| families(at)).collect();
-    let (own, theirs) = join(families(new), join_all(theirs)).await;
-    for ((id, at), theirs) in members.iter().zip(theirs) {
-        if let Some((its, other)) = own.first().zip(theirs.first())
-            && own.is_disjoint(&theirs)
+    let member_families: Vec<_> = members.iter().map(|(_, at)| families(at)).collect();
+    let (own, member_families) = join(families(new), join_all(member_families)).await;
+    for ((id, at), member_families) in members.iter().zip(member_families) {
+        if let Some((new_family, other)) = own.first().zip(member_families.first())
+            && own.is_disjoint(&member_families)
         {
-            let words = format!(
-                "{id} at {at} cannot reach the new node at {new}, which uses another address family ({its}): give \
-                 the new node an {other} address with --quic or --announce"
+            let message = format!(
+                "{id} at {at} cannot reach the new node at {new}, which uses another address family \
+                 ({new_family}): give the new node an {other} address with --quic or --announce"
             );
-            return Err(Failure::not_applied(Code::Conflict, words));
+            return Err(Failure::not_applied(Code::Conflict, message));
         }
     }
     Ok(())

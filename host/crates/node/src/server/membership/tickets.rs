@@ -66,9 +66,9 @@ impl Tickets {
         let expires = Duration::from_nanos(self.cluster.time.now()) + ttl;
         let directory = self.cluster.workers.get(GroupId::SYSTEM);
         if directory.is_some_and(|status| Duration::from_nanos(status.totals.time) >= expires) {
-            let words = "the ticket would already be expired, because the cluster directory's time is ahead of \
+            let message = "the ticket would already be expired, because the cluster directory's time is ahead of \
                  the system clocks: see `coracle time rewind`";
-            return Err(Failure::not_applied(Code::Conflict, words));
+            return Err(Failure::not_applied(Code::Conflict, message));
         }
         let command = DirectoryCommand::CreateToken {
             id,

@@ -60,12 +60,12 @@ pub(super) async fn check_zones(
     if zones.are_spanned(&Configuration::initial(voters), |_| true) {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "the voters would span fewer than {} zones, which commits require: keep or add a voter in another zone, \
          or first run `coracle config set raft.commit_zones 0 --all-nodes`",
         zones.needed()
     );
-    Err(Failure::not_applied(Code::Conflict, words))
+    Err(Failure::not_applied(Code::Conflict, message))
 }
 
 async fn zones(inbox: &Inbox) -> Result<Zones, Failure> {

@@ -111,17 +111,17 @@ impl SlowLog {
     /// Records slow commands until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut incoming = self.incoming.lock().await;
-        let (mut periods, mut lately) = (interval(LOG_PERIOD), 0);
+        let (mut periods, mut in_period) = (interval(LOG_PERIOD), 0);
         loop {
             let mut round = Vec::new();
             tokio::select! {
                 1.. = incoming.recv_many(&mut round, MAX_UNRECORDED) => {}
                 _ = periods.tick() => {
-                    if lately > MAX_LOGGED {
-                        warn!(count = lately - MAX_LOGGED, "further slow commands were not logged: see `coracle \
+                    if in_period > MAX_LOGGED {
+                        warn!(count = in_period - MAX_LOGGED, "further slow commands were not logged: see `coracle \
                              slow`");
                     }
-                    lately = 0;
+                    in_period = 0;
                     self.forget_removed();
                     continue;
                 }
@@ -132,8 +132,8 @@ impl SlowLog {
                 let Some(record) = self.record(slow, entry) else {
                     continue;
                 };
-                lately += 1;
-                if lately <= MAX_LOGGED {
+                in_period += 1;
+                if in_period <= MAX_LOGGED {
                     log(&record);
                 }
                 self.records().push(group, record, 1);

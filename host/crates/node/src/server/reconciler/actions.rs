@@ -35,6 +35,9 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, request};
 use crate::server::security::certificates::Certificates;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward::wishes";
+
 /// The timeout for a step that requires consensus.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -93,7 +96,7 @@ impl Executor {
 
     /// Runs one task to completion.
     pub(crate) async fn execute(self: Arc<Self>, errand: ReconcileTask) -> Result<(), Failure> {
-        debug!(?errand, "starting a reconciler task");
+        debug!(target: LOG_TARGET, ?errand, "starting a reconciler task");
         let deadline = Instant::now() + STEP_TIMEOUT;
         match errand {
             ReconcileTask::ChangeMembers { group, change } => {
@@ -111,13 +114,16 @@ impl Executor {
                     // Verification can be slow, so let the reconciler check that the change is still needed.
                     return Ok(());
                 }
-                info!(%group, %change, "changing the group's members");
+                info!(target: LOG_TARGET, %group, %change, "changing the group's members");
                 self.change_members(group, change, deadline).await
             }
             ReconcileTask::HandOver { group, to } => {
                 let to = self.successor(group, to).await?;
                 self.successor_guard.check(group, to).await?;
-                info!(%group, %to, "transferring leadership: this node is about to stop being a voter");
+                info!(
+                    target: LOG_TARGET, %group, %to,
+                    "transferring leadership: this node is about to stop being a voter"
+                );
                 let _guard = self.relays.drain(group, Instant::now() + FULL_DRAIN).await;
                 let (to, deadline) = (Some(to), Instant::now() + STEP_TIMEOUT);
                 let handed =
@@ -130,7 +136,7 @@ impl Executor {
                 retired.await.map(drop)
             }
             ReconcileTask::Epoch { group, epoch } => {
-                info!(%group, epoch, "moving an fsm to a newer engine epoch");
+                info!(target: LOG_TARGET, %group, epoch, "moving an fsm to a newer engine epoch");
                 // Compile first: the fsm keeps serving now, but would stall if the entry had to wait for the compiler.
                 if let Some(spec) = self
                     .cluster
@@ -160,8 +166,8 @@ impl Executor {
             ReconcileTask::Fetch { what, from } => self.fetch(what, &from).await,
             ReconcileTask::TellAddress { to, quic } => {
                 let (moved, deadline) = (request::Moved { quic }, Instant::now() + MOVED_TIMEOUT);
-                let told = self.peers.broadcast(&to, moved, deadline, |_| false);
-                told.await.map(drop).map_err(|(_, failure)| failure)
+                let broadcast = self.peers.broadcast(&to, moved, deadline, |_| false);
+                broadcast.await.map(drop).map_err(|(_, failure)| failure)
             }
         }
     }
@@ -182,11 +188,11 @@ impl Executor {
                 return Ok(node);
             }
         }
-        let words = format!(
+        let message = format!(
             "{name} is stuck on {chosen}, its intended leader: see `coracle health`, or place the fsm on other \
              nodes"
         );
-        Err(Failure::not_applied(Code::Conflict, words))
+        Err(Failure::not_applied(Code::Conflict, message))
     }
 
     /// Returns whether a peer's replica is stalled, or `None` if that is unknown.
@@ -274,7 +280,10 @@ impl Executor {
         for peer in from {
             match self.transfers.fetch(*peer, group, at_least).await {
                 Ok(snapshot) => {
-                    info!(%group, from = %peer, last = %snapshot.last, "a lost snapshot was fetched");
+                    info!(
+                        target: LOG_TARGET, %group, from = %peer, last = %snapshot.last,
+                        "a lost snapshot was fetched"
+                    );
                     self.inbox.push(Event::SnapshotFetched { group, snapshot });
                     return Ok(());
                 }

@@ -14,6 +14,9 @@ use crate::config::{Config, Peer};
 use crate::server::peers::Peers;
 use crate::server::state_file::{self, StateFileError};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward::address_book";
+
 /// The address book's file name in the data directory.
 const FILE: &str = "members.json";
 
@@ -52,7 +55,7 @@ impl AddressBookUpdater {
         for (node, address) in peers.take_announced_addresses() {
             let address = address.to_string();
             if !self.book.addresses(node).contains(&address.as_str()) {
-                info!(peer = %node, address, "a peer's address has changed");
+                info!(target: LOG_TARGET, peer = %node, address, "a peer's address has changed");
             }
             self.book.told(node, address);
         }
@@ -82,7 +85,7 @@ impl AddressBookUpdater {
         }
         match write(&*self.disk, kept) {
             Ok(()) => self.written = kept.clone(),
-            Err(error) => warn!(%error, "cannot save the peer addresses"),
+            Err(error) => warn!(target: LOG_TARGET, %error, "cannot save the peer addresses"),
         }
     }
 }

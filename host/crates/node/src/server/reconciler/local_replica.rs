@@ -266,9 +266,9 @@ async fn with_timeout<T: Send + 'static>(
 }
 
 fn unverified(reason: &str) -> Failure {
-    let words =
+    let message =
         format!("the other replicas are kept until the leader's replica is verified: {reason}");
-    Failure::not_applied(Code::Unavailable, words)
+    Failure::not_applied(Code::Unavailable, message)
 }
 
 #[cfg(test)]

@@ -20,6 +20,9 @@ use crate::server::components::Components;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::fsms::Fsms;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward::reclaimer";
+
 const INTERVAL: Duration = Duration::from_secs(5);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_CONCURRENT_CHECKPOINTS: usize = 4;
@@ -97,7 +100,7 @@ impl Reclaimer {
                 .take(name, TakeSnapshot::default(), false, deadline)
                 .await
             {
-                debug!(%group, ?error, "the checkpoint that frees deleted rows has failed");
+                debug!(target: LOG_TARGET, %group, ?error, "the checkpoint that frees deleted rows has failed");
             }
         }
         Some((group, compaction))

@@ -19,6 +19,9 @@ use crate::server::placement::report::need_of;
 use crate::server::placement::rollback_data::{has_rollback_data, movable_upgrade};
 use crate::server::rpc::Failure;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward::rollback_guard";
+
 /// How long a removal waits for a copy that receives nothing, besides the time to verify the state.
 const COPY_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -78,13 +81,14 @@ impl RollbackGuard {
         }
         if self.has_timed_out(group) {
             warn!(
-                fsm = name,
+                target: LOG_TARGET, fsm = name,
                 "the rollback data could not be copied, and is deleted with the old replica"
             );
             return Ok(());
         }
-        let words = format!("the old replica of {name} is kept until its rollback data is copied");
-        Err(Failure::not_applied(Code::Unavailable, words))
+        let message =
+            format!("the old replica of {name} is kept until its rollback data is copied");
+        Err(Failure::not_applied(Code::Unavailable, message))
     }
 
     async fn deletes_last_copy(

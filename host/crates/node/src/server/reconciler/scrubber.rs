@@ -18,6 +18,9 @@ use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::deploy::checkpoints::Checkpoints;
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward::scrubber";
+
 /// The maximum delay before the first pass, so that a node that restarts often is still scrubbed.
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(3600);
 
@@ -79,7 +82,7 @@ impl Scrubber {
         {
             return;
         }
-        warn!(%group, %error, "a background integrity check found a damaged snapshot");
+        warn!(target: LOG_TARGET, %group, %error, "a background integrity check found a damaged snapshot");
         self.inbox.push(Event::SnapshotDamaged {
             group,
             last: newest.last,
@@ -103,7 +106,7 @@ impl Scrubber {
             .take(name, TakeSnapshot::default(), false, deadline)
             .await
         {
-            warn!(%group, %error, "no checkpoint has replaced the damaged snapshot yet");
+            warn!(target: LOG_TARGET, %group, %error, "no checkpoint has replaced the damaged snapshot yet");
         }
     }
 

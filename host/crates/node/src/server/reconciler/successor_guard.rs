@@ -24,6 +24,9 @@ use crate::server::peers::Peers;
 use crate::server::placement::mover::ask_for_report;
 use crate::server::rpc::{Failure, request};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::steward::successor_guard";
+
 /// A successor has caught up if it reaches the leader's applied index within this time.
 const MAX_LAG: Duration = Duration::from_millis(250);
 
@@ -99,8 +102,8 @@ impl SuccessorGuard {
         if let Some((&index, _)) = last
             && self.poll_applied(group, node, index).await < index
         {
-            let words = format!("{node} can vote once it has applied entry {index}");
-            return Err(Failure::not_applied(Code::Unavailable, words));
+            let message = format!("{node} can vote once it has applied entry {index}");
+            return Err(Failure::not_applied(Code::Unavailable, message));
         }
         Ok(())
     }
@@ -130,10 +133,10 @@ impl SuccessorGuard {
                 .await
                 .is_some_and(|report| report.stuck.contains(&group));
             if !self.has_timed_out((group, node), applied, is_stuck) {
-                let words = format!("the move of {name} waits until {node} has applied the log");
-                return Err(Failure::not_applied(Code::Unavailable, words));
+                let message = format!("the move of {name} waits until {node} has applied the log");
+                return Err(Failure::not_applied(Code::Unavailable, message));
             }
-            warn!(%group, %node, "the move continues although the new replica has not caught up");
+            warn!(target: LOG_TARGET, %group, %node, "the move continues although the new replica has not caught up");
         }
         // The move may have been cancelled while the other nodes were asked.
         let latest = self.cluster.directory();

@@ -28,6 +28,9 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::{AppliedEntry, from_answer};
 use crate::server::rpc::{Failure, FailureKind, request};
 
+/// The released name of this module in the log. Operators' filters depend on it.
+const LOG_TARGET: &str = "coracle_node::server::couriers::carrier";
+
 /// The timeout for applying an entry or link request. It is short because duplicates are harmless and a pause must wait
 /// for it.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -144,7 +147,10 @@ impl RelayExecutor {
         sleep(REMOVAL_GRACE).await;
         for (link, route) in routes {
             if let Err(failure) = self.finish_removal(sender, &link, route).await {
-                debug!(group = %sender, link, %failure, "cannot remove the route of a link whose queue is gone");
+                debug!(
+                    target: LOG_TARGET, group = %sender, link, %failure,
+                    "cannot remove the route of a link whose queue is gone"
+                );
             }
         }
         Completion::Removals
@@ -176,7 +182,7 @@ impl RelayExecutor {
         };
         let command = DirectoryCommand::Links(step);
         self.router.record(command, deadline).await?;
-        info!(%group, link, "the interrupted removal of a link is finished");
+        info!(target: LOG_TARGET, %group, link, "the interrupted removal of a link is finished");
         Ok(())
     }
 

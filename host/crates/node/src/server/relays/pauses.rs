@@ -22,7 +22,7 @@ impl Pauses {
         id: u64,
         length: Duration,
     ) -> Result<Instant, FailureKind> {
-        self.0.retain(|its, end| *its != id && *end > now);
+        self.0.retain(|other_id, end| *other_id != id && *end > now);
         if self.0.len() >= MAX_PAUSES {
             return Err(FailureKind::Busy);
         }

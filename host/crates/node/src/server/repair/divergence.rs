@@ -113,26 +113,27 @@ impl Divergence {
                 requests.entry(node).or_default().push((*group, *index));
             }
         }
-        let (mut answers, mut told) = (self.collect_reports(requests).await, Vec::new());
+        let (mut answers, mut deliveries) = (self.collect_reports(requests).await, Vec::new());
         for (group, index, configuration) in due {
-            let (Some(own), Some(said)) = (self.cluster.workers.get(group), answers.remove(&group))
+            let (Some(own), Some(reports)) =
+                (self.cluster.workers.get(group), answers.remove(&group))
             else {
                 continue;
             };
-            if comparisons.heard(clock.now(), &own, index, &said) {
+            if comparisons.heard(clock.now(), &own, index, &reports) {
                 self.inbox.push(Event::ProposeHost {
                     group,
                     entry: Body::Checkpoint,
                     waiter: None,
                 });
             }
-            let rulings = divergence::judge(index, &configuration, &said).into_iter();
-            told.extend(rulings.map(|(node, ruling)| {
+            let verdicts = divergence::judge(index, &configuration, &reports).into_iter();
+            deliveries.extend(verdicts.map(|(node, ruling)| {
                 self.send_verdict(node, group, ruling, Instant::now() + ANSWER_TIMEOUT)
             }));
         }
         // The next round detects any undelivered verdicts.
-        join_all(told).await;
+        join_all(deliveries).await;
     }
 
     async fn collect_reports(&self, requests: ChainRequests) -> BTreeMap<GroupId, ChainReports> {
@@ -149,7 +150,7 @@ impl Divergence {
                 )
                 .await
             {
-                Ok(said) => (node, said),
+                Ok(reports) => (node, reports),
                 // The peer is down or runs an older release.
                 Err(_) => (node, Vec::new()),
             }
@@ -158,16 +159,16 @@ impl Divergence {
             .into_iter()
             .filter(|(node, _)| self.peers.reaches(*node));
         let mut answers = BTreeMap::<_, ChainReports>::new();
-        for (node, said) in join_all(reached.map(ask)).await {
-            for (group, testimony) in said {
-                answers.entry(group).or_default().insert(node, testimony);
+        for (node, reports) in join_all(reached.map(ask)).await {
+            for (group, report) in reports {
+                answers.entry(group).or_default().insert(node, report);
             }
         }
         answers
     }
 
     pub(crate) fn report_chains(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, ChainReport)> {
-        let say = |&(group, index)| Some((group, self.fsms.testimony(group, index)?));
+        let say = |&(group, index)| Some((group, self.fsms.report(group, index)?));
         at.iter().take(MAX_CHAIN_REQUESTS).filter_map(say).collect()
     }
 
@@ -260,13 +261,13 @@ impl Divergence {
         let mut answers = self
             .collect_reports(nodes.map(|node| (node, vec![(group, 0)])).collect())
             .await;
-        let said = answers.remove(&group).unwrap_or_default();
-        let rulings = divergence::trust(chosen, &configuration, &said);
-        let rulings =
-            rulings.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
-        for (before, (node, ruling)) in rulings.iter().enumerate() {
-            let brought = self.send_verdict(*node, group, *ruling, deadline).await;
-            brought.map_err(|failure| {
+        let reports = answers.remove(&group).unwrap_or_default();
+        let verdicts = divergence::trust(chosen, &configuration, &reports);
+        let verdicts =
+            verdicts.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
+        for (before, (node, ruling)) in verdicts.iter().enumerate() {
+            let sent = self.send_verdict(*node, group, *ruling, deadline).await;
+            sent.map_err(|failure| {
                 if before > 0 {
                     failure.in_doubt()
                 } else {
@@ -274,7 +275,7 @@ impl Divergence {
                 }
             })?;
         }
-        Ok(rulings
+        Ok(verdicts
             .iter()
             .map(|(node, _)| node.0)
             .filter(|node| *node != chosen.0)

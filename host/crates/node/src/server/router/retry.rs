@@ -70,9 +70,9 @@ mod tests {
 
             assert_eq!((&failure.why, failure.leader), (&why, Some(2)));
             assert!(may_retry(&call, &failure));
-            let told = crate::api::ApiError::from(failure);
-            assert_eq!(told.problem().code, why.code());
-            assert_eq!(told.problem().detail, why.to_string());
+            let error = crate::api::ApiError::from(failure);
+            assert_eq!(error.problem().code, why.code());
+            assert_eq!(error.problem().detail, why.to_string());
         }
     }
 

@@ -147,10 +147,10 @@ mod tests {
         .map(Failure::from);
         for last in others.into_iter().chain([refused]) {
             assert_eq!(Attempts::of(&call).failed(last.clone()), last);
-            let told = in_doubt(&call).failed(last.clone());
-            assert_eq!(told.outcome(), Outcome::Unknown);
+            let result = in_doubt(&call).failed(last.clone());
+            assert_eq!(result.outcome(), Outcome::Unknown);
             let (first, last) = (Box::new(FailureKind::Stopped), Box::new(last.why));
-            assert_eq!(told.why, FailureKind::Again { first, last });
+            assert_eq!(result.why, FailureKind::Again { first, last });
         }
     }
 
@@ -180,9 +180,9 @@ mod tests {
             .map(|failure| RunReply::Failed(Box::new(failure), None))
             .into();
         let withheld = false;
-        let told = in_doubt(&call).answered(CallReply::Run { each, withheld });
-        let CallReply::Run { each, withheld } = told else {
-            panic!("{told:?}");
+        let result = in_doubt(&call).answered(CallReply::Run { each, withheld });
+        let CallReply::Run { each, withheld } = result else {
+            panic!("{result:?}");
         };
         let outcomes = each.iter().map(|reply| match reply {
             RunReply::Failed(failure, _) => failure.outcome(),
@@ -196,8 +196,8 @@ mod tests {
     #[tokio::test]
     async fn what_fails_behind_a_change_keeps_its_code_and_is_in_doubt() {
         let behind = |index| async move { Err::<(), _>(FailureKind::Behind { index }.into()) };
-        let told = Done::new(7).then(behind).await.unwrap_err();
-        assert_eq!(told.code(), Code::Unavailable);
-        assert_eq!(told.outcome(), Outcome::Unknown);
+        let result = Done::new(7).then(behind).await.unwrap_err();
+        assert_eq!(result.code(), Code::Unavailable);
+        assert_eq!(result.outcome(), Outcome::Unknown);
     }
 }

@@ -59,13 +59,13 @@ impl From<Failure> for WireFailure {
 }
 
 impl From<WireFailure> for Failure {
-    fn from(told: WireFailure) -> Self {
-        let WireFailure { code, words, .. } = told;
+    fn from(received: WireFailure) -> Self {
+        let WireFailure { code, words, .. } = received;
         Self {
-            why: postcard::from_bytes(&told.why).unwrap_or(FailureKind::Other { code, words }),
-            leader: told.leader,
-            index: told.index,
-            replayed: told.replayed,
+            why: postcard::from_bytes(&received.why).unwrap_or(FailureKind::Other { code, words }),
+            leader: received.leader,
+            index: received.index,
+            replayed: received.replayed,
             detail: None,
         }
     }
@@ -499,8 +499,9 @@ impl Failure {
     /// Creates the failure for a leader that is out of disk space.
     pub(crate) fn disk_full(leader: NodeId) -> Self {
         let words = format!(
-            "the disk of {leader} is nearly full, and no other node can lead: free some space there, take a snapshot or \
-             remove an fsm; commands are taken again then. To delete data first, set storage.use_reserve"
+            "the disk of {leader} is nearly full, and no other node can lead: free some space there, take a \
+             snapshot or remove an fsm; commands are taken again then. To delete data first, set \
+             storage.use_reserve"
         );
         Self::not_applied(Code::DiskFull, words)
     }
@@ -662,7 +663,8 @@ fn describe_class(class: FailureClass) -> &'static str {
         }
         FailureClass::Stack => "it recursed too deep",
         FailureClass::BadResult => {
-            "its result was malformed or too large (`reply_bytes`, `batch_reply_bytes`), or it sent on a link that is missing or too small (`coracle fsm link`, `--queue-bytes`)"
+            "its result was malformed or too large (`reply_bytes`, `batch_reply_bytes`), or it sent on a link \
+             that is missing or too small (`coracle fsm link`, `--queue-bytes`)"
         }
     }
 }

@@ -121,12 +121,12 @@ fn maximum_hint(fsm: &str, limits: &[(&str, u64)]) -> String {
 }
 
 fn command(fsm: &str, limits: &[(&str, u64)]) -> String {
-    let words = limits
+    let message = limits
         .iter()
         .map(|(name, value)| format!("{}={value}", Limits::public_name(name)));
     format!(
         "`coracle fsm limits {fsm} {}`",
-        words.collect::<Vec<_>>().join(" ")
+        message.collect::<Vec<_>>().join(" ")
     )
 }
 

@@ -60,8 +60,8 @@ replies! {
     Certificate: [Self(pem)] = [Certificate { pem }];
     Identity: [identity] = [Identity(identity)];
     Staged: [Self { stage, seconds }] = [Staging { stage, seconds }];
-    Vec<(GroupId, ChainReport)>: [said] = [Testimonies(said)];
-    TimeResponse: [told] = [Clock(told)];
+    Vec<(GroupId, ChainReport)>: [reports] = [Testimonies(reports)];
+    TimeResponse: [response] = [Clock(response)];
     HadClockJump: [Self(was_held)] = [Accepted { was_held }];
     TimeIfAhead: [Self(time)] = [Ahead { time }];
     HealthJson: [Self(json)] = [Health { json }];

@@ -10,7 +10,9 @@ use std::{fs, io};
 
 use coracle_client::{Code, DigestHex};
 use coracle_contract::Digest;
-use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, FIRST_PRINCIPAL, Scope};
+use coracle_driver::directory::{
+    AccessToken, AuditedOperation, DirectoryCommand, FIRST_PRINCIPAL, Scope,
+};
 use coracle_proto::NodeId;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
@@ -116,10 +118,10 @@ impl AdminRequests {
             );
             // Another request may have taken its place.
             if asked(data) == Some(token) {
-                let told = refusal.map_or(Ok(()), |why| {
+                let written = refusal.map_or(Ok(()), |why| {
                     replace(&data.join(REFUSAL), &why, PUBLIC_FILE)
                 });
-                if let Err(error) = told.and_then(|()| fs::remove_file(request(data, &token))) {
+                if let Err(error) = written.and_then(|()| fs::remove_file(request(data, &token))) {
                     // Stop, because the leftover file would recreate the token after a revocation.
                     return warn!(%error, "remove {REQUEST}{token} from the data directory; further admin token \
                          requests are ignored");
@@ -139,11 +141,12 @@ impl AdminRequests {
             .iter()
             .find(|(_, token)| token.is_lasting_admin())
         else {
-            let words = "the cluster has no token yet: see `coracle token enable`, or `access.admin` in the configuration";
-            return Err(Failure::not_applied(Code::Conflict, words));
+            let message = "the cluster has no token yet: see `coracle token enable`, or `access.admin` in the \
+                           configuration";
+            return Err(Failure::not_applied(Code::Conflict, message));
         };
         let id = access::short(&digest);
-        let deed = Deed {
+        let deed = AuditedOperation {
             token: id,
             principal: FIRST_PRINCIPAL.into(),
             from: format!("the folder of {}", self.node),

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use coracle_client::{AuditTrail, Code, Deed, Happening};
 use coracle_driver::directory::{
-    self, DEFAULT_TENANT, DirectoryCommand, DirectoryState, MAX_DEEDS, Role, Scope, Written,
+    self, AuditRecord, DEFAULT_TENANT, DirectoryCommand, DirectoryState, MAX_AUDIT_RECORDS, Role,
+    Scope,
 };
 use tokio::time::Instant;
 use tracing::warn;
@@ -69,7 +70,7 @@ impl Audit {
 
     pub(crate) async fn begin(
         &self,
-        deed: directory::Deed,
+        deed: directory::AuditedOperation,
         deadline: Instant,
     ) -> Result<Option<u64>, ApiError> {
         let soon = deadline.min(Instant::now() + FIRST_TOKEN_TIMEOUT);
@@ -143,11 +144,11 @@ impl Audit {
 }
 
 /// Returns the position of the first record that cannot concern a removed tenant or fsm with the same name.
-fn first_visible_record(deeds: &[&Written], scope: &Scope) -> usize {
+fn first_visible_record(deeds: &[&AuditRecord], scope: &Scope) -> usize {
     let Some(tenant) = scope.tenant() else {
         return 0;
     };
-    let removes = |record: &&Written| {
+    let removes = |record: &&AuditRecord| {
         let may_be_done = record
             .deed
             .outcome
@@ -160,7 +161,7 @@ fn first_visible_record(deeds: &[&Written], scope: &Scope) -> usize {
             }
     };
     // An evicted removal is older than all cluster-scoped records that remain.
-    let may_lack_one = deeds.len() >= MAX_DEEDS && tenant != DEFAULT_TENANT;
+    let may_lack_one = deeds.len() >= MAX_AUDIT_RECORDS && tenant != DEFAULT_TENANT;
     let oldest = deeds
         .iter()
         .position(|record| record.deed.place == Scope::Cluster);
@@ -175,7 +176,7 @@ fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
         return Vec::new();
     }
     let news = trail.deeds.iter().filter(|written| written.number > last);
-    let owned = |written: &Written| {
+    let owned = |written: &AuditRecord| {
         let tenant = written.deed.place.tenant();
         let tenant = tenant.filter(|tenant| is_known(directory, tenant));
         (tenant.map(str::to_owned), to_api_record(written))
@@ -186,7 +187,7 @@ fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
 }
 
 /// Converts a stored record to its API form. [`Record`] later splits its target.
-fn to_api_record(written: &Written) -> Deed {
+fn to_api_record(written: &AuditRecord) -> Deed {
     let deed = &written.deed;
     Deed {
         number: written.number,

@@ -344,8 +344,8 @@ impl Certificates {
         if !bad.contains(&reading.standing) {
             return Ok(());
         }
-        let words = format!("{} cannot issue certificates: {reading}", self.node);
-        Err(Failure::not_applied(Code::Unavailable, words))
+        let message = format!("{} cannot issue certificates: {reading}", self.node);
+        Err(Failure::not_applied(Code::Unavailable, message))
     }
 }
 

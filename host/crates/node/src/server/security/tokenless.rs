@@ -217,20 +217,21 @@ impl Tokenless {
     /// Logs the access mode and records the migration in the directory, until the cluster has a token.
     pub(crate) async fn watch_tokenless(self: Arc<Self>) {
         let began = Instant::now();
-        let mut said: Option<(Entry, bool)> = None;
+        let mut last_logged: Option<(Entry, bool)> = None;
         while self.cluster.directory().access.is_empty() {
             if let Err(failure) = self.record_migration().await {
                 debug!(%failure, "cannot record the cluster's migration yet");
             }
             let now = (self.entry(), self.cluster.contact.is_recent());
-            let is_news = said.is_none_or(|(entry, sure)| entry != now.0 || now.1 && !sure);
-            if is_news && (now.0 != Entry::Nobody || began.elapsed() >= STARTUP_GRACE) {
+            let has_changed =
+                last_logged.is_none_or(|(entry, sure)| entry != now.0 || now.1 && !sure);
+            if has_changed && (now.0 != Entry::Nobody || began.elapsed() >= STARTUP_GRACE) {
                 announce(now);
-                said = Some(now);
+                last_logged = Some(now);
             }
             sleep(POLL_INTERVAL).await;
         }
-        if said.is_some_and(|(entry, _)| entry != Entry::Tokens) {
+        if last_logged.is_some_and(|(entry, _)| entry != Entry::Tokens) {
             info!("access tokens are enabled: every request requires a token");
         }
     }

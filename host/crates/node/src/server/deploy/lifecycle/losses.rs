@@ -58,7 +58,8 @@ impl Lifecycle {
             .use_feature_without(Feature::Operations, lost, deadline);
         enabled.await.map_err(|failure| {
             ApiError::from(failure).with_hint(
-                "the schedule could prune the last backup of this unavailable fsm: run `coracle backup schedule --off` first",
+                "the schedule could prune the last backup of this unavailable fsm: run `coracle backup schedule \
+                 --off` first",
             )
         })?;
         let command = DirectoryCommand::Recovery(RecoveryStep::RequireBackupReview);

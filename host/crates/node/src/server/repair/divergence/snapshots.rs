@@ -39,7 +39,10 @@ impl Divergence {
                 return found == Confirmation::Confirmed;
             };
             if Instant::now() >= deadline {
-                warn!(group = %header.group, index, is_disputed, "too few replicas could compare a snapshot for a backup");
+                warn!(
+                    group = %header.group, index, is_disputed,
+                    "too few replicas could compare a snapshot for a backup"
+                );
                 return !is_disputed;
             }
             sleep(pause).await;
@@ -59,13 +62,13 @@ impl Divergence {
         let requests = nodes
             .map(|node| (node, vec![(header.group, index)]))
             .collect();
-        let said = self
+        let reports = self
             .collect_reports(requests)
             .await
             .remove(&header.group)
             .unwrap_or_default();
         let in_file = header.head_with_image().map(|point| point.head);
-        let head = in_file.or_else(|| said.get(&source)?.head);
-        confirm(source, head, &header.configuration, &said)
+        let head = in_file.or_else(|| reports.get(&source)?.head);
+        confirm(source, head, &header.configuration, &reports)
     }
 }
