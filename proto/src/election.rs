@@ -415,7 +415,7 @@ mod tests {
             assert_eq!(raft.leader(), None);
             raft
         };
-        let ask = |term| from(3, term, vote(VoteKind::Real, id(0, 0)));
+        let request_votes = |term| from(3, term, vote(VoteKind::Real, id(0, 0)));
         for term in [1, 2] {
             let mut raft = promised();
             step_at(&mut raft, 999, from(3, 2, vote(VoteKind::Pre, id(0, 0))));

@@ -88,7 +88,7 @@ mod tests {
     fn bytes_are_booked_one_after_the_other_at_the_rate() {
         let throttle = Throttle::new(1 << 20);
         let now = Instant::now();
-        let book = |at| throttle.reserve(throttle.rate(), 512 << 10, at);
+        let reserve = |at| throttle.reserve(throttle.rate(), 512 << 10, at);
         let half = Duration::from_millis(500);
         assert_eq!(reserve(now), None, "nothing was sent yet");
         assert_eq!(reserve(now), Some(now + half));
