@@ -76,6 +76,12 @@ impl Core {
     }
 
     pub(crate) fn set_hard_state(&mut self, hard_state: HardState) {
+        let HardState { term, vote } = self.hard_state;
+        debug_assert!(hard_state.term >= term, "the term must not decrease");
+        debug_assert!(
+            hard_state.term > term || vote.is_none() || hard_state.vote == vote,
+            "a vote must not change within a term"
+        );
         self.out.hard_state |= self.hard_state != hard_state;
         self.hard_state = hard_state;
     }
@@ -120,6 +126,15 @@ impl Core {
 
     /// Appends one entry to the log and to the write of this step.
     pub(crate) fn append(&mut self, entry: Entry) -> Result<(), Violation> {
+        debug_assert_eq!(
+            entry.index,
+            self.log.last().index + 1,
+            "the log must have no gaps"
+        );
+        debug_assert!(
+            entry.term >= self.log.last().term,
+            "terms must not decrease along the log"
+        );
         self.log.append(entry.clone())?;
         self.out.entries.push(entry);
         Ok(())
@@ -127,6 +142,10 @@ impl Core {
 
     /// Drops `from` and everything after it, to be overwritten in this step.
     pub(crate) fn truncate(&mut self, from: Index) {
+        debug_assert!(
+            from > self.commit,
+            "committed entries must not be overwritten"
+        );
         self.known_in = self.known_in.max(self.term());
         self.log.truncate(from);
         self.writes.truncate(from);
@@ -180,6 +199,10 @@ impl Core {
     /// Converts the outbox into effects: the write, then the messages that need not wait for it, then other events.
     pub(crate) fn flush(&mut self, effects: &mut Effects) {
         let out = std::mem::take(&mut self.out);
+        debug_assert!(
+            out.install.is_none() || out.entries.is_empty(),
+            "a step must not both install a snapshot and append entries"
+        );
         let hard_state = out.hard_state.then_some(self.hard_state);
         if hard_state.is_some() || !out.entries.is_empty() || out.install.is_some() {
             let last = self.log.last().index;

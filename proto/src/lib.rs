@@ -33,6 +33,7 @@ mod raft;
 mod clock;
 mod core;
 mod incarnation;
+mod invariants;
 mod log;
 mod plausible;
 mod role;

@@ -94,6 +94,7 @@ impl Raft {
             return;
         }
         self.core.clock.now = now;
+        let previous_commit = self.core.commit;
         let before = (self.core.term(), self.leader(), self.state.role());
         let outcome = match self.broken.take() {
             Some(broken) => {
@@ -112,7 +113,10 @@ impl Raft {
             self.core.out.events.push(changed);
         }
         match outcome {
-            Ok(()) => self.core.flush(effects),
+            Ok(()) => {
+                self.assert_invariants(previous_commit);
+                self.core.flush(effects);
+            }
             Err(Violation(reason)) => self.halt(reason, effects),
         }
     }
