@@ -13,4 +13,6 @@ mod quick;
 mod random;
 mod random_leadership;
 mod script;
+#[path = "../../examples/three_nodes.rs"]
+mod three_nodes;
 mod vectors;
