@@ -47,7 +47,7 @@ impl fmt::Display for Role {
 
 /// The error from parsing an unknown role name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no role: want read, write, deploy or admin")]
+#[error("{0:?} is not a role: expected read, write, deploy or admin")]
 pub struct UnknownRole(String);
 
 impl FromStr for Role {

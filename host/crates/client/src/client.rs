@@ -188,12 +188,13 @@ impl ClientBuilder {
     /// Fails if there are no endpoints, the token is malformed, or an HTTPS endpoint is given without a CA certificate.
     pub fn build(self) -> Result<Client, ClientError> {
         if self.endpoints.is_empty() {
-            return Err(ClientError::Request("no endpoint is given".into()));
+            return Err(ClientError::Request(
+                "at least one endpoint is required".into(),
+            ));
         }
         let authorization = self.token.as_ref().map(|Token(token)| {
             let value = HeaderValue::from_str(&format!("Bearer {token}"));
-            let none =
-                |_| ClientError::Request("the token has characters that no token has".into());
+            let none = |_| ClientError::Request("the token contains invalid characters".into());
             let mut value = value.map_err(none)?;
             value.set_sensitive(true);
             Ok::<_, ClientError>(value)
@@ -699,7 +700,10 @@ fn fsm_path(name: &str, rest: &str) -> Result<String, ClientError> {
 impl Reply {
     pub(crate) fn index(&self) -> Result<u64, ClientError> {
         header_number(&self.headers, header::INDEX).ok_or_else(|| {
-            self.nonsense(format!("its reply has no valid {} header", header::INDEX))
+            self.nonsense(format!(
+                "the response has no valid {} header",
+                header::INDEX
+            ))
         })
     }
 }

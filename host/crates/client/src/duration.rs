@@ -4,7 +4,9 @@ use std::time::Duration;
 
 /// The error from parsing an invalid duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a duration: want a whole number and a unit, like 500ms, 5s, 2m, 1h or 7d")]
+#[error(
+    "{text:?} is not a duration: expected a whole number and a unit, like 500ms, 5s, 2m, 1h or 7d"
+)]
 pub struct InvalidDuration {
     text: String,
 }

@@ -15,7 +15,7 @@ pub struct Endpoint {
 
 /// The error from parsing an invalid endpoint URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not an endpoint: {reason}; want http://HOST:PORT or https://HOST:PORT")]
+#[error("{text:?} is not an endpoint: {reason}; expected http://HOST:PORT or https://HOST:PORT")]
 pub struct InvalidEndpoint {
     text: String,
     reason: &'static str,
@@ -40,7 +40,7 @@ impl Endpoint {
         parts.scheme = Some(self.scheme.clone());
         parts.authority = Some(self.authority.clone());
         parts.path_and_query = Some(path.clone());
-        Uri::from_parts(parts).expect("scheme, authority and path are all there")
+        Uri::from_parts(parts).expect("the scheme, authority and path are all set")
     }
 }
 
@@ -55,7 +55,7 @@ impl FromStr for Endpoint {
                 .map_or_else(|| text.to_owned(), |(_, rest)| format!("...@{rest}")),
             reason,
         };
-        let uri: Uri = text.parse().map_err(|_| invalid("it is no URL"))?;
+        let uri: Uri = text.parse().map_err(|_| invalid("it is not a URL"))?;
         let scheme = uri
             .scheme()
             .filter(|it| [Scheme::HTTP, Scheme::HTTPS].contains(it));
@@ -108,7 +108,7 @@ mod tests {
         ] {
             let error = bad.parse::<Endpoint>().expect_err(bad);
             assert!(
-                error.to_string().contains("want http://HOST:PORT"),
+                error.to_string().contains("expected http://HOST:PORT"),
                 "{error}"
             );
         }

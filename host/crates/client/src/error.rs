@@ -32,16 +32,16 @@ pub enum ClientError {
     #[error("{}", describe(.0))]
     Problem(Box<Problem>),
     /// A read-only request was sent, but no response arrived. Nothing has changed.
-    #[error("no answer: {}", list(.0))]
+    #[error("no response: {}", list(.0))]
     NoAnswer(Vec<AttemptError>),
     /// The request was sent, and may or may not have been applied.
     #[error("outcome unknown: {}", list(.0))]
     Unknown(Vec<AttemptError>),
     /// The response is malformed, or a result does not match the requested type.
-    #[error("the answer cannot be read: {0}")]
+    #[error("cannot read the response: {0}")]
     Protocol(AttemptError),
     /// The command was already processed in this session and is not run again, but its result is no longer stored.
-    #[error("the command had its turn before, and its answer is no longer kept")]
+    #[error("the command was already processed, but its result is no longer stored")]
     Forgotten,
 }
 
@@ -92,7 +92,7 @@ fn describe(problem: &Problem) -> String {
         text.clone_from(&problem.detail);
     } else if let Some(reply) = &problem.reply {
         if problem.code == Code::RestoreFailed && reply.contains("] cannot be converted: ") {
-            "the plugin cannot take over the rows".clone_into(&mut text);
+            "the plugin cannot convert the existing rows".clone_into(&mut text);
         }
         text = format!("{text}: {reply}");
     } else if problem.detail.starts_with(&format!("{text}: ")) {

@@ -200,7 +200,7 @@ impl fmt::Display for EventKind {
 /// The error from parsing an unknown event kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is no kind of event: want leader, membership, snapshot, fsm, peer, node or audit"
+    "{text:?} is not an event kind: expected leader, membership, snapshot, fsm, peer, node or audit"
 )]
 pub struct InvalidKind {
     text: String,

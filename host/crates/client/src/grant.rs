@@ -66,7 +66,7 @@ impl fmt::Display for AccessRole {
 
 /// The error from parsing an unknown [`AccessRole`] name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no role: want monitor, read, write, deploy or admin")]
+#[error("{0:?} is not a role: expected monitor, read, write, deploy or admin")]
 #[non_exhaustive]
 pub struct UnknownAccessRole(String);
 

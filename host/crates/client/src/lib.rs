@@ -100,7 +100,10 @@ pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{AttemptError, ClientError};
 pub use event::{Event, EventFilter, EventKind, Happening, InvalidKind};
 pub use exact::Exact;
-#[allow(deprecated, reason = "programs of earlier releases use them")]
+#[allow(
+    deprecated,
+    reason = "exported for compatibility with earlier releases"
+)]
 pub use former::{CreateToken, ImageReceived, TokenCreated, TokenInfo, TokenList, TokenRevoked};
 pub use grant::{AccessRole, Grant, UnknownAccessRole};
 pub use health::{Condition, Finding, Health};
@@ -111,7 +114,10 @@ pub use history::{
 };
 pub use inspection::{PendingTimer, RowPage, ScanOptions, StoredRow, TableList, TimerPage};
 pub use key::random_key;
-#[allow(deprecated, reason = "programs of the first release use it")]
+#[allow(
+    deprecated,
+    reason = "exported for compatibility with the first release"
+)]
 pub use limit_overrides::LimitOverrides;
 pub use links::{FsmLinks, HookHosts, IncomingLink, LinkState, OutgoingLink, SetLink};
 pub use members::{

@@ -1,6 +1,6 @@
 //! The limits of a new fsm as a struct, for programs that were written against the first release.
 
-#![allow(deprecated, reason = "it is defined here")]
+#![allow(deprecated, reason = "this module defines the deprecated type")]
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ macro_rules! overrides {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// Overrides for an fsm's default limits. Convert with `.into()` to get
         /// [`CreateFsm::limits`](crate::CreateFsm::limits).
-        #[deprecated(since = "0.2.0", note = "`CreateFsm::limits` is a map by name; `.into()` makes one of this")]
+        #[deprecated(since = "0.2.0", note = "`CreateFsm::limits` is now a map; convert with `.into()`")]
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
         #[serde(deny_unknown_fields, default)]
         pub struct LimitOverrides {
@@ -62,7 +62,7 @@ impl LimitOverrides {
     /// If the type cannot be inferred, annotate it: `let mut limits: LimitOverrides = LimitOverrides::default();`.
     #[allow(
         clippy::should_implement_trait,
-        reason = "it does, for one of the types"
+        reason = "`Default` is also implemented, but cannot return a map"
     )]
     pub fn default<T: From<Self>>() -> T {
         <Self as Default>::default().into()

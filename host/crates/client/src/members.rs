@@ -30,7 +30,7 @@ impl fmt::Display for MemberRole {
 
 /// The error from parsing an unknown member role.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no role: want voter, learner or witness")]
+#[error("{text:?} is not a role: expected voter, learner or witness")]
 pub struct InvalidRole {
     text: String,
 }
@@ -207,14 +207,19 @@ impl ChangeMember {
         let change = match operation {
             "promote" => match given.role.unwrap_or(MemberRole::Voter) {
                 MemberRole::Learner => {
-                    return Err("promote to voter or witness; to learner is demote".to_owned());
+                    return Err(
+                        "cannot promote to learner: choose voter or witness, or use demote"
+                            .to_owned(),
+                    );
                 }
                 role => MemberChange::Promote { role },
             },
             "demote" => MemberChange::Demote,
             "remove" => MemberChange::Remove,
             "replace" => MemberChange::Replace {
-                by: given.by.ok_or_else(|| missing("`by`, a node"))?,
+                by: given
+                    .by
+                    .ok_or_else(|| missing("`by`, the id of the replacement node"))?,
             },
             "address" => MemberChange::Address {
                 quic: given.quic.ok_or_else(|| missing("`quic`"))?,
@@ -225,7 +230,7 @@ impl ChangeMember {
             },
             other => {
                 return Err(format!(
-                    "{other:?}: want promote, demote, replace, address or priority"
+                    "unknown operation {other:?}: expected promote, demote, replace, address or priority"
                 ));
             }
         };

@@ -16,7 +16,7 @@ pub struct DigestHex(pub [u8; 32]);
 
 /// The error from parsing an invalid SHA-256 digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a sha-256: want 64 lower-case hex digits")]
+#[error("{text:?} is not a sha-256 digest: expected 64 lower-case hex digits")]
 pub struct InvalidDigest {
     text: String,
 }
@@ -74,8 +74,8 @@ pub const FSM_NAME_PATTERN: &str = "^([a-z][a-z0-9_-]{0,62}/)?[a-z][a-z0-9_-]{0,
 /// The error for an invalid fsm name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{name:?} is not a name for an fsm: want 1 to {MAX_NAME} of a-z, 0-9, '-', '_', \
-     beginning with a letter, behind the name of its tenant if it has one: shop/orders"
+    "{name:?} is not a valid fsm name: expected 1 to {MAX_NAME} characters from a-z, 0-9, '-', '_', beginning \
+     with a letter, with an optional tenant prefix as in shop/orders"
 )]
 pub struct InvalidName {
     name: String,

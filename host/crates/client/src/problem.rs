@@ -330,7 +330,7 @@ impl Problem {
 
     /// Creates the problem for a command or query that the fsm refused with `reply`.
     pub fn refused(reply: Vec<u8>) -> Self {
-        Self::new(Code::Refused, "the fsm ran it and refused it").with_reply(reply)
+        Self::new(Code::Refused, "the fsm ran the call and refused it").with_reply(reply)
     }
 
     /// Attaches the plugin's reply, as text if it is valid UTF-8 and as base64 otherwise.

@@ -16,7 +16,7 @@ pub struct SessionId {
 
 /// The error from parsing an invalid session id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("want the name of a session, whole and as it was given")]
+#[error("invalid session id: expected the complete id, exactly as the node returned it")]
 pub struct InvalidSession;
 
 impl fmt::Display for SessionId {

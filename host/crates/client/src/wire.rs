@@ -35,13 +35,13 @@ const SMALL_BYTES: usize = 4 << 10;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The frame ends in the middle of a field.
-    #[error("a frame ends too early")]
+    #[error("the frame is truncated")]
     Short,
     /// The frame has this many bytes after its last field.
-    #[error("a frame has {0} bytes after its end")]
+    #[error("the frame has {0} trailing bytes")]
     Trailing(usize),
     /// The named field has an invalid value.
-    #[error("a frame has a bad {0}")]
+    #[error("the frame has an invalid {0} field")]
     Bad(&'static str),
 }
 

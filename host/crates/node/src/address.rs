@@ -81,7 +81,9 @@ pub(crate) async fn to_bind(listen: &Address) -> io::Result<SocketAddr> {
             // All nodes must choose the same family.
             let own = found.into_iter().filter(is_own);
             let own = own.min_by_key(SocketAddr::is_ipv6);
-            own.ok_or_else(|| io::Error::other("the name has no address of this machine"))
+            own.ok_or_else(|| {
+                io::Error::other("the host name does not resolve to an address of this machine")
+            })
         }
     }
 }
@@ -92,7 +94,7 @@ pub(crate) async fn wait_for(listen: [&Address; 2]) {
         let mut said = false;
         while let Err(error) = to_bind(address).await {
             if !std::mem::replace(&mut said, true) {
-                tracing::warn!(%address, %error, "waiting for the name to listen on");
+                tracing::warn!(%address, %error, "waiting for the listen address to resolve to this machine");
             }
             tokio::time::sleep(LOOKUP_PAUSE).await;
         }

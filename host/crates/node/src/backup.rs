@@ -30,16 +30,18 @@ pub enum BackupError {
     #[error("the key in {}: {reason}", path.display())]
     Key { path: PathBuf, reason: String },
     #[error(
-        "{location} has no backup {wanted}: `coracle backup list -o json` shows what each holds"
+        "{location} has no backup {wanted}: `coracle backup list -o json` shows what each backup contains"
     )]
     NoBackup { location: String, wanted: String },
     #[error(
-        "backups {0} and {1} are of different clusters: choose one of `coracle backup list` with --id"
+        "backups {0} and {1} belong to different clusters: run `coracle backup list` and choose one with --id"
     )]
     /// No longer returned. See `Rivals`.
     Ambiguous(String, String),
     /// The backups belong to several clusters, listed one per line.
-    #[error("backups here are of different clusters; choose one with --cluster or --id:{0}")]
+    #[error(
+        "this location has backups of different clusters; choose one with --cluster or --id:{0}"
+    )]
     Rivals(String),
     #[error("the newest backup may be {id}, but {reason}; {instead}")]
     NewestUnread {
@@ -47,10 +49,10 @@ pub enum BackupError {
         reason: String,
         instead: String,
     },
-    #[error("backup {id} lacks {names}: take it all the same, or another one, with --id")]
+    #[error("backup {id} lacks {names}: use --id to restore it anyway or to choose another backup")]
     /// No longer returned. See `Lacks`.
     Incomplete { id: String, names: String },
-    #[error("backup {id} lacks {names}: take it all the same with --id {id}; {instead}")]
+    #[error("backup {id} lacks {names}: restore it anyway with --id {id}; {instead}")]
     Lacks {
         id: String,
         names: String,
@@ -59,7 +61,8 @@ pub enum BackupError {
     #[error("backup {id} cannot be restored: {reason}")]
     Unusable { id: String, reason: String },
     #[error(
-        "backup {id} is later than this machine's clock, so indexes might repeat: set the clock"
+        "backup {id} is dated later than this machine's clock, so log indexes could be reused: set the clock to \
+         the correct time"
     )]
     Clock { id: String },
     #[error("cannot write {}: {reason}", path.display())]

@@ -32,17 +32,19 @@ pub const PORT_DISTANCE: u16 = 2;
 /// A permanent bootstrap failure.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    #[error("cannot listen on {address}, where nodes with an empty folder ask: {source}")]
+    #[error("cannot listen on {address} for bootstrap requests from new nodes: {source}")]
     Listen { address: Address, source: io::Error },
-    #[error("{} holds data but no coracle.toml: bring that file back, or choose an empty folder", .0.display())]
+    #[error("{} contains data but no coracle.toml: restore that file, or choose an empty directory", .0.display())]
     InUse(PathBuf),
-    #[error("the settings are not TOML: {0}")]
+    #[error("the settings are not valid TOML: {0}")]
     Toml(String),
-    #[error("the settings name `{0}`, which says who the node is: leave it out")]
+    #[error(
+        "the settings cannot override `{0}`, which is part of the node's identity: remove that key"
+    )]
     Identity(&'static str),
-    #[error("the settings are not taken: {0}")]
+    #[error("invalid settings: {0}")]
     Settings(#[source] ConfigError),
-    #[error("cannot make a copy of {} with the settings: {source}", path.display())]
+    #[error("cannot write a copy of {} with the settings applied: {source}", path.display())]
     Copy { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Found(#[from] InitError),

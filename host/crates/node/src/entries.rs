@@ -44,7 +44,7 @@ fn of_body(body: Body) -> Content {
         Body::Commands(batch) => return Content::Commands(batch),
         Body::Create(spec) => format!("(created with plugin {})", short(&spec.plugin)),
         Body::CreateFrom { image, spec, .. } => format!(
-            "(asked to begin with plugin {} and snapshot {})",
+            "(request to start with plugin {} and snapshot {})",
             short(&spec.plugin),
             short(&image)
         ),
@@ -58,14 +58,14 @@ fn of_body(body: Body) -> Content {
         },
         Body::Operation(OperationEntry { id, action }) => match action {
             OperationAction::Prepare(Preparation::Restore { image, .. }) => format!(
-                "(asked to restore snapshot {}, as operation {id})",
+                "(request to restore snapshot {}, as operation {id})",
                 short(&image)
             ),
             OperationAction::Prepare(Preparation::Seal { .. }) => {
-                format!("(asked to seal links, as operation {id})")
+                format!("(request to seal links, as operation {id})")
             }
             OperationAction::Prepare(Preparation::StayEmpty | Preparation::Freeze) => {
-                format!("(asked to freeze, as operation {id})")
+                format!("(request to freeze, as operation {id})")
             }
             OperationAction::Commit => format!("(operation {id} committed)"),
             OperationAction::Abort => format!("(operation {id} aborted)"),
@@ -73,18 +73,18 @@ fn of_body(body: Body) -> Content {
         Body::Recovery(_) => "(recovered from a surviving replica)".into(),
         Body::Start => "(restored from a backup)".into(),
         Body::Activate(spec) => format!(
-            "(asked to go on with plugin {}{})",
+            "(request to activate plugin {}{})",
             short(&spec.plugin),
             unusual(&spec.limits)
         ),
         Body::Checkpoint => "(snapshot)".into(),
         Body::Export => "(snapshot, for an export)".into(),
-        Body::Epoch(epoch) => format!("(snapshot, and on in engine epoch {epoch})"),
+        Body::Epoch(epoch) => format!("(snapshot, then switch to engine epoch {epoch})"),
         Body::Timers { .. } | Body::OrderedTimers { .. } => "(timers)".into(),
         Body::Retire => "(removed)".into(),
-        Body::Rewind | Body::RewindWithHooks => "(time is brought back)".into(),
-        Body::Restore { image, .. } => format!("(asked to restore snapshot {})", short(&image)),
-        Body::Rollback(it) => format!("(asked to roll back to plugin {})", short(&it.plugin)),
+        Body::Rewind | Body::RewindWithHooks => "(time is set back)".into(),
+        Body::Restore { image, .. } => format!("(request to restore snapshot {})", short(&image)),
+        Body::Rollback(it) => format!("(request to roll back to plugin {})", short(&it.plugin)),
         Body::Skip { index } => format!("(entry {index} is skipped)"),
         Body::Link(entry) => format!("({})", printable(&of_link(&entry))),
     })
@@ -96,11 +96,11 @@ fn of_link(entry: &LinkEntry) -> String {
         LinkEntry::Open { link, route } | LinkEntry::OpenHook { link, route, .. } => match route
             .resumption
         {
-            Resumption::Exact => format!("asked to open link {link}"),
-            Resumption::Resend => format!("asked to open link {link}, and to resend"),
-            Resumption::GiveUp => format!("asked to open link {link}, and to give up its backlog"),
+            Resumption::Exact => format!("request to open link {link}"),
+            Resumption::Resend => format!("request to open link {link} and resend its backlog"),
+            Resumption::GiveUp => format!("request to open link {link} and abandon its backlog"),
         },
-        LinkEntry::Accept(it) => format!("asked to accept {}", incoming(&it.sender)),
+        LinkEntry::Accept(it) => format!("request to accept {}", incoming(&it.sender)),
         LinkEntry::Accepted { link, .. } => format!("the receiver has accepted link {link}"),
         LinkEntry::Receipts { link, receipts, .. } => {
             let counts = MessageOutcome::ALL.into_iter().filter_map(|outcome| {
@@ -116,7 +116,10 @@ fn of_link(entry: &LinkEntry) -> String {
             )
         }
         LinkEntry::Acknowledge { sender, below, .. } => {
-            format!("{} is settled below message {below}", incoming(sender))
+            format!(
+                "{}: the outcomes of messages below {below} are acknowledged",
+                incoming(sender)
+            )
         }
         LinkEntry::Hold { link, .. } => format!("the receiver has rejected link {link}"),
         LinkEntry::HoldAll => "all links are held".into(),
@@ -124,8 +127,8 @@ fn of_link(entry: &LinkEntry) -> String {
         LinkEntry::CloseIfEmpty { link, .. } => format!("link {link} is removed if it is empty"),
         LinkEntry::End { sender, .. } => format!("{} is removed", incoming(sender)),
         LinkEntry::SetPolicy { link, .. } => format!("the delivery settings of link {link} change"),
-        LinkEntry::PrepareRewind => "the links are prepared for a rewind".into(),
-        LinkEntry::Retry { link } => format!("link {link} is tried again"),
+        LinkEntry::PrepareRewind => "the links are prepared for setting the time back".into(),
+        LinkEntry::Retry { link } => format!("link {link} is retried"),
         LinkEntry::DropAnswers { link } => format!("dormant answers of link {link} are dropped"),
     }
 }

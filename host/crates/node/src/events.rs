@@ -61,7 +61,7 @@ impl Told {
             Happening::Administered(_) => serde_json::to_value(self).map(|it| it.to_string()),
             _ => serde_json::to_string(self),
         };
-        json.expect("invariant: events are json")
+        json.expect("invariant: events can be serialized as JSON")
     }
 
     fn passes(&self, filter: &EventFilter) -> bool {
@@ -102,7 +102,7 @@ pub struct Subscriber {
 
 /// A subscription failed because there are too many subscribers or the node is stopping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{MAX_SUBSCRIBERS} clients follow the events already, or the node is stopping")]
+#[error("the node has reached its limit of {MAX_SUBSCRIBERS} event subscribers, or is stopping")]
 pub struct TooMany;
 
 impl Events {

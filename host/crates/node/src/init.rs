@@ -28,8 +28,8 @@ pub const CONFIGURATION: &str = "coracle.toml";
 const TOKEN_FILE: &str = "admin.token";
 
 const FIRST_START_TEXT: &str = "\
-This node was laid out and has never started. The file goes away when it does; with it gone, an
-empty data folder means that the node has lost its memory, and it will not start.
+This file marks a node that has never started, and is deleted on the first start. After that, the
+node treats an empty data directory as data loss and refuses to start.
 ";
 
 /// A node's announced addresses.
@@ -90,13 +90,15 @@ impl fmt::Debug for LaidOut {
 /// Errors of [`init`].
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    #[error("{} is not empty: choose a new folder, or remove it if it may go", .0.display())]
+    #[error("{} is not empty: choose a new directory, or remove this one if its contents are not needed", .0.display())]
     NotEmpty(PathBuf),
-    #[error("a cluster has 1 to {MAX_NODES} nodes, not {0}")]
+    #[error("a cluster must have 1 to {MAX_NODES} nodes, not {0}")]
     Nodes(u64),
-    #[error("0 is no port: want a first port from 1 on")]
+    #[error("the first port must be at least 1")]
     PortZero,
-    #[error("{nodes} nodes from port {base} on need ports up to {last}, the last one is 65535")]
+    #[error(
+        "{nodes} nodes starting at port {base} need ports up to {last}, but the maximum port is 65535"
+    )]
     Ports { nodes: u64, base: u16, last: u64 },
     #[error(transparent)]
     Host(#[from] InvalidAddress),
@@ -105,11 +107,11 @@ pub enum InitError {
         address: Address,
         reason: &'static str,
     },
-    #[error("cannot make the certificates: {0}")]
+    #[error("cannot create the certificates: {0}")]
     Identity(#[from] IdentityError),
-    #[error("cannot draw a name for the cluster: {0}")]
+    #[error("cannot generate a name for the cluster: {0}")]
     Random(#[source] io::Error),
-    #[error("the token that was given is none: want one that `coracle init` made, or none")]
+    #[error("the given token is invalid: use a token created by `coracle init`, or omit the token")]
     Token,
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
@@ -133,7 +135,7 @@ pub fn local_addresses(nodes: u64, base: u16) -> Result<Vec<Addresses>, InitErro
         return Err(InitError::Ports { nodes, base, last });
     }
     let local = |port: u64| {
-        let port = u16::try_from(port).expect("invariant: at most `last`, which was checked");
+        let port = u16::try_from(port).expect("invariant: the port range was validated");
         SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()
     };
     let first = |i: u64| u64::from(base) + 2 * i;
@@ -178,13 +180,13 @@ fn check_reachable(new: &Addresses, others: &[Addresses]) -> Result<(), InitErro
     let any = |is: &dyn Fn(&Address) -> bool| others.iter().any(|it| is(&it.quic) || is(&it.http));
     let family = |address: &Address| address.socket().map(|it| it.is_ipv4());
     let reason = if !quic.can_be_dialled() || !http.can_be_dialled() {
-        "want the name or address of its machine, and a port from 1 to 65534"
+        "expected the name or address of the node's machine, and a port from 1 to 65534"
     } else if any(&|other| other == quic || other == http) {
-        "another node has that port or the next one"
+        "another node uses that port or the next one"
     } else if any(&|other| other.is_loopback() != quic.is_loopback()) {
-        "either all nodes are on loopback or none is"
+        "loopback and non-loopback addresses cannot be mixed"
     } else if any(&|other| family(other).zip(family(quic)).is_some_and(|(a, b)| a != b)) {
-        "they are of another address family"
+        "they use another address family (IPv4 or IPv6)"
     } else {
         return Ok(());
     };
@@ -319,7 +321,8 @@ fn lay_out_node(
 fn first_admin(token: &str) -> String {
     let admin = access::digest(token);
     format!(
-        "\n# SHA-256 of the first admin's token, until the cluster knows it.\n[access]\nadmin = \"{admin}\"\n"
+        "\n# The SHA-256 of the initial admin token. Used until the cluster has stored the \
+         token.\n[access]\nadmin = \"{admin}\"\n"
     )
 }
 
@@ -350,11 +353,11 @@ fn configuration(
 ) -> String {
     use std::fmt::Write as _;
 
-    let own = usize::try_from(id - first).expect("invariant: few nodes");
+    let own = usize::try_from(id - first).expect("invariant: the number of nodes fits in usize");
     let own = &addresses[own];
     let (quic, http) = (listener_for(&own.quic), listener_for(&own.http));
     let compiled = match shares_code {
-        true => "compiled_dir = \"../compiled\"  # nodes of one machine may share it\n",
+        true => "compiled_dir = \"../compiled\"  # can be shared by nodes on the same machine\n",
         false => "",
     };
     let mut text = format!(
@@ -368,7 +371,7 @@ fn configuration(
             text,
             "\n[[peers]]\nid = {id}\nquic = \"{quic}\"\nhttp = \"{http}\"\n"
         )
-        .expect("invariant: a string takes everything");
+        .expect("invariant: writing to a String cannot fail");
     }
     text.push_str(DEFAULTS);
     text.push_str(extra);
@@ -376,7 +379,7 @@ fn configuration(
 }
 
 const DEFAULTS: &str = "
-# What follows are the defaults.
+# Default values. Uncomment a setting and its section to change it.
 # [raft]
 # election_timeout_ms = 1000
 # heartbeat_ms = 100

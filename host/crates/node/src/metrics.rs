@@ -117,7 +117,8 @@ impl Metrics {
         self.net.show(scene);
         self.process.show(scene);
         let mut text = String::new();
-        text::encode(&mut text, &self.registry).expect("invariant: writing into a string works");
+        text::encode(&mut text, &self.registry)
+            .expect("invariant: writing to a String cannot fail");
         text
     }
 }

@@ -42,36 +42,38 @@ const OLD_LOG_FORMAT: u32 = 2;
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
     #[error(
-        "{file} has format {found}, and this version knows the formats {LOG_FORMAT} and {OLD_LOG_FORMAT}. A newer version of \
-         coracle has written the data folder: use that one, or a later one. Nothing was changed"
+        "{file} has format {found}, but this version supports only formats {LOG_FORMAT} and {OLD_LOG_FORMAT}. A \
+         newer version of coracle has written the data directory: use that version or a later one. Nothing was \
+         changed"
     )]
     NewerLog { file: &'static str, found: u32 },
     #[error(
-        "{}: {newer}. A newer version of coracle has written the data folder: use that one, or a later one. Nothing was \
-         changed", file.display()
+        "{}: {newer}. A newer version of coracle has written the data directory: use that version or a later one. \
+         Nothing was changed", file.display()
     )]
     NewerSnapshot { file: PathBuf, newer: NewerSnapshot },
     #[error(
-        "the data folder is of {RELEASE}, and to migrate it needs {needed} free bytes on its disk, which has {free}. Make \
-         room and start again; the folder is as it was"
+        "migrating the data directory from release {RELEASE} needs {needed} free bytes, but the disk has {free}. \
+         Free some disk space and restart the node. Nothing was changed"
     )]
     NoRoom { needed: u64, free: u64 },
     #[error(
-        "the data folder is of {RELEASE}, and the snapshot of its directory cannot be read ({reason}). Run all nodes with \
-         {RELEASE} once more, so that this one fetches another, or let a new node take its place; the folder is as it was"
+        "cannot migrate the data directory from release {RELEASE}: the snapshot of the cluster directory cannot \
+         be read ({reason}). Run all nodes with {RELEASE} once more so that this node fetches a new snapshot, or \
+         replace this node. Nothing was changed"
     )]
     NoDirectory { reason: String },
     #[error(
-        "the data folder is of {RELEASE}, which stopped in the middle of a change of members (entry {index} of the directory) \
-         that has other rules now. Run all nodes with {RELEASE} once more and stop them with SIGTERM, or let a new node take \
-         this one's place; the folder is as it was"
+        "cannot migrate the data directory from release {RELEASE}: the node stopped during a membership change \
+         (entry {index} of the cluster directory) that this release handles differently. Run all nodes with \
+         {RELEASE} once more and stop them with SIGTERM, or replace this node. Nothing was changed"
     )]
     Unsettled { index: Index },
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    #[error("cannot read or migrate the data folder: {0}")]
+    #[error("cannot read or migrate the data directory: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -97,14 +99,15 @@ pub(crate) fn open(
         folder::tidy(path);
     }
     let copy = path.join(folder::COPY);
-    let advice = "put it back only on all nodes together, which gives up all that was written since; remove it when you are \
-                  sure to stay";
+    let advice = "to downgrade, restore the copies on all nodes together, which loses everything written since \
+         the migration; otherwise, you can delete the copy";
     match &migrated {
         Ok(Some(_)) => {
-            warn!(copy = %copy.display(), "the data folder was migrated from {RELEASE}, and a copy of the old one is kept: {advice}");
+            warn!(copy = %copy.display(), "the data directory was migrated from {RELEASE}, and a copy of the old \
+                 one is kept: {advice}");
         }
         Ok(None) if copy.is_dir() => {
-            info!(copy = %copy.display(), "a copy of the data folder of {RELEASE} is kept: {advice}");
+            info!(copy = %copy.display(), "a copy of the data directory from release {RELEASE} is kept: {advice}");
         }
         _ => {}
     }
@@ -150,7 +153,7 @@ fn migrate(
     let formats = check(disk)?;
     // A corrupt table does not reveal its format, so fall back to the anchor's.
     if formats.table.or(formats.anchor) == Some(OLD_LOG_FORMAT) {
-        info!("the data folder is of {RELEASE}; migrating it");
+        info!("migrating the data directory from release {RELEASE}");
         let migrated = folder::prepare(disk, options, with_copy)?;
         folder::commit(&**disk)?;
         folder::finish(&**disk)?;

@@ -123,7 +123,7 @@ fn look(locked: &[Locked], said: &dyn Fn(&str)) -> Result<Vec<Folder>, RecoverEr
         said(&format!("reading {}", folder.path.display()));
         let looked = folder.look()?;
         if looked.is_migrated {
-            said("it is of an earlier release: if it survives, it is migrated first");
+            said("this data directory is from an earlier release, and will be migrated first if it is a survivor");
         }
         Ok(looked)
     });

@@ -28,16 +28,16 @@ pub struct Signature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
     /// The text is not a valid [`Signature`].
-    #[error("want a line with a public key and a signature, 64 and 128 hex digits")]
+    #[error("expected a line with a public key (64 hex digits) and a signature (128 hex digits)")]
     Malformed,
     /// The signature does not match the plugin and signer.
-    #[error("the signature is not that of this signer for this plugin")]
+    #[error("the signature does not match this signer and plugin")]
     Wrong,
     /// The input is not a private ed25519 key.
-    #[error("want a private ed25519 key in PEM, as `coracle plugin key` makes it")]
+    #[error("expected a private ed25519 key in PEM, as created by `coracle plugin key`")]
     BadKey,
     /// The operating system has no random bytes.
-    #[error("the operating system has no random bytes to give")]
+    #[error("the system's random number generator is unavailable")]
     NoRandom,
 }
 

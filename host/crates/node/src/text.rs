@@ -25,21 +25,21 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 /// An error from decoding text. Line numbers start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    #[error("it is compressed ({0}): unpack it first")]
+    #[error("the input is compressed ({0}): unpack it first")]
     Compressed(&'static str),
-    #[error("line {0} is not {1}, as the text before it is: save all of it as UTF-8")]
+    #[error("line {0} is not {1}, unlike the preceding text: save the whole file as UTF-8")]
     Broken(u64, &'static str),
-    #[error("line {0} is {1}, and the text before it is not: save all of it as UTF-8")]
+    #[error("line {0} is {1}, unlike the preceding text: save the whole file as UTF-8")]
     MixedEncodings(u64, &'static str),
-    #[error("line {0} ends in LF, and those before it in CR: use one of them")]
+    #[error("line {0} ends in LF, but earlier lines end in CR: use consistent line endings")]
     MixedEnds(u64),
     #[error("line {0} has more than {1} bytes")]
     TooLong(u64, usize),
     #[error("line {0} is not UTF-8: save it as UTF-8")]
     NotUtf8(u64),
-    #[error("line {0} has a zero byte, as UTF-16 or a binary file has: save it as UTF-8")]
+    #[error("line {0} has a zero byte, which suggests UTF-16 or binary data: save it as UTF-8")]
     Zero(u64),
-    #[error("it is a piece of UTF-16: take it from a file in UTF-8")]
+    #[error("the value looks like a fragment of UTF-16: read it from a UTF-8 file")]
     CutUtf16,
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // Do not trust the reported size: a device reports zero and may never end.
     if File::open(path)?.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
-        let reason = format!("it has more than {limit} bytes");
+        let reason = format!("the file has more than {limit} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
     Ok(bytes)

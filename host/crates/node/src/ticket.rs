@@ -61,13 +61,15 @@ struct Fields {
 /// Errors of tickets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    #[error("this is no ticket: one begins with {PREFIX}; make one with `coracle ticket create`")]
+    #[error(
+        "this is not a ticket: a ticket begins with {PREFIX}; create one with `coracle ticket create`"
+    )]
     NoTicket,
-    #[error("the ticket is damaged: copy it again, whole; it is one word")]
+    #[error("the ticket is damaged: copy it again in full, without spaces or line breaks")]
     Damaged,
     #[error(
-        "the ticket expired {ago:?} ago by this machine's clock: make a new one with `coracle \
-         ticket create`, or set the clock"
+        "the ticket expired {ago:?} ago according to this machine's clock: create a new one with `coracle ticket \
+         create`, or correct the clock"
     )]
     Expired { ago: Duration },
 }

@@ -193,7 +193,10 @@ fn a_node_with_another_secret_is_named_and_a_line_end_makes_none() {
     peers.start(2, &SECRET.replace('0', "x"));
     peers.waits(
         0,
-        &format!("{}: it has another secret", peers.address(2, 2)),
+        &format!(
+            "{}: the peer has a different cluster secret",
+            peers.address(2, 2)
+        ),
     );
 
     peers.kill(2);
@@ -261,7 +264,7 @@ fn what_cannot_work_is_refused_at_once() {
         ("CORACLE_PEERS", "localhost,localhost:7400", "twice"),
         ("CORACLE_ANNOUNCE", "localhost:65534", "65533"),
         ("CORACLE_SETTINGS", "log.levle = 'info'", "levle"),
-        ("CORACLE_SETTINGS", "", "holds data but no coracle.toml"),
+        ("CORACLE_SETTINGS", "", "contains data but no coracle.toml"),
     ] {
         let output = peers.node(0, SECRET).env(variable, value).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);

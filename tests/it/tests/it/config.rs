@@ -61,7 +61,7 @@ fn what_cannot_change_says_why_and_what_to_do() {
             5,
             "did you mean raft.heartbeat_ms?",
         ),
-        ("log.level", "", 1, "it is empty"),
+        ("log.level", "", 1, "must not be empty"),
         ("log.level", "loud=quiet=x", 1, "log.level"),
     ] {
         let output = cluster.coracle(&["config", "set", key, value]);

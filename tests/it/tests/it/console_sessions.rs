@@ -153,7 +153,7 @@ fn a_session_has_the_rights_of_its_token_and_ends_with_it_or_in_time() {
 
     Visitor::following(&cluster.coracle_ok(&["ui", "--ttl", "1s"])).until("/v1/whoami", 401);
     let too_long = cluster.coracle(&["ui", "--ttl", "13h"]);
-    assert!(String::from_utf8_lossy(&too_long.stderr).contains("want 1 to 43200"));
+    assert!(String::from_utf8_lossy(&too_long.stderr).contains("expected 1 to 43200"));
 }
 
 #[test]

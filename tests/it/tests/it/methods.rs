@@ -252,7 +252,7 @@ fn half_a_surrogate_pair_is_passed_on_and_stops_no_command_line() {
         QueryOptions::default(),
     ));
     let wrong = wrong.unwrap_err().to_string();
-    assert!(wrong.starts_with("the answer cannot be read: "), "{wrong}");
+    assert!(wrong.starts_with("cannot read the response: "), "{wrong}");
 }
 
 #[test]

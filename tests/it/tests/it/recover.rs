@@ -474,7 +474,11 @@ fn folders_that_do_not_belong_together_are_refused() {
     assert!(said(&twice).contains("in use"), "{}", said(&twice));
     assert!(said(&absent).contains("survivor n2"), "{}", said(&absent));
     assert_eq!(absent.status.code(), Some(2));
-    assert!(said(&nothing).contains("no log"), "{}", said(&nothing));
+    assert!(
+        said(&nothing).contains("not contain a node's log"),
+        "{}",
+        said(&nothing)
+    );
 }
 
 #[test]

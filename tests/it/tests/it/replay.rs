@@ -125,7 +125,7 @@ fn a_history_begins_after_the_last_upgrade_and_the_log_shows_what_was_before() {
     let all = cluster.coracle_ok(&["log", "kv"]);
     assert!(all.contains("(created with plugin "), "{all}");
     assert!(all.contains("put a 1\n"), "{all}");
-    assert!(all.contains("(asked to go on with plugin "), "{all}");
+    assert!(all.contains("(request to activate plugin "), "{all}");
     let (code, found) = replay(&cluster, "kv", "kv-v2", &[]);
     assert_eq!((code, &found["commands"]), (Some(0), &1.into()), "{found}");
 }

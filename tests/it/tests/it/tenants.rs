@@ -276,7 +276,7 @@ fn the_audit_trail_says_who_did_what_also_after_a_restart_and_tells_no_secrets()
     let denials = cluster
         .ids()
         .into_iter()
-        .any(|id| cluster.log(id).contains("a request is refused"));
+        .any(|id| cluster.log(id).contains("request denied"));
     assert!(denials, "the node that refused it says so");
 }
 
@@ -317,7 +317,7 @@ fn a_tenant_runs_only_plugins_that_somebody_has_signed_whom_it_trusts() {
     std::fs::copy(plugin("counter"), &wasm).unwrap();
     let other = shop.run(&["plugin", "verify", &wasm]);
     assert!(
-        said(&other).contains("not that of this signer"),
+        said(&other).contains("does not match this signer"),
         "{}",
         said(&other)
     );

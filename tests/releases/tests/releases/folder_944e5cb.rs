@@ -141,8 +141,8 @@ fn the_folder_opens_with_its_answers_sessions_tenants_and_tokens_and_goes_on() {
     printed(by("shop", "fsm create shop/second kv.wasm"));
     for (who, line, why) in [
         ("gone", "fsm list", "token"),
-        ("reader", "apply kv put a 1", "takes the role write"),
-        ("shop", "query kv get k1", "takes the role read"),
+        ("reader", "apply kv put a 1", "requires the role write"),
+        ("shop", "query kv get k1", "requires the role read"),
         (
             "shop",
             "upgrade shop/orders kv-v2.wasm",

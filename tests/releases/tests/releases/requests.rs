@@ -31,7 +31,11 @@ fn a_limit_may_be_null_and_a_line_of_json_with_a_key_is_one_command() {
     let apply = |body| ask(node, "POST /v1/fsms/kv/apply", &headers, body);
     let batch = apply(b"put a 1\nput b 2\n");
     assert_eq!(batch.status, 400);
-    assert!(batch.text().contains("a batch has no idempotency key"));
+    assert!(
+        batch
+            .text()
+            .contains("a batch cannot have an idempotency key")
+    );
     let (first, again) = (apply(b"put a {}\n"), apply(b"put a {}\n"));
     assert_eq!((first.status, first.text().as_str()), (200, "ok"));
     assert_eq!(again.header("idempotency-replayed"), Some("true"));

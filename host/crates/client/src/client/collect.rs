@@ -13,7 +13,7 @@ pub(super) enum Incomplete {
     #[error("{}", chain(.0))]
     Broken(#[source] hyper::Error),
     /// The body exceeds the size limit.
-    #[error("a body of more than {limit} bytes")]
+    #[error("the response body exceeds the limit of {limit} bytes")]
     TooLarge {
         /// The limit in bytes.
         limit: usize,

@@ -189,8 +189,9 @@ impl Context {
         let file = contexts_file().unwrap_or_default();
         let mut known: Contexts = match read(&file) {
             // The parser's error would quote the line, which may contain a token.
-            Ok(text) => toml::from_str(&text)
-                .map_err(|_| unreadable(&file, &"want contexts; see `coracle context list`"))?,
+            Ok(text) => toml::from_str(&text).map_err(|_| {
+                unreadable(&file, &"invalid contexts file; see `coracle context list`")
+            })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Contexts::default(),
             Err(error) => return Err(unreadable(&file, &error)),
         };
@@ -202,7 +203,7 @@ impl Context {
             .filter(|it| !it.endpoints.is_empty())
             .ok_or_else(|| {
                 wrong(format!(
-                    "there is no context {name} with endpoints; see `coracle context list`"
+                    "context {name} does not exist or has no endpoints; see `coracle context list`"
                 ))
             })?;
         let token = context.token.as_deref().unwrap_or_default();

@@ -60,7 +60,7 @@ impl FsmEvent {
         let topic = &self.topic;
         read.map_err(|it| {
             ClientError::Request(format!(
-                "an event on {topic:?} is not of the type asked for: {it}"
+                "an event on topic {topic:?} does not match the requested type: {it}"
             ))
         })
     }

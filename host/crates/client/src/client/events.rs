@@ -73,7 +73,9 @@ impl Client {
             opened(&endpoint, response.map_err(unreachable)?).await
         };
         let answer = timeout(self.inner.timeout, asked).await;
-        answer.map_err(|_| ClientError::NoAnswer(vec![failed("no answer in time".into())]))?
+        answer.map_err(|_| {
+            ClientError::NoAnswer(vec![failed("timed out waiting for a response".into())])
+        })?
     }
 }
 
@@ -169,7 +171,7 @@ impl EventStream {
                 match read(data) {
                     Ok(event) => return Ok(Some(event)),
                     Err(_) if self.is_foreign => {}
-                    Err(e) => return Err(self.nonsense(format!("an event: {e}"))),
+                    Err(e) => return Err(self.nonsense(format!("invalid event: {e}"))),
                 }
             } else if line.is_empty() {
                 self.is_foreign = false;
@@ -210,9 +212,9 @@ impl EventStream {
                 self.scanned = 0;
                 Ok(Some(line))
             }
-            None if self.buffer.len() > most => {
-                Err(self.nonsense(format!("a line of more than {most} bytes")))
-            }
+            None if self.buffer.len() > most => Err(self.nonsense(format!(
+                "a line of the event stream has more than {most} bytes"
+            ))),
             None => {
                 self.scanned = self.buffer.len();
                 Ok(None)

@@ -22,11 +22,10 @@ pub(super) fn tls(
     let encrypted = endpoints.iter().find(|endpoint| endpoint.is_https());
     if let (Some(endpoint), None) = (encrypted, authority) {
         let reason =
-            format!("{endpoint} cannot be trusted without the certificate of its cluster, ca.crt");
+            format!("cannot verify {endpoint} without the cluster's CA certificate, ca.crt");
         return Err(ClientError::Request(reason));
     }
-    let wrong =
-        |reason: String| ClientError::Request(format!("the certificate of the cluster: {reason}"));
+    let wrong = |reason: String| ClientError::Request(format!("invalid CA certificate: {reason}"));
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(authority.unwrap_or_default().as_bytes()) {
         let certificate = certificate.map_err(|error| wrong(error.to_string()))?;
@@ -35,11 +34,11 @@ pub(super) fn tls(
             .map_err(|error| wrong(error.to_string()))?;
     }
     if roots.is_empty() && authority.is_some() {
-        return Err(wrong("there is none in the file".to_owned()));
+        return Err(wrong("the file contains no PEM certificate".to_owned()));
     }
     #[expect(
         deprecated,
-        reason = "ring has no post-quantum key exchange, but the provider that has is a large build in C"
+        reason = "ring has no post-quantum key exchange, but the alternative provider requires a large C build"
     )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = ClientConfig::builder_with_provider(provider)

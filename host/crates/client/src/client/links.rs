@@ -130,7 +130,8 @@ fn link_path(fsm: &str, under: &str, link: &str) -> Result<String, ClientError> 
     if link.len() > MAX_LINK_NAME || !link.bytes().all(is_plain) || matches!(link, "" | "." | "..")
     {
         return Err(ClientError::Request(format!(
-            "{link:?} is not a name for a link: want 1 to {MAX_LINK_NAME} of a-z, A-Z, 0-9, '_', '-', '.', without a tenant"
+            "{link:?} is not a valid link name: expected 1 to {MAX_LINK_NAME} characters from a-z, A-Z, 0-9, '_', \
+             '-', '.', without a tenant"
         )));
     }
     fsm_path(fsm, &format!("{under}/{link}"))

@@ -214,7 +214,7 @@ impl Fsm {
     ) -> Result<Called<T>, ClientError> {
         let value = super::decode::value(reply).map_err(|error| {
             let reason = format!(
-                "the method has succeeded, but its result is not of the type asked for: {error}"
+                "the method has succeeded, but its result does not match the requested type: {error}"
             );
             let inner = &self.client.inner;
             ClientError::Protocol(inner.links.attempt(inner.current(), &reason))
@@ -225,11 +225,13 @@ impl Fsm {
 
 /// Serializes the arguments as a JSON object.
 fn encoded(arguments: impl Serialize) -> Result<String, ClientError> {
-    let wrong = |why: String| ClientError::Request(format!("the arguments: {why}"));
+    let wrong = |why: String| ClientError::Request(format!("invalid arguments: {why}"));
     match serde_json::to_string(&arguments).map_err(|it| wrong(it.to_string()))? {
         none if none == "null" => Ok("{}".into()),
         object if object.starts_with('{') => Ok(object),
-        _ => Err(wrong("want a struct or map with their names".into())),
+        _ => Err(wrong(
+            "expected a struct or map with one field per argument".into(),
+        )),
     }
 }
 
@@ -237,7 +239,7 @@ fn command(method: &str, arguments: &str) -> Result<Bytes, ClientError> {
     match !method.is_empty() && escaped(method) == method {
         true => Ok(format!("{method} {arguments}").into()),
         false => Err(ClientError::Request(format!(
-            "{method:?} is no name of a method"
+            "{method:?} is not a valid method name"
         ))),
     }
 }

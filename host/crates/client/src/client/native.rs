@@ -135,7 +135,7 @@ impl Inner {
     pub(super) fn unanswered(&self) -> Vec<AttemptError> {
         vec![self.links.attempt(
             self.current(),
-            "the task that sends for this client does not answer",
+            "the client's background task has stopped or is not responding",
         )]
     }
 }

@@ -74,7 +74,8 @@ impl Client {
         };
         let mut problem = Problem::new(Code::OutcomeUnknown, detail);
         problem.hint = Some(
-            "the cluster completes or aborts the operation by itself: see `coracle status`".into(),
+            "the cluster will complete or abort the operation automatically: see `coracle status`"
+                .into(),
         );
         Err(ClientError::Problem(Box::new(problem)))
     }

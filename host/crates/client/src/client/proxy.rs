@@ -14,13 +14,13 @@ use crate::{AttemptError, ClientError, Code, DigestHex, PluginInfo, Problem};
 /// The default request body limit of nginx, in bytes.
 pub const PROXY_BODY_BYTES: usize = 1 << 20;
 
-const TOO_LARGE: &str = "a proxy in front of the node takes no body of this size";
+const TOO_LARGE: &str = "the request body exceeds the size limit of a proxy in front of the node";
 
 /// Classifies an error response that is not a problem document, and therefore did not come from a node.
 pub(super) fn failed(status: StatusCode, attempt: AttemptError) -> Failed {
     match status {
         StatusCode::PAYLOAD_TOO_LARGE => Failed::Problem(Box::new(Problem {
-            hint: Some("raise its limit; that of nginx is `client_max_body_size`".into()),
+            hint: Some("raise the proxy's limit (`client_max_body_size` in nginx)".into()),
             ..Problem::new(Code::TooLarge, TOO_LARGE)
         })),
         // The node may have received the request.

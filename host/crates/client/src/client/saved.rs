@@ -19,7 +19,7 @@ pub(super) fn read(file: &Path) -> io::Result<String> {
     let wrong = || {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            "it is no text: save it as UTF-8",
+            "the file is not valid text: save it as UTF-8",
         )
     };
     let text = narrowed(fs::read(file)?).ok_or_else(wrong)?;

@@ -108,8 +108,9 @@ impl Call {
         name: &'static str,
         value: &str,
     ) -> Result<(), ClientError> {
-        let value = HeaderValue::from_str(value)
-            .map_err(|_| ClientError::Request(format!("{name}: {value:?} is no header value")))?;
+        let value = HeaderValue::from_str(value).map_err(|_| {
+            ClientError::Request(format!("{value:?} is not a valid value for header {name}"))
+        })?;
         self.headers.insert(HeaderName::from_static(name), value);
         Ok(())
     }
@@ -125,7 +126,9 @@ impl Call {
         let visible = key.bytes().all(|b| b.is_ascii_graphic());
         if key.is_empty() || key.len() > header::MAX_KEY_BYTES || !visible {
             let limit = header::MAX_KEY_BYTES;
-            let reason = format!("key {key:?}: want 1 to {limit} visible ASCII characters");
+            let reason = format!(
+                "invalid idempotency key {key:?}: expected 1 to {limit} visible ASCII characters"
+            );
             return Err(ClientError::Request(reason));
         }
         self.repeatable = true;
@@ -203,7 +206,7 @@ impl Client {
             }
         };
         let answer = timeout(call.limit + GRACE, exchange).await;
-        answer.map_err(|_| silent(format!("no answer within {:.1?}", call.limit)))?
+        answer.map_err(|_| silent(format!("no response within {:.1?}", call.limit)))?
     }
 
     /// Adds the `Authorization` header, if the client has a token.
@@ -262,7 +265,7 @@ impl Client {
         };
         let late = |_| {
             Err(Failed::Lost(failure(format!(
-                "no answer within {limit:.1?}"
+                "no response within {limit:.1?}"
             ))))
         };
         let heard = timeout(held + limit + GRACE, exchange)
@@ -333,7 +336,7 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
             }
             Err(e) => Failed::Protocol(AttemptError {
                 endpoint: endpoint.clone(),
-                reason: format!("status {} with a broken problem: {e}", parts.status),
+                reason: format!("status {} with malformed error details: {e}", parts.status),
             }),
         });
     }
@@ -344,7 +347,7 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
         let attempt = AttemptError {
             endpoint: endpoint.clone(),
             reason: format!(
-                "status {} without a problem: this is no coracle node",
+                "status {} without error details: the response is not from a Coracle node",
                 parts.status
             ),
         };
@@ -359,7 +362,8 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
 
 impl Reply {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
-        serde_json::from_slice(&self.body).map_err(|e| self.nonsense(format!("its reply: {e}")))
+        serde_json::from_slice(&self.body)
+            .map_err(|e| self.nonsense(format!("unexpected response body: {e}")))
     }
 
     pub(super) fn nonsense(&self, reason: String) -> ClientError {

@@ -53,7 +53,7 @@ impl Client {
         };
         let index = self.wait_for_switch(fsm, id, change, error).await?;
         let verification = Verification::not_verified(
-            "the rehearsal's result was not received, because the first request ended before the switch",
+            "the result of the dry run was not received, because the request ended before the upgrade completed",
         );
         Ok(Checked::new(
             Upgraded {

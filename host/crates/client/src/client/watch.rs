@@ -108,7 +108,10 @@ impl Fsm {
             let at = self.client.inner.route(Some(&self.name));
             let late = |_| {
                 Err(ClientError::NoAnswer(vec![
-                    self.client.inner.links.attempt(at, "no answer in time"),
+                    self.client
+                        .inner
+                        .links
+                        .attempt(at, "timed out waiting for a response"),
                 ]))
             };
             if let Err(error) = timeout_at(until + GRACE, watch.step())
@@ -223,7 +226,7 @@ impl Watch {
             }
         }
         let Frame { id, name, data } = std::mem::take(&mut self.frame);
-        let wrong = |error| stream.nonsense(format!("an event: {error}"));
+        let wrong = |error| stream.nonsense(format!("invalid event: {error}"));
         let event = match &*name {
             b"" if !data.is_empty() => Some(super::decode::event(&data).map_err(wrong)?),
             b"problem" => {
@@ -293,5 +296,5 @@ async fn open(
         opened(&endpoint, response).await
     };
     let answer = timeout(limit + GRACE, asked).await;
-    answer.map_err(|_| ClientError::NoAnswer(failed("no answer in time".into())))?
+    answer.map_err(|_| ClientError::NoAnswer(failed("timed out waiting for a response".into())))?
 }

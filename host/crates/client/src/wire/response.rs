@@ -107,7 +107,8 @@ impl Response {
     /// an unknown outcome. Returns `None` for an unknown frame kind.
     pub(crate) fn hear(mut frame: Bytes) -> Result<Option<Self>, WireError> {
         Self::begin(&mut frame, |status| {
-            let detail = format!("the answer has status {status}, which needs a newer client");
+            let detail =
+                format!("the response has the unknown status {status}, which needs a newer client");
             Ok(Answer::Failed(Box::new(Problem {
                 retryable: false,
                 ..Problem::new(Code::OutcomeUnknown, detail)
@@ -168,7 +169,7 @@ fn answer(frame: &mut Bytes, unknown: UnknownStatus) -> Result<Answer, WireError
 }
 
 fn json(problem: &Problem) -> Vec<u8> {
-    serde_json::to_vec(problem).expect("invariant: plain data encodes")
+    serde_json::to_vec(problem).expect("invariant: the value is serializable")
 }
 
 fn problem(json: &[u8]) -> Result<Box<Problem>, WireError> {

@@ -60,7 +60,7 @@ impl Caller {
         if self.access.allows(Role::Write, &Scope::Fsm(fsm.to_owned())) {
             return Ok(());
         }
-        let detail = "a link takes the role `write` on its receiver too";
+        let detail = "a link also requires the role `write` on its receiver";
         let hint = "use a token with the role `deploy` for the whole tenant";
         Err(ApiError::new(Code::Forbidden, detail).with_hint(hint))
     }
@@ -103,7 +103,7 @@ pub struct ListedAccess {
 }
 
 /// Manages access tokens and the audit trail.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait AccessService: Send + Sync {
     /// Authenticates a token digest. A node that may have missed revocations waits and then fails, unless `alone`
     /// allows it to answer from local state.

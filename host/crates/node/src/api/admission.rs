@@ -303,7 +303,10 @@ impl Admission {
     pub(crate) fn survey_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
         let slot = self.take(&self.surveys, &beside_fsms(caller), 0, MAX_SURVEYS);
         slot.ok_or_else(|| {
-            ApiError::new(Code::Busy, "too many requests for counters are in progress")
+            ApiError::new(
+                Code::Busy,
+                "too many requests for statistics are in progress",
+            )
         })
     }
 
@@ -322,7 +325,7 @@ impl Admission {
     pub(crate) fn download_slot(&self, fsm: &str) -> Result<Slot, ApiError> {
         self.take(&self.downloads, fsm, 0, MAX_DOWNLOADS)
             .ok_or_else(|| {
-                let detail = format!("too many snapshots of fsm {fsm} are being fetched");
+                let detail = format!("too many snapshot downloads of fsm {fsm} are in progress");
                 ApiError::new(Code::Busy, detail)
             })
     }
@@ -343,7 +346,7 @@ impl Admission {
                 );
                 ApiError::new(
                     Code::Busy,
-                    "too many connections watch or wait on this node",
+                    "too many connections to this node have open watches or waiting calls",
                 )
                 .with_hint(hint)
             })
@@ -361,7 +364,8 @@ impl Admission {
         let slot = self
             .take(&self.watchers, fsm, bytes, limit)
             .ok_or_else(|| {
-                let detail = format!("too many clients watch or wait for fsm {fsm} on this node");
+                let detail =
+                    format!("fsm {fsm} has too many watches and waiting calls on this node");
                 let hint =
                     format!("use another node, or raise `limits.watchers`, which is {limit}");
                 ApiError::new(Code::Busy, detail).with_hint(hint)

@@ -9,7 +9,7 @@ use super::Future;
 use super::service::not_served;
 
 /// Shows and rotates the cluster's CA.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait AuthorityService: Send + Sync {
     /// Returns the CA certificates that clients must trust.
     fn authority(self: Arc<Self>) -> Future<AuthorityInfo> {

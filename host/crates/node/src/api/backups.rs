@@ -12,7 +12,7 @@ use super::service::not_served;
 use super::{Caller, Future};
 
 /// Provides backup data and manages the backup schedule.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait BackupService: Send + Sync {
     /// Returns a backup's metadata: everything except states and files.
     fn inventory(

@@ -27,7 +27,11 @@ pub(super) async fn answer(
 ) -> Result<Response, ApiError> {
     let deadline = time.deadline();
     let entrance = match ask {
-        Ask::Hello => return Err(bad_request("only the first frame is a hello".into())),
+        Ask::Hello => {
+            return Err(bad_request(
+                "a hello is allowed only as the first frame".into(),
+            ));
+        }
         Ask::Open | Ask::Apply(_) => APPLY,
         Ask::Query(..) => QUERY,
     };
@@ -69,6 +73,6 @@ pub(super) fn check_options(options: QueryOptions) -> Result<(), ApiError> {
     }
     let word = options.consistency.word();
     Err(bad_request(format!(
-        "a bound of staleness is for stale queries, and this one is {word}"
+        "a maximum staleness applies only to stale queries, but this query's consistency is {word}"
     )))
 }

@@ -211,6 +211,10 @@ fn unknown_path(uri: &Uri, paths: &[&str]) -> ApiError {
 }
 
 async fn wrong_method(asked: Request) -> ApiError {
-    let detail = format!("{} does not take {}", asked.uri().path(), asked.method());
+    let detail = format!(
+        "{} does not support the method {}",
+        asked.uri().path(),
+        asked.method()
+    );
     request::refuse(asked, ApiError::new(Code::MethodNotAllowed, detail)).await
 }

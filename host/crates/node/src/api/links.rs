@@ -11,7 +11,7 @@ use super::{Caller, Future};
 /// Manages links. Each change returns the resulting links of `fsm`.
 ///
 /// All fsm names are fully qualified, and both ends belong to the same tenant.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait LinkService: Send + Sync {
     /// The links of an fsm, as its leader has them.
     fn list(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<FsmLinks> {

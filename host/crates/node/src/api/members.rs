@@ -12,7 +12,7 @@ use super::Future;
 use super::service::not_served;
 
 /// Manages the cluster's members and join tokens.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait MemberService: Send + Sync {
     /// Returns this node's view of the members. Must work without a leader.
     fn members(self: Arc<Self>) -> Future<MemberList> {

@@ -22,7 +22,7 @@ pub struct Wanted {
 }
 
 /// Methods, timers, events and waiting.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait MethodService: Send + Sync {
     /// Returns an fsm's last known leader, without contacting other nodes.
     fn leader_of(&self, fsm: &str) -> Option<u64> {

@@ -56,7 +56,7 @@ pub(super) async fn serve(
     };
     tokio::select! {
         served = served => tracing::debug!(?served, "connection ended"),
-        () = came.client.must_leave() => tracing::debug!("a connection ends whose client is silent"),
+        () = came.client.must_leave() => tracing::debug!("closing an idle connection"),
     }
 }
 

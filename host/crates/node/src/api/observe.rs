@@ -20,7 +20,7 @@ use crate::metrics::{ByMethod, Calls};
 pub(crate) const MAX_ROWS: usize = 200;
 
 /// Counters, slow commands, output and logs.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait ObserveService: Send + Sync {
     /// A page of fsms with their counters; must not need a leader.
     fn stats(self: Arc<Self>, wanted: Selection, deadline: Instant) -> Future<Stats> {

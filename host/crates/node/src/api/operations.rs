@@ -9,7 +9,7 @@ use super::service::not_served;
 use super::{Caller, Future};
 
 /// Replicated operations. Their paths name no fsm, so each method checks the caller's rights itself.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait OperationService: Send + Sync {
     /// Begins a restore. A repeated `key` returns the operation that the first request began.
     fn begin_restore(

@@ -11,7 +11,7 @@ use super::service::not_served;
 use super::{Caller, Future};
 
 /// The placement of replicas.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait PlacementService: Send + Sync {
     /// Creates an fsm with a number of replicas.
     fn create_placed(

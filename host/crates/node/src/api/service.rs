@@ -33,7 +33,7 @@ pub type Future<T> = Pin<Box<dyn std::future::Future<Output = Result<T, ApiError
 pub(super) fn not_served<T: Send + 'static>() -> Future<T> {
     Box::pin(std::future::ready(Err(ApiError::new(
         Code::Unavailable,
-        "this is not served here",
+        "this service does not implement the operation",
     ))))
 }
 
@@ -111,7 +111,7 @@ pub struct Queried {
 ///
 /// Callers must validate fsm names. Every future completes soon after its deadline. Most methods fail by default, so a
 /// test implements only those that it needs.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait Service:
     AccessService
     + AuthorityService
@@ -274,7 +274,10 @@ pub trait Service:
     /// # Errors
     /// Fails if there are too many subscribers.
     fn follow(&self, filter: EventFilter, from: Option<u64>) -> Result<Subscriber, ApiError> {
-        Err(ApiError::new(Code::Unavailable, "there are no events here"))
+        Err(ApiError::new(
+            Code::Unavailable,
+            "this service does not publish events",
+        ))
     }
 
     /// Stores a plugin for the caller's tenant, or for everybody if the caller belongs to none. The digest was

@@ -25,7 +25,7 @@ pub trait OpenSnapshot: Send {
 }
 
 /// Serves this node's snapshots and uploaded images.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait SnapshotService: Send + Sync {
     /// The snapshots of an fsm that are on this node, oldest first.
     fn snapshots(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<SnapshotList> {

@@ -13,7 +13,7 @@ use super::{ApiError, Caller, Future};
 pub type Connected = Box<dyn Any + Send + Sync>;
 
 /// The tenants and their quotas.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait TenantService: Send + Sync {
     /// Returns the tenant's relative share of a busy node.
     fn weight(&self, tenant: &str) -> u64 {

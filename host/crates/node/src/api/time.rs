@@ -9,7 +9,7 @@ use super::Future;
 use super::service::not_served;
 
 /// Recovers from clock jumps.
-#[expect(unused_variables, reason = "what is not served needs no arguments")]
+#[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait TimeService: Send + Sync {
     /// Tells every node with an unconfirmed clock jump to accept it.
     fn accept_clocks(self: Arc<Self>, deadline: Instant) -> Future<ClocksAccepted> {

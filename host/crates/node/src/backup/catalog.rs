@@ -7,7 +7,9 @@ use coracle_backup::{
     Surveyed, Trial,
 };
 use coracle_contract::printable;
-use coracle_driver::backups::{Catalog, Identity, Listing, OwnedBackup, DivergedBackups, VerificationStatus};
+use coracle_driver::backups::{
+    Catalog, DivergedBackups, Identity, Listing, OwnedBackup, VerificationStatus,
+};
 use coracle_driver::directory::{self, Lineage, Parting};
 
 use super::{BackupError, place_of};
@@ -94,7 +96,11 @@ impl Contents {
 
     /// Refuses to restore a successor's backup into its ancestor. The ancestor still runs, so the successor was a
     /// drill.
-    pub fn check_target(&self, chosen: &OwnedBackup, target: &Inventory) -> Result<(), BackupError> {
+    pub fn check_target(
+        &self,
+        chosen: &OwnedBackup,
+        target: &Inventory,
+    ) -> Result<(), BackupError> {
         let lineage = target.lineage.as_ref().map(lineage_of);
         let its = Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index);
         // The target may have got its lineage since its last backup.
@@ -115,10 +121,10 @@ impl Contents {
         let is_sound = |it: &Listing| it.soundness > VerificationStatus::Failed && it.is_complete;
         match self.newest(wanted, is_sound) {
             Ok(Some(it)) => format!(
-                "the newest that is complete and not known to be hurt is --id {}",
+                "to use the newest complete backup that is not known to be damaged, pass --id {}",
                 printable(&it.listing.id)
             ),
-            _ => "`coracle backup verify --all` says which backups are sound".to_owned(),
+            _ => "`coracle backup verify --all` shows which backups are intact".to_owned(),
         }
     }
 
@@ -155,7 +161,7 @@ impl Contents {
             let ancestor = ancestor.map(|it| format!(", restored from {}", Self::label(&it.0)));
             let (cluster, id) = (Self::label(&it.owner), printable(&it.listing.id));
             format!(
-                "\n  {id} is the newest of {cluster}{}",
+                "\n  {id} is the newest backup of {cluster}{}",
                 ancestor.unwrap_or_default()
             )
         });

@@ -115,7 +115,8 @@ impl<'a> Founding<'a> {
         let Some((record, bytes)) = saved.inventory.plugins.get(&id).zip(self.sizes.get(&id))
         else {
             return Err(saved.unusable(format!(
-                "its tenant could not read plugin {id}, so restore it into a running cluster that has that"
+                "it does not contain plugin {id}, which its tenant could not read; restore the backup into a \
+                 running cluster that has the plugin"
             )));
         };
         let plugin = Plugin {
@@ -246,7 +247,7 @@ impl<'a> Founding<'a> {
         for (name, tenant) in &saved.inventory.tenants {
             let quotas = tenant.quotas.iter().map(|(word, most)| {
                 let quota = Quota::from_word(word).map(|quota| (quota, *most));
-                quota.ok_or_else(|| saved.unusable(format!("the quota {word} is not known")))
+                quota.ok_or_else(|| saved.unusable(format!("it uses the unknown quota {word}")))
             });
             let quotas: Quotas = quotas.collect::<Result<_, _>>()?;
             if quotas.contains_key(&Quota::MessageBytes) {

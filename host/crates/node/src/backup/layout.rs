@@ -46,7 +46,7 @@ pub fn settings(saved: &Saved) -> Result<String, BackupError> {
     let lines = toml::to_string(&sections).map_err(|it| saved.unusable(it))?;
     Ok(match lines.is_empty() {
         true => lines,
-        false => format!("\n# From the backup.\n{lines}"),
+        false => format!("\n# Settings restored from the backup.\n{lines}"),
     })
 }
 

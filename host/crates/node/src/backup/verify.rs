@@ -221,11 +221,13 @@ impl Verifier<'_> {
             Some(None) => {
                 doubts.lacks_memory = true;
                 match fsm.1.header.rows {
-                    Some(_) => "its bytes are sound, but there is no memory or disk to start it",
-                    None => "its bytes are sound, but there is no memory to start it",
+                    Some(_) => {
+                        "the data is intact, but there is not enough memory or disk space to start the fsm"
+                    }
+                    None => "the data is intact, but there is not enough memory to start the fsm",
                 }
             }
-            None => "its bytes are sound, but its plugin is not in the backup",
+            None => "the data is intact, but the fsm's plugin is not in the backup",
         };
         saved.read(fsm, self.runtime, self.progress, read_through)?;
         Ok(Some(why.to_owned()))

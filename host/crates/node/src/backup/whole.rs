@@ -53,7 +53,10 @@ impl Whole {
         mut self,
         give: &mut dyn FnMut(Section, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let top = self.layers.last_mut().expect("invariant: it has a layer");
+        let top = self
+            .layers
+            .last_mut()
+            .expect("invariant: a snapshot has at least one layer");
         let state = self.header.has_state().then_some(Section::State);
         for section in [Section::Sessions, Section::Rows].into_iter().chain(state) {
             if section == Section::Rows && !top.files().is_empty() {

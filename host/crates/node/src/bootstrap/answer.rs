@@ -80,7 +80,7 @@ async fn accept(listener: TcpListener, secret: ClusterSecret, standing: watch::R
         let (secret, standing) = (secret.clone(), standing.clone());
         open.spawn(async move {
             if let Err(error) = serve(stream, &secret, &standing).await {
-                debug!(%from, %error, "a question gets no answer");
+                debug!(%from, %error, "cannot serve a bootstrap request");
             }
         });
     }
@@ -137,7 +137,7 @@ async fn admit(service: Arc<dyn Service>, question: &Question) -> Result<Answer,
             warn!(
                 node = former.node,
                 quic = former.quic,
-                "a member has lost its folder, and is removed"
+                "removing a member that has lost its data directory"
             );
             Ok(Answer::Removing(former.node))
         }

@@ -71,7 +71,9 @@ impl Newcomer<'_> {
             return Ok(None);
         }
         if first != self.own {
-            reasons.push(format!("{first} is to found the cluster"));
+            reasons.push(format!(
+                "{first} is the first peer, and must create the cluster"
+            ));
             return Ok(None);
         }
         self.answerer.set(Standing::Empty(first.clone()));
@@ -85,7 +87,8 @@ impl Newcomer<'_> {
             return self.found().map(Some);
         };
         reasons.push(format!(
-            "{caller} is not among the peers, and has taken this node for a member of its cluster (if that is gone, delete {})",
+            "{caller} is not in the peer list, but has contacted this node as a member of its cluster (if that \
+             cluster no longer exists, delete {})",
             file.display()
         ));
         self.turn_to(&caller, first, reasons).await
@@ -116,7 +119,9 @@ impl Newcomer<'_> {
             Ok(Answer::Empty(its)) if its == first.to_string() => return Ok(None),
             // Both might found a cluster.
             Ok(Answer::Empty(its)) => {
-                format!("its list of peers begins with {its}, and this one with {first}")
+                format!(
+                    "its list of peers begins with {its}, but this node's list begins with {first}"
+                )
             }
             Ok(Answer::Ticket(ticket)) => match self.join(&ticket).await {
                 Ok(node) => return Ok(Some(node)),
@@ -125,11 +130,14 @@ impl Newcomer<'_> {
                 }
                 Err(error) => error.to_string().replace("\n ", ""),
             },
-            Ok(Answer::Starting) => "it is starting".into(),
+            Ok(Answer::Starting) => "the node is starting".into(),
             Ok(Answer::Taken(node)) => {
-                format!("n{node} announces {} too, and still answers", self.own)
+                format!("n{node} also announces {} and is still running", self.own)
             }
-            Ok(Answer::Removing(node)) => format!("it removes n{node}, whose folder was here"),
+            Ok(Answer::Removing(node)) => format!(
+                "the cluster is removing n{node}, which previously had this \
+                 node's address"
+            ),
             Ok(Answer::Unavailable(why)) => {
                 format!("{why} (if most nodes are lost, see `coracle recover`)")
             }

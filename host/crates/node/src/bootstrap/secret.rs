@@ -13,7 +13,10 @@ const MIN_CHARACTERS: usize = 32;
 const MIN_DIFFERENT: usize = 6;
 
 #[derive(Debug, thiserror::Error)]
-#[error("want at least {MIN_CHARACTERS} random characters, as from `openssl rand -hex 32`")]
+#[error(
+    "the cluster secret must have at least {MIN_CHARACTERS} random characters; generate one with `openssl \
+     rand -hex 32`"
+)]
 pub struct WeakSecret;
 
 #[derive(Clone)]
@@ -41,7 +44,11 @@ impl ClusterSecret {
     pub(super) fn key(&self, greetings: &[u8]) -> aead::LessSafeKey {
         let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, greetings).extract(self.0.as_bytes());
         let expanded = extracted.expand(&[b"coracle bootstrap 1"], &aead::CHACHA20_POLY1305);
-        aead::LessSafeKey::new(expanded.expect("invariant: a key is short enough").into())
+        aead::LessSafeKey::new(
+            expanded
+                .expect("invariant: the key length is within the HKDF limit")
+                .into(),
+        )
     }
 }
 

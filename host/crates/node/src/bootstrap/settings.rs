@@ -58,7 +58,9 @@ impl Settings {
     fn over(&self, configuration: &str) -> Result<String, BootstrapError> {
         let mut all = table(configuration)?;
         merge(&mut all, self.0.clone());
-        let text = format!("# Made at each start from coracle.toml and CORACLE_SETTINGS.\n{all}");
+        let text = format!(
+            "# Generated at each start from coracle.toml and CORACLE_SETTINGS. Do not edit.\n{all}"
+        );
         Config::parse(&text, Path::new(EFFECTIVE)).map_err(BootstrapError::Settings)?;
         Ok(text)
     }
@@ -98,7 +100,7 @@ mod tests {
         for (text, named) in [
             ("node = 2", "`node`"),
             ("raft.hartbeat_ms = 5", "hartbeat_ms"),
-            ("a b", "not TOML"),
+            ("a b", "not valid TOML"),
         ] {
             let refusal = Settings::new(text).unwrap_err().to_string();
             assert!(refusal.contains(named), "{refusal}");

@@ -47,9 +47,11 @@ pub(crate) enum Answer {
 pub(super) enum WireError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is no node, or speaks version {0} instead of {VERSION}")]
+    #[error(
+        "the peer is not a Coracle node, or uses bootstrap protocol version {0} instead of {VERSION}"
+    )]
     Version(u8),
-    #[error("it has another secret")]
+    #[error("the peer has a different cluster secret")]
     OtherSecret,
     #[error("a message is malformed or too long")]
     Malformed,
@@ -82,7 +84,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     ) -> Result<Self, WireError> {
         let (mut own, mut other): (Greeting, Greeting) = ([VERSION; _], [0; _]);
         let drawn = SystemRandom::new().fill(&mut own[1..]);
-        drawn.map_err(|_| io::Error::other("the system has no random bytes"))?;
+        drawn
+            .map_err(|_| io::Error::other("the system's random number generator is unavailable"))?;
         stream.write_all(&own).await?;
         stream.read_exact(&mut other).await?;
         if other[0] != VERSION {
@@ -128,9 +131,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
 }
 
 fn seal(key: &LessSafeKey, from: Side, message: &impl Serialize) -> Vec<u8> {
-    let mut bytes = postcard::to_stdvec(message).expect("invariant: plain data encodes");
+    let mut bytes = postcard::to_stdvec(message).expect("invariant: the value is serializable");
     let sealed = key.seal_in_place_append_tag(from.nonce(), Aad::empty(), &mut bytes);
-    sealed.expect("invariant: it has less than 256 GiB");
+    sealed.expect("invariant: a message is smaller than 256 GiB");
     bytes
 }
 

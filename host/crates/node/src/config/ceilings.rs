@@ -122,12 +122,12 @@ fn may_have(limits: &Limits, had: Option<&Limits>, ceilings: &Limits) -> Result<
     let is_new = |name: &str, value| had.get(name).is_none_or(|had| value > *had);
     match above(limits, ceilings).find(|(name, value, _)| is_new(name, *value)) {
         Some(excess) if excess.1 > highest(excess.0) => Err(format!(
-            "{}, and no node allows more than {}",
+            "{}; this ceiling cannot be raised above {}",
             too_much(excess),
             highest(excess.0)
         )),
         Some(excess) => Err(format!(
-            "{}, which an operator may raise in the configuration of the nodes (`ceilings.{}`)",
+            "{}; an operator can raise this ceiling in the nodes' configuration (`ceilings.{}`)",
             too_much(excess),
             Limits::public_name(excess.0)
         )),
@@ -175,7 +175,7 @@ mod tests {
             ..Limits::default()
         });
         assert!(
-            refused.ends_with("no node allows more than 4294967296"),
+            refused.ends_with("cannot be raised above 4294967296"),
             "{refused}"
         );
     }

@@ -84,7 +84,8 @@ fn origins(config: &Config) -> Result<(), Wrong> {
         Some(origin) => wrong(
             "allowed_origins",
             format!(
-                "{origin:?} is no origin: want one like https://app.example or http://localhost:5173, without a path, a star or the usual port"
+                "{origin:?} is not an origin: expected a value like https://app.example or http://localhost:5173, \
+                 without a path, wildcard or default port"
             ),
         ),
         None => Ok(()),
@@ -107,13 +108,16 @@ fn identity(config: &Config) -> Result<(), Wrong> {
         return wrong("cluster", error.to_string());
     }
     if config.node == 0 {
-        return wrong("node", "ids of nodes begin with 1");
+        return wrong("node", "node ids must be at least 1");
     }
     if config.log.level.trim().is_empty() {
-        return wrong("log.level", "it is empty; `off` shows nothing");
+        return wrong(
+            "log.level",
+            "must not be empty; use `off` to disable logging",
+        );
     }
     if config.data_dir.as_os_str().is_empty() {
-        return wrong("data_dir", "it is empty");
+        return wrong("data_dir", "must not be empty");
     }
     Ok(())
 }
@@ -145,7 +149,8 @@ fn peers(config: &Config) -> Result<(), Wrong> {
         let quic = &peer.quic;
         if !quic.can_be_dialled() || !addresses.insert(quic) {
             let reason = format!(
-                "{quic} cannot be dialled, or is used twice; the entry of a node that has moved or was removed may be deleted"
+                "{quic} is not a connectable address, or is used twice; you can delete the entry of a node that \
+                 has moved or was removed"
             );
             return wrong(format!("peers.{i}.quic"), reason);
         }
@@ -166,7 +171,7 @@ fn timing(config: &Config) -> Result<(), Wrong> {
     }
     let raft = &config.raft;
     if raft.heartbeat_ms == 0 {
-        return wrong("raft.heartbeat_ms", "it is zero");
+        return wrong("raft.heartbeat_ms", "must not be zero");
     }
     if raft.election_timeout_ms > MAX_ELECTION_TIMEOUT_MS {
         let reason = format!(
@@ -177,8 +182,8 @@ fn timing(config: &Config) -> Result<(), Wrong> {
     }
     if raft.election_timeout_ms < raft.heartbeat_ms.saturating_mul(HEARTBEATS_PER_ELECTION) {
         let reason = format!(
-            "{} ms is less than {HEARTBEATS_PER_ELECTION} heartbeats of {} ms: every lost message \
-             would be an election",
+            "{} ms is less than {HEARTBEATS_PER_ELECTION} heartbeats of {} ms, so a single lost message could \
+             trigger an election",
             raft.election_timeout_ms, raft.heartbeat_ms
         );
         return wrong("raft.election_timeout_ms", reason);
@@ -194,7 +199,8 @@ fn timing(config: &Config) -> Result<(), Wrong> {
         }
     }
     if raft.clock_drift_ms >= raft.election_timeout_ms {
-        let reason = "it is not less than the election timeout: no lease could ever hold";
+        let reason =
+            "must be less than the election timeout, or leader leases would never be valid";
         return wrong("raft.clock_drift_ms", reason);
     }
     Ok(())
@@ -219,7 +225,7 @@ pub fn zone_name(name: &str) -> Result<String, String> {
         return Ok(name.to_owned());
     }
     Err(format!(
-        "{name:?} is not 1 to {MAX_ZONE_BYTES} letters, digits, dots, underscores and hyphens"
+        "invalid zone {name:?}: expected 1 to {MAX_ZONE_BYTES} letters, digits, dots, underscores and hyphens"
     ))
 }
 
@@ -270,7 +276,7 @@ fn limits(config: &Config) -> Result<(), Wrong> {
     if l.queued_bytes < l.command_bytes {
         return wrong(
             "limits.queued_bytes",
-            "it is less than limits.command_bytes",
+            "must not be less than limits.command_bytes",
         );
     }
     Ok(())

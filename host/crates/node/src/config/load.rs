@@ -27,7 +27,7 @@ pub enum ConfigError {
         source: io::Error,
     },
     /// The file exceeds the size limit.
-    #[error("{} is larger than a configuration, which has at most {MAX_FILE_BYTES} bytes", path.display())]
+    #[error("{} exceeds the limit of {MAX_FILE_BYTES} bytes for a configuration file", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -249,7 +249,7 @@ http = "127.0.0.1:7401"
     #[test]
     fn values_that_cannot_work_are_refused_where_they_stand() {
         for (from, to, line, part) in [
-            ("node = 1", "node = 0", 2, "begin with 1"),
+            ("node = 1", "node = 0", 2, "at least 1"),
             ("node = 1", "node = 2", 11, "this node, 2, is missing"),
             ("\"blue\"", "\"a/b\"", 1, "cluster"),
             (

@@ -17,7 +17,7 @@ use crate::ticket::Ticket;
 /// Errors of joining.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinFailure {
-    #[error("the cluster does not let this node in: {0}")]
+    #[error("the cluster rejected the join request: {0}")]
     Refused(String),
     #[error("could not join {cluster}:{}", list(.attempts))]
     NoAnswer {
@@ -26,19 +26,21 @@ pub enum JoinFailure {
     },
     #[error(transparent)]
     Folder(#[from] FolderError),
-    #[error("the cluster's answer is of no use: {0}")]
+    #[error("invalid response from the cluster: {0}")]
     Answer(String),
     #[error(transparent)]
     Place(#[from] PlaceError),
-    #[deprecated(since = "0.3.0", note = "it is reported as `Place`")]
-    #[error("cannot listen on {address} for {what}: {reason}: choose another with {option}")]
+    #[deprecated(since = "0.3.0", note = "this error is now reported as `Place`")]
+    #[error(
+        "cannot listen on {address} for {what}: {reason}: choose another address with {option}"
+    )]
     Listen {
         address: SocketAddr,
         what: &'static str,
         reason: String,
         option: &'static str,
     },
-    #[deprecated(since = "0.3.0", note = "it is reported as `Place`")]
+    #[deprecated(since = "0.3.0", note = "this error is now reported as `Place`")]
     #[error("no pair of free ports: choose them with --quic and --http")]
     Ports,
 }
@@ -150,11 +152,10 @@ impl Joiner {
 fn explain(error: &JoinError) -> String {
     let remedy = match error {
         JoinError::Unreachable { .. } => {
-            "is that node up, and does a firewall let UDP through to it?"
+            "check that the node is running and that the firewall allows UDP traffic to it"
         }
         JoinError::WrongAuthority { .. } => {
-            "the ticket is of another cluster: make one on a node of the cluster to join, with \
-             `coracle ticket create`"
+            "the ticket belongs to another cluster: run `coracle ticket create` on a node of the cluster to join"
         }
         JoinError::Untrusted { .. } => "check the clocks of both machines",
         JoinError::Busy { .. }
@@ -162,7 +163,7 @@ fn explain(error: &JoinError) -> String {
         | JoinError::NotHere { .. }
         | JoinError::TooLarge { .. } => "",
         JoinError::Timeout { .. } | JoinError::Lost { .. } => {
-            "run the same command again: it goes on where it was"
+            "run the same command again to resume joining"
         }
     };
     match remedy {

@@ -17,24 +17,24 @@ use crate::server::FIRST_START;
 use crate::ticket::Ticket;
 
 const FIRST_START_TEXT: &str = "\
-This node has joined and never started. The file goes away when it does; with it gone, an empty
-data folder means that the node has lost its memory, and it will not start.
+This file marks a node that has never started, and is deleted on the first start. After that, the
+node treats an empty data directory as data loss and refuses to start.
 ";
 
 /// Errors of a folder for a new node.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     #[error(
-        "{} is not empty and holds no node that has joined: choose a new folder", .0.display()
+        "{} is not empty and does not contain a previously joined node: choose a new directory", .0.display()
     )]
     InUse(PathBuf),
     #[error(
-        "{} holds a node of another cluster than the ticket's, {cluster}: choose a new \
-         folder, or start the node that is there with `coracle start {}`",
+        "{} contains a node of another cluster, but the ticket is for {cluster}: choose a new directory, or start \
+         the existing node with `coracle start {}`",
         folder.display(), folder.display()
     )]
     OtherCluster { folder: PathBuf, cluster: String },
-    #[error("cannot make a key: {0}")]
+    #[error("cannot generate a key: {0}")]
     Identity(#[from] IdentityError),
     #[error("cannot write {}: {source}", path.display())]
     Disk { path: PathBuf, source: io::Error },
@@ -139,7 +139,7 @@ fn configuration(
          this file.\ncluster = \"{cluster}\"\nnode = {node}\ndata_dir = \"data\"\njoined = true\n{named}\n\
          [listen]\nquic = \"{quic}\"  # peers, mutual TLS\nhttp = \"{http}\"  # clients, HTTPS and local HTTP\n\n\
          [tls]\ncert = \"node.crt\"\nkey = \"node.key\"\nca = \"ca.crt\"\n\n\
-         # What this node announces, and where the others were then; where they are now, they tell each other.\n"
+         # This node's announced addresses, and its peers' at join time. Nodes learn of changes automatically.\n"
     );
     let own = (*node, place.quic.to_string(), place.http.to_string());
     let others = admission.members.iter().filter(|(id, ..)| id != node);
@@ -149,7 +149,7 @@ fn configuration(
             text,
             "[[peers]]\nid = {id}\nquic = \"{quic}\"\nhttp = \"{http}\"\n\n"
         )
-        .expect("invariant: a string takes everything");
+        .expect("invariant: writing to a String cannot fail");
     }
     let rule = zone.and_then(|(_, needed)| *needed);
     text.extend(rule.map(|needed| format!("[raft]\ncommit_zones = {needed}\n")));

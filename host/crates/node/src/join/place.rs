@@ -14,7 +14,7 @@ const LAST_PORT: u16 = 7498;
 /// An error in a new node's addresses.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
-    #[error("cannot listen on {address}: {reason}: choose another with {option}")]
+    #[error("cannot listen on {address}: {reason}: choose another address with {option}")]
     Listen {
         address: Address,
         reason: std::io::Error,
@@ -27,16 +27,18 @@ pub enum PlaceError {
     Ports,
     #[error(transparent)]
     Invalid(#[from] InvalidAddress),
-    #[error("nobody can dial {0}: name this machine with --announce, and give it a fixed port")]
+    #[error(
+        "other nodes cannot connect to {0}: specify this machine's address and a fixed port with --announce"
+    )]
     Open(Address),
     #[error(
-        "the cluster at {cluster} is on another machine, and could never reach this node at {own}: \
-         name an address of this machine's network with --quic or --announce"
+        "the cluster at {cluster} is on another machine, and could never reach this node at {own}: specify a \
+         non-loopback address with --quic or --announce"
     )]
     Loopback { own: Address, cluster: SocketAddr },
     #[error(
-        "a node that listens on {listen} could never be reached at {announced}, which is of another address \
-         family: listen on [::], which has both"
+        "a node that listens on {listen} could never be reached at {announced}, which has another address \
+         family: listen on [::] to accept both IPv4 and IPv6"
     )]
     Family { listen: Address, announced: Address },
 }

@@ -75,7 +75,7 @@ impl Request {
             Some(features) => postcard::to_stdvec(&(fields, features)),
             None => postcard::to_stdvec(fields),
         };
-        let fields = bytes.expect("invariant: plain data encodes");
+        let fields = bytes.expect("invariant: the value is serializable");
         Self {
             proof: proof(verifier, exporter, &fields),
             fields,
@@ -98,11 +98,11 @@ impl Request {
         let (version, rest) = bytes.split_first().ok_or("the request is empty")?;
         if *version != VERSION {
             return Err(format!(
-                "it asks to join by version {version}, this cluster knows {VERSION}: use the same \
-                 release of coracle as the cluster"
+                "the node uses join protocol version {version}, but the cluster supports version {VERSION}: use \
+                 the same release of coracle as the cluster"
             ));
         }
-        let (proof, fields) = rest.split_first_chunk().ok_or("the request is cut short")?;
+        let (proof, fields) = rest.split_first_chunk().ok_or("the request is truncated")?;
         Ok(Self {
             proof: *proof,
             fields: fields.to_vec(),
@@ -123,17 +123,17 @@ impl Request {
 
 /// Encodes an answer.
 pub(crate) fn encode_answer(answer: &Result<Admission, Refused>) -> Vec<u8> {
-    postcard::to_extend(answer, vec![VERSION]).expect("invariant: plain data encodes")
+    postcard::to_extend(answer, vec![VERSION]).expect("invariant: the value is serializable")
 }
 
 /// Decodes an answer.
 pub(crate) fn decode_answer(bytes: &[u8]) -> Result<Result<Admission, Refused>, String> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => {
-            postcard::from_bytes(rest).map_err(|error| format!("malformed answer: {error}"))
+            postcard::from_bytes(rest).map_err(|error| format!("malformed response: {error}"))
         }
-        Some((version, _)) => Err(format!("the answer has version {version}, not {VERSION}")),
-        None => Err("the answer is empty".to_owned()),
+        Some((version, _)) => Err(format!("the response has version {version}, not {VERSION}")),
+        None => Err("the response is empty".to_owned()),
     }
 }
 

@@ -30,18 +30,18 @@ pub(crate) struct Api {
 impl Api {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         Self {
-            requests: c.counters("http_requests", "Requests answered"),
-            seconds: c.timed("http_request_seconds", "Time to answer a request"),
+            requests: c.counters("http_requests", "Completed HTTP requests"),
+            seconds: c.timed("http_request_seconds", "HTTP request latency"),
             inflight: c.gauge("http_inflight", "Requests in progress"),
-            watchers: c.gauge("watchers", "Clients that watch or wait"),
-            forwarded: c.counter("forwarded", "Calls brought to the leader of their group"),
+            watchers: c.gauge("watchers", "Open watches and waiting calls"),
+            forwarded: c.counter("forwarded", "Calls forwarded to the leader of their group"),
             turned_away: c.counter(
                 "ratelimited",
-                "Requests turned away: limits.http_requests were in progress",
+                "Requests rejected because limits.http_requests was reached",
             ),
             replays: c.counter(
                 "idempotent_replays",
-                "Outcomes given again for a key that was used before",
+                "Recorded results returned for a repeated idempotency key",
             ),
         }
     }

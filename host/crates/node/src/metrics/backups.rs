@@ -22,7 +22,7 @@ impl Backups {
         Self {
             age: c.gauge(
                 "backup_age_seconds",
-                "Time since the last good scheduled backup, or since the schedule was set",
+                "Time since the last successful scheduled backup, or since the schedule was set",
             ),
             interval: c.gauge(
                 "backup_interval_seconds",
@@ -30,18 +30,19 @@ impl Backups {
             ),
             failures: c.gauge(
                 "backup_failures",
-                "Scheduled backups that have failed in a row",
+                "Consecutive failures of scheduled backups",
             ),
             verified_age: c.gauge(
                 "backup_verified_age_seconds",
-                "Age of the newest backup that was restored on trial, or time since the schedule was set",
+                "Age of the newest backup that passed a test restore, or time since the schedule was set",
             ),
             verify_interval: c.gauge(
                 "backup_verify_interval_seconds",
-                "Time between trial restores; 0 if the cluster records none",
+                "Interval between test restores; 0 if the cluster does not record them",
             ),
-            hurt: c.gauge("backups_hurt", "Scheduled backups that are known not to restore"),
-            needs_review: c.gauge("backup_schedule_needs_review", "1 from a recovery or a restore of the cluster until the schedule is set again"),
+            hurt: c.gauge("backups_hurt", "Scheduled backups that are known to be damaged"),
+            needs_review: c.gauge("backup_schedule_needs_review", "1 after a recovery or restore of the cluster, \
+                 until the backup schedule is set again"),
         }
     }
 

@@ -20,19 +20,19 @@ impl Clock {
         Self {
             wrong: c.gauge(
                 "clock_wrong",
-                "1 while the clock is far from those of a majority",
+                "1 while this node's clock differs too much from the majority's",
             ),
             held: c.gauge(
                 "clock_held",
-                "1 while the node keeps to another time, and no majority can tell",
+                "1 while the node ignores a clock jump that no majority can confirm",
             ),
             offset: c.fraction(
                 "clock_offset_seconds",
-                "How far the clock is ahead of the time that the node goes by",
+                "How far the system clock is ahead of the time that the node uses",
             ),
             log_ahead: c.fraction(
                 "clock_log_ahead_seconds",
-                "How far the time of a group is ahead of that, at most",
+                "Maximum amount by which a group's time is ahead of the node's time",
             ),
         }
     }

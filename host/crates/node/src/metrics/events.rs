@@ -20,9 +20,15 @@ pub(crate) struct Events {
 impl Events {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         Self {
-            emitted: c.counters("events", "Events of this node"),
-            subscribers: c.gauge("event_subscribers", "Who follows the events now"),
-            lagged: c.counter("events_lagged", "Events a subscriber was too slow for"),
+            emitted: c.counters("events", "Operational events published by this node"),
+            subscribers: c.gauge(
+                "event_subscribers",
+                "Current subscribers to this node's events",
+            ),
+            lagged: c.counter(
+                "events_lagged",
+                "Events dropped because a subscriber was too slow",
+            ),
         }
     }
 

@@ -61,30 +61,31 @@ impl Fsms {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         let checks = c.counters(
             "fsm_checks",
-            "Checks whether a state comes back: verified, unverified or refused",
+            "Save-and-restore checks, by result: verified, unverified or refused",
         );
         for kind in ["verified", "unverified", "refused"] {
             show(&checks, &Kind { kind }, 0);
         }
         Self {
-            commands: c.counters("fsm_apply", "Commands applied here, by what came of them"),
-            fuel: c.counters("fsm_fuel", "Fuel used by commands, also by those that failed"),
-            memory: c.gauges("fsm_memory_bytes", "Memory of the instance that applies; 0 while the fsm sleeps"),
+            commands: c.counters("fsm_apply", "Commands applied on this node, by result"),
+            fuel: c.counters("fsm_fuel", "Fuel used by commands, including failed commands"),
+            memory: c.gauges("fsm_memory_bytes", "Memory of the instance that applies commands; 0 while the fsm \
+                 is unloaded"),
             all_memory: c.gauges(
                 "guest_memory_bytes",
-                "Memory for all fsms: what is used, and the limit",
+                "Memory usage and memory limit of all fsms together",
             ),
             rows: c.gauges("fsm_rows", "Rows of all tables and indexes"),
-            store: c.gauges("fsm_store_bytes", "What they count toward the limit store_bytes"),
-            store_used: c.fractions("fsm_store_used_ratio", "The share of that limit"),
-            keys: c.gauges("fsm_keys", "Remembered commands with a key"),
+            store: c.gauges("fsm_store_bytes", "Size of all rows, as counted against the limit store_bytes"),
+            store_used: c.fractions("fsm_store_used_ratio", "Used fraction of the limit store_bytes"),
+            keys: c.gauges("fsm_keys", "Stored idempotency keys"),
             forgotten: c.counters(
                 "fsm_keys_forgotten",
-                "Commands with a key that were forgotten to make room for newer ones",
+                "Idempotency keys evicted by newer keys",
             ),
             failures: c.gauges(
                 "fsm_failures",
-                "Commands that failed since the last snapshot: at 64 an fsm that is not imaged is suspended",
+                "Failed commands since the last snapshot; an fsm without memory images is suspended at 64",
             ),
             snapshot_index: c.gauges("fsm_snapshot_index", "Last index of the newest snapshot"),
             unexportable: c.gauges(
@@ -93,45 +94,47 @@ impl Fsms {
             ),
             upgrade_needs: c.fractions(
                 "fsm_upgrade_needs_ratio",
-                "The share of a limit that it took to save and restore the state, when this node last checked it",
+                "Fraction of a limit needed to save and restore the state, at this node's last check",
             ),
-            at_limit: c.fractions("fsm_commands_at_limit_ratio", "The share of the last 16 commands that have ended at a limit"),
+            at_limit: c.fractions("fsm_commands_at_limit_ratio", "Fraction of the last 16 commands that exceeded \
+                 a limit"),
             dormant: c.gauges("fsm_dormant_timers", "Timers that have failed, and wait for an upgrade"),
             rollback: c.gauges(
                 "fsm_automatic_rollback",
-                "1 after a failed probation, until the fsm's next change: its rollback is done, or has failed",
+                "1 from a failed probation until the fsm's next change, by result of the automatic rollback",
             ),
             checks,
             tenant_commands: c.counters(
                 "tenant_requests",
-                "Commands applied and queries answered here for all fsms of a tenant",
+                "Commands and queries run on this node for a tenant's fsms",
             ),
-            tenant_fuel: c.counters("tenant_fuel", "What they cost"),
+            tenant_fuel: c.counters("tenant_fuel", "Fuel used on this node by a tenant's commands and queries"),
             throttled: c.counters(
                 "tenant_throttled",
-                "Commands and queries that had to wait, because of a quota by the second",
+                "Commands and queries delayed by a tenant's rate limit",
             ),
-            state: c.gauges("fsm_state", "1 for the state the fsm is in here"),
+            state: c.gauges("fsm_state", "1 for the fsm's current state on this node"),
             plugin: c.gauges("plugin_info", "1 for the plugin an fsm runs"),
             quarantines: c.counter(
                 "fsm_quarantines",
-                "Replicas that were quarantined here because their chain differed",
+                "Replicas quarantined on this node because their results diverged",
             ),
             apply: c.per_group(
                 "fsm_apply_seconds",
-                "Time to apply one entry, mean of a turn",
+                "Time to apply one log entry, averaged over the entries applied together",
             ),
             query: c.per_group("fsm_query_seconds", "Time to answer one query"),
-            snapshot: c.seconds("fsm_snapshot_seconds", "Time of a guest's snapshot call"),
-            freeze: c.seconds("fsm_freeze_seconds", "Time for which a guest stands still while its image is taken"),
-            save: c.seconds("fsm_save_seconds", "Time to write an image into a snapshot, beside the commands"),
+            snapshot: c.seconds("fsm_snapshot_seconds", "Duration of a plugin's snapshot call"),
+            freeze: c.seconds("fsm_freeze_seconds", "Time for which an fsm is paused while its memory image is \
+                 captured"),
+            save: c.seconds("fsm_save_seconds", "Time to write a memory image to a snapshot in the background"),
             restore: c.seconds(
                 "fsm_restore_seconds",
-                "Time to start a guest from a snapshot",
+                "Time to start a plugin instance from a snapshot",
             ),
             compile: c.seconds(
                 "plugin_compile_seconds",
-                "Time to stage a plugin; little if its compiled code was on the disk",
+                "Time to compile a plugin, or to load its cached code",
             ),
         }
     }
@@ -208,8 +211,9 @@ impl Fsms {
             return;
         };
         let needs = group.needs.unwrap_or_default().by_name();
-        for ((limit, needed), (_, value)) in
-            needs.into_iter().zip(RequiredLimits::all_of(&spec.limits).by_name())
+        for ((limit, needed), (_, value)) in needs
+            .into_iter()
+            .zip(RequiredLimits::all_of(&spec.limits).by_name())
         {
             let labels = FsmLimit {
                 fsm: group.fsm.clone(),

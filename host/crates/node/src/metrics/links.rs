@@ -21,12 +21,12 @@ type Fold = fn(u64, &OutgoingLink) -> u64;
 const GAUGES: [(&str, &str, Fold); 7] = [
     (
         "link_backlog_messages",
-        "Messages that wait for their outcome",
+        "Messages awaiting an outcome",
         |sum, it| sum + it.backlog,
     ),
     (
         "link_backlog_bytes",
-        "What the backlog takes of the queue",
+        "Queue space used by the backlog",
         |sum, it| sum + it.backlog_bytes,
     ),
     (
@@ -36,20 +36,22 @@ const GAUGES: [(&str, &str, Fold); 7] = [
     ),
     (
         "link_full",
-        "1 while commands wait for room in the queue",
+        "1 while commands wait for space in the queue",
         |any, it| any | u64::from(it.full),
     ),
     (
         "link_held",
-        "1 while the sender holds the link",
+        "1 while the link is held (paused) at the sender",
         |any, it| any | u64::from(it.state == LinkState::Held),
     ),
-    ("link_failing", "1 if the last try has failed", |any, it| {
-        any | u64::from(it.last_error.is_some())
-    }),
+    (
+        "link_failing",
+        "1 if the last delivery attempt failed",
+        |any, it| any | u64::from(it.last_error.is_some()),
+    ),
     (
         "link_dormant_answers",
-        "Answers whose method has run without success",
+        "Answers whose callback has failed",
         |sum, it| sum + it.dormant_answers,
     ),
 ];
@@ -80,11 +82,11 @@ impl Links {
             gauges: GAUGES.map(|(name, help, fold)| (c.gauges(name, help), fold)),
             outcomes: c.counters(
                 "link_messages",
-                "Messages that have ended, since the link was made",
+                "Messages completed since the link was created, by outcome",
             ),
             held_incoming: c.gauges(
                 "link_held_incoming",
-                "Links that the fsm holds as their receiver",
+                "Incoming links that are held (paused) at this fsm",
             ),
         }
     }

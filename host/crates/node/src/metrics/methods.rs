@@ -129,18 +129,21 @@ impl Methods {
         c.add(
             "counter",
             "method_calls",
-            "Commands and queries of this node's clients",
+            "Commands and queries received from clients by this node",
             series(MetricType::Counter),
         );
         c.add(
             "histogram",
             "method_seconds",
-            "Time from their admission to their answer",
+            "Latency of commands and queries, from admission to response",
             series(MetricType::Histogram),
         );
         Self {
             groups: Mutex::default(),
-            slow: c.counter("slow_commands", "Commands above metrics.slow_command_ms"),
+            slow: c.counter(
+                "slow_commands",
+                "Commands slower than metrics.slow_command_ms",
+            ),
             shown,
         }
     }

@@ -39,8 +39,8 @@ impl Net {
                 "1 while there is a connection to the peer",
             ),
             rtt: c.fractions("quic_rtt_seconds", "Round trip time of a connection"),
-            bytes: c.counters("quic_bytes", "UDP payload of the connections with a peer"),
-            lost_packets: c.counters("quic_lost_packets", "Packets to the peer taken for lost"),
+            bytes: c.counters("quic_bytes", "UDP payload bytes exchanged with the peer"),
+            lost_packets: c.counters("quic_lost_packets", "Packets to the peer that were declared lost"),
             connect_failures: c.counters(
                 "quic_connect_failures",
                 "Attempts to connect to the peer that failed",
@@ -49,23 +49,23 @@ impl Net {
                 "quic_connections_lost",
                 "Connections to the peer that ended",
             ),
-            bulk_bytes: c.counters("quic_bulk_bytes", "Bytes of snapshots and plugins"),
+            bulk_bytes: c.counters("quic_bulk_bytes", "Bytes of snapshots and plugins transferred"),
             messages: c.counters("quic_messages", "Messages between nodes"),
             dropped: c.counter(
                 "quic_messages_dropped",
-                "Messages not sent: lane full or no peer",
+                "Messages dropped because the queue was full or the peer was not connected",
             ),
-            made: c.counter("quic_connections_made", "Outgoing connections made"),
-            reconnects: c.counter("quic_reconnects", "Those that replaced a lost one"),
+            made: c.counter("quic_connections_made", "Outgoing connections established"),
+            reconnects: c.counter("quic_reconnects", "Outgoing connections that replaced a lost connection"),
             refused: c.counter(
                 "quic_handshake_failures",
-                "Incoming connections refused: wrong cluster, version, or too many",
+                "Incoming connections rejected because of a wrong cluster, a wrong version or a connection limit",
             ),
             requests: c.counter("quic_requests_served", "Calls handled for peers"),
-            joins: c.counters("join_requests", "Requests to join that came to this node"),
+            joins: c.counters("join_requests", "Join requests received by this node"),
             expiry: c.gauges(
                 "tls_cert_expiry_timestamp_seconds",
-                "When a certificate ends, in seconds since 1970",
+                "Expiry time of a certificate, in seconds since the Unix epoch",
             ),
         };
         for result in Joined::ALL {

@@ -30,23 +30,26 @@ pub(crate) struct Process {
 impl Process {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         Self {
-            build: c.gauges("build_info", "1 for the version that runs"),
+            build: c.gauges("build_info", "1 for the running version"),
             cpu: c.seconds_counter("process_cpu_seconds", "CPU time of the process"),
             memory: c.gauge(
                 "process_resident_memory_bytes",
-                "Memory of the process, with the images of fsms",
+                "Resident memory of the process, including the memory images of fsms",
             ),
             threads: c.gauge("process_threads", "Threads of the process"),
             files: c.gauge("process_open_fds", "Open files of the process"),
             started: c.fraction(
                 "process_start_time_seconds",
-                "When the node started, in seconds since 1970",
+                "Start time of the node, in seconds since the Unix epoch",
             ),
             uptime: c.fraction("process_uptime_seconds", "Time since the node started"),
-            waiting: c.gauge("requests_waiting", "Requests that wait for the node's core"),
+            waiting: c.gauge(
+                "requests_waiting",
+                "Requests queued for the node's consensus thread",
+            ),
             dropped: c.counter(
                 "log_lines_dropped",
-                "Lines of the log that stderr did not take",
+                "Log lines dropped because stderr was blocked or failed",
             ),
             began: Instant::now(),
         }

@@ -80,46 +80,55 @@ impl Raft {
             role: c.gauges("raft_role", "1 for the role this node has in the group"),
             term: c.gauges("raft_term", "The group's term"),
             commit: c.gauges("raft_commit_index", "Last committed index"),
-            applied: c.gauges("raft_applied_index", "Last index applied here"),
-            last: c.gauges("raft_last_log_index", "Last index in the log here"),
+            applied: c.gauges("raft_applied_index", "Last index applied on this node"),
+            last: c.gauges("raft_last_log_index", "Last index in this node's log"),
             pending: c.gauges(
                 "raft_proposals_pending",
                 "Commands that wait to be proposed",
             ),
-            matched: c.gauges("raft_peer_match_index", "What a peer is known to hold"),
+            matched: c.gauges(
+                "raft_peer_match_index",
+                "Last log index known to be replicated to the peer",
+            ),
             lag: c.gauges(
                 "raft_peer_lag_entries",
-                "Entries a peer is behind its leader",
+                "Log entries by which the peer lags behind the leader",
             ),
-            inflight: c.gauges("raft_peer_inflight", "Unanswered messages with entries"),
+            inflight: c.gauges(
+                "raft_peer_inflight",
+                "Unacknowledged append messages to the peer",
+            ),
             uncommitted: c.gauges(
                 "raft_uncommitted_bytes",
                 "Bytes of a leader's log that are not committed",
             ),
             tolerance: c.gauges(
                 "raft_quorum_tolerance",
-                "Voters that may still fail before the group stands still",
+                "Additional voter failures that the group can tolerate",
             ),
-            groups: c.gauge("raft_groups", "Groups hosted here"),
-            quiet: c.gauge("raft_groups_quiet", "Groups that have fallen silent"),
+            groups: c.gauge("raft_groups", "Raft groups on this node"),
+            quiet: c.gauge(
+                "raft_groups_quiet",
+                "Idle Raft groups that have stopped sending heartbeats",
+            ),
             omitted: c.gauge(
                 "metrics_fsms_omitted",
-                "Groups without series of their own: more than metrics.max_fsms",
+                "Groups without their own series because metrics.max_fsms is exceeded",
             ),
             load: c.fractions(
                 "raft_thread_saturation_ratio",
-                "Share of the time since the last scrape for which a thread was busy",
+                "Fraction of the time since the last scrape for which a thread was busy",
             ),
             busy: <[Busy; 2]>::default(),
             measured: Mutex::new((Instant::now(), [0; 2])),
-            proposals: c.counters(
-                "raft_proposals",
-                "Proposals made on this node, by their end",
+            proposals: c.counters("raft_proposals", "Proposals made on this node, by result"),
+            snapshot_times: c.timed("raft_snapshot_seconds", "Time to transfer one snapshot"),
+            snapshot_bytes: c.counters("raft_snapshot_bytes", "Bytes of snapshots transferred"),
+            snapshots: c.gauges("raft_snapshot_inflight", "Snapshot transfers in progress"),
+            leader_changes: c.counter(
+                "raft_leader_changes",
+                "Leader changes observed by this node",
             ),
-            snapshot_times: c.timed("raft_snapshot_seconds", "Time to move one snapshot"),
-            snapshot_bytes: c.counters("raft_snapshot_bytes", "Bytes of snapshots moved"),
-            snapshots: c.gauges("raft_snapshot_inflight", "Snapshots on their way"),
-            leader_changes: c.counter("raft_leader_changes", "Changes of a known leader"),
             elections_won: c.counter("raft_elections_won", "Elections won by this node"),
             config_changes: c.counter(
                 "raft_config_changes",
@@ -127,11 +136,11 @@ impl Raft {
             ),
             commit_latency: c.seconds(
                 "raft_commit_latency_seconds",
-                "From a proposal at its leader to its outcome",
+                "Time from a proposal at the leader to its outcome",
             ),
             read_index: c.seconds(
                 "raft_read_index_seconds",
-                "From a read to its confirmed and applied read point",
+                "Time until a read's index is confirmed and applied",
             ),
         };
         for result in Ended::ALL {

@@ -34,28 +34,31 @@ pub(crate) struct Store {
 impl Store {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         Self {
-            entries: c.gauges("log_entries", "Entries in the log here"),
-            size: c.gauges(
-                "store_size_bytes",
-                "Bytes on the disk, by what they are for",
+            entries: c.gauges("log_entries", "Entries in this node's log"),
+            size: c.gauges("store_size_bytes", "Disk usage, by kind of data"),
+            free: c.gauge("store_free_bytes", "Free disk space"),
+            used: c.fraction("disk_used_ratio", "Used fraction of the disk"),
+            alarms: c.gauges(
+                "alarms",
+                "1 while a condition needs an operator's attention",
             ),
-            free: c.gauge("store_free_bytes", "Bytes that are free on the disk"),
-            used: c.fraction("disk_used_ratio", "Share of the disk that is used"),
-            alarms: c.gauges("alarms", "1 while something needs the operator"),
             append: c.seconds(
                 "log_append_seconds",
-                "One commit of the log, of all groups that waited, fsync included",
+                "Time to commit one batch of log writes for all groups, including fsync",
             ),
-            fsync: c.seconds("log_fsync_seconds", "One fsync"),
-            commits: c.counter("log_commits", "Commits of the log"),
-            writes: c.counter("log_writes", "Writes of groups in these commits"),
+            fsync: c.seconds("log_fsync_seconds", "Duration of one fsync of the log"),
+            commits: c.counter("log_commits", "Batches of log writes committed to disk"),
+            writes: c.counter(
+                "log_writes",
+                "Individual log writes in the committed batches",
+            ),
             waiting: c.gauge(
                 "log_waiting_bytes",
                 "Bytes of entries that wait to be written to the log",
             ),
             low: c.gauge(
                 "store_low_space",
-                "1 while commands are refused for lack of space",
+                "1 while commands are rejected because disk space is low",
             ),
         }
     }

@@ -129,7 +129,7 @@ impl OldLog {
                 }
                 Err(error @ SnapshotError::Io { .. }) => return Err(error.into()),
                 // If the floor refers to this snapshot, the replica fetches one from a peer, as it would have before.
-                Err(error) => warn!(%error, "a snapshot cannot be read, and is not migrated"),
+                Err(error) => warn!(%error, "skipping an unreadable snapshot during migration"),
             }
         }
         let from = floor.last.index + 1;
@@ -235,7 +235,7 @@ impl OldLog {
             _ => no_directory(error.to_string()),
         })?;
         let state =
-            encoding::state(&state).ok_or_else(|| no_directory("it is malformed".into()))?;
+            encoding::state(&state).ok_or_else(|| no_directory("the state is malformed".into()))?;
         Ok(System {
             directory: OldDirectory::of(state),
             spec: Some(header.spec),

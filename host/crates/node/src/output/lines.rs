@@ -132,7 +132,7 @@ impl Lines {
         let dropped = self.dropped();
         if dropped > stream.told {
             let count = dropped - stream.told;
-            let text = format!("{count} log lines were dropped: stderr did not take them");
+            let text = format!("{count} log lines were dropped: stderr was blocked or failed");
             if stream.put(self.line(Level::WARN, &text).as_bytes()) {
                 stream.told = dropped;
             }

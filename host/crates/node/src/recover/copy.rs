@@ -64,7 +64,8 @@ fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
     }
     create_private_folder(to).map_err(io_error("cannot create", to))?;
     let needed = size(from, MAX_DEPTH, &mut BTreeSet::new())? + SPARE_BYTES;
-    let free = coracle_log::free_bytes(to).map_err(io_error("cannot look at", to))?;
+    let free =
+        coracle_log::free_bytes(to).map_err(io_error("cannot determine the free space of", to))?;
     if free < needed {
         fs::remove_dir(to).map_err(io_error("cannot remove", to))?;
         return Err(RecoverError::NoRoom {
@@ -105,7 +106,8 @@ fn size(folder: &Path, depth: u32, seen: &mut BTreeSet<Inode>) -> Result<u64, Re
             true if depth == 0 => 0,
             true => size(&path, depth - 1, seen)?,
             false => {
-                let file = fs::metadata(&path).map_err(io_error("cannot look at", &path))?;
+                let file =
+                    fs::metadata(&path).map_err(io_error("cannot read the metadata of", &path))?;
                 file.len() * u64::from(seen.insert((file.dev(), file.ino())))
             }
         };
@@ -123,7 +125,8 @@ fn copy_tree(
         let target = to.join(path.file_name().unwrap_or_default());
         if !is_folder {
             let failed = || io_error("cannot copy to", &target);
-            let file = fs::metadata(&path).map_err(io_error("cannot look at", &path))?;
+            let file =
+                fs::metadata(&path).map_err(io_error("cannot read the metadata of", &path))?;
             let earlier = copied.insert((file.dev(), file.ino()), target.clone());
             if earlier.is_none_or(|it| fs::hard_link(it, &target).is_err()) {
                 fs::copy(&path, &target).map_err(failed())?;
@@ -136,7 +139,7 @@ fn copy_tree(
             copy_tree(&path, &target, depth - 1, copied)?;
         }
     }
-    let original = fs::metadata(from).map_err(io_error("cannot look at", from))?;
+    let original = fs::metadata(from).map_err(io_error("cannot read the metadata of", from))?;
     own_like(to, &original);
     sync_folder(to)
 }

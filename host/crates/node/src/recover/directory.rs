@@ -240,7 +240,7 @@ impl Machines for NoOthers {
         _: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
         Err(Fault::Host(format!(
-            "plugin {} is not run here",
+            "plugin {} cannot be run during a recovery",
             spec.plugin
         )))
     }

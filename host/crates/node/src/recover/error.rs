@@ -10,9 +10,9 @@ use crate::migration::MigrationError;
 /// Errors of a recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    #[error("{count} data folders, want 1 to {limit}")]
+    #[error("expected 1 to {limit} data directories, but got {count}")]
     Count { count: usize, limit: usize },
-    #[error("{} holds no log of a node", path.display())]
+    #[error("{} does not contain a node's log", path.display())]
     NoLog { path: PathBuf },
     #[error("{context} {}: {source}", path.display())]
     Io {
@@ -32,14 +32,14 @@ pub enum RecoverError {
         path: PathBuf,
         source: MigrationError,
     },
-    #[error("{} and {} are both of {node}: one of them is a copy, give only the newer one",
+    #[error("{} and {} both belong to {node}: one is a copy, so specify only the newer one",
             first.display(), second.display())]
     SameNode {
         node: NodeId,
         first: PathBuf,
         second: PathBuf,
     },
-    #[error("{} and {} are of different clusters: {cluster} and {other}",
+    #[error("{} and {} belong to different clusters: {cluster} and {other}",
             first.display(), second.display())]
     OtherName {
         first: PathBuf,
@@ -47,7 +47,8 @@ pub enum RecoverError {
         cluster: String,
         other: String,
     },
-    #[error("{} and {} are of different clusters: {group} has another entry {index} of the same term",
+    #[error("{} and {} belong to different clusters: entry {index} of {group} has the same term but different \
+         contents",
             first.display(), second.display())]
     OtherCluster {
         first: PathBuf,
@@ -55,14 +56,16 @@ pub enum RecoverError {
         group: GroupId,
         index: Index,
     },
-    #[error("the folder of survivor {node} was not given; given are those of {given}")]
+    #[error(
+        "the data directory of survivor {node} was not given; the given directories belong to {given}"
+    )]
     NotGiven { node: NodeId, given: String },
     #[error(
-        "{group} cannot be recovered: no folder has the snapshot its log stands on ({reason}); \
-             give another node's folder as well"
+        "{group} cannot be recovered: no data directory has the snapshot that precedes its log ({reason}); add \
+         another node's data directory"
     )]
     NoSource { group: GroupId, reason: String },
-    #[error("a copy of {} needs {needed} bytes, {} has {free} free: name another place with --copies",
+    #[error("a copy of {} needs {needed} bytes, but {} has only {free} free: choose another location with --copies",
             path.display(), to.display())]
     NoRoom {
         path: PathBuf,
@@ -70,7 +73,7 @@ pub enum RecoverError {
         needed: u64,
         free: u64,
     },
-    #[error("{} exists already; copies are never overwritten", path.display())]
+    #[error("{} already exists; copies are never overwritten", path.display())]
     CopyExists { path: PathBuf },
 }
 

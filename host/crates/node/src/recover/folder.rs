@@ -98,7 +98,7 @@ impl Locked {
     fn options(&self) -> Result<Options, RecoverError> {
         let mut store = [0; 16];
         let random = fill_random(&mut store).map_err(std::io::Error::other);
-        random.map_err(io_error("cannot name the log of", &self.path))?;
+        random.map_err(io_error("cannot generate an id for the log in", &self.path))?;
         Ok(Options {
             node: self.node()?,
             store,

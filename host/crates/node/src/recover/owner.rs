@@ -55,7 +55,7 @@ impl Owner {
             path = fs::canonicalize(&path).map_err(io_error("cannot find", &path))?;
         }
         self.give(&path, MAX_DEPTH)
-            .map_err(io_error("cannot give the node's user all of", &path))
+            .map_err(io_error("cannot make the node's user the owner of", &path))
     }
 
     fn give(self, path: &Path, depth: u32) -> io::Result<()> {

@@ -40,7 +40,7 @@ pub(super) fn write(
         folders.insert(opened.node, opened);
     }
     for node in &plan.survivors {
-        said(&format!("writing the folder of {node}"));
+        said(&format!("writing the data directory of {node}"));
         bring_plugins(&folders, *node)?;
         for (group, group_plan) in &plan.groups {
             if let Some((born, true)) = group_plan.replicas.get(node) {
@@ -174,7 +174,7 @@ fn bring_snapshot(
     }
     let mut has = folders.values();
     let Some(source) = has.find(|folder| folder.check(group, snapshot).is_ok()) else {
-        let reason = "its file was there a moment ago".to_owned();
+        let reason = "the snapshot file became unreadable during the recovery".to_owned();
         return Err(RecoverError::NoSource { group, reason });
     };
     let failed = || snapshot_error(&target.path);
@@ -231,7 +231,7 @@ fn mark(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
         forced_until: system.and_then(|it| it.forced.last()).map(|it| it.index),
     };
     let file = path.join(MARKER);
-    let text = serde_json::to_vec(&marker).expect("invariant: plain data encodes");
+    let text = serde_json::to_vec(&marker).expect("invariant: the value is serializable");
     let failed = || io_error("cannot write", &file);
     write_private(&file, text).map_err(failed())?;
     let written = fs::File::open(&file).map_err(failed())?;

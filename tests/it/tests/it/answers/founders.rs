@@ -47,7 +47,9 @@ fn it_waits_while_only_a_minority_lives() {
     eventually("the founder to say why it waits", || {
         let log = grown.log(0);
         assert!(!grown.folder(0).join("coracle.toml").exists(), "{log}");
-        log.contains("not among the peers").then_some(()).ok_or(log)
+        log.contains("not in the peer list")
+            .then_some(())
+            .ok_or(log)
     });
     grown.start(2, SECRET);
     assert_eq!(grown.until(0, "query kv get boat"), "coracle");

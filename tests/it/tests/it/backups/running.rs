@@ -76,7 +76,7 @@ fn a_tenant_saves_only_its_own_and_restores_within_its_quotas_and_signers() {
     let deployer = ok(&cluster, "token create access ci --role deploy");
     has(
         &by(&cluster, &deployer, "backup saved", 4),
-        "takes the role admin",
+        "requires the role admin",
     );
 
     blog("restore saved --fsm blog/posts --as shop/posts", 4);

@@ -220,7 +220,11 @@ impl Commands {
                     tries.go_on_until(self.deadline(jobs));
                 }
                 Ok(_) if self.ordered => {
-                    let attempt = client.links.attempt(at, "it speaks only HTTP");
+                    let attempt = client.links.attempt(
+                        at,
+                        "the endpoint supports only HTTP, but sessions require \
+                         the native protocol",
+                    );
                     self.leader = None;
                     tries.again(at, Failed::NotSent(attempt)).await?;
                 }
@@ -301,7 +305,7 @@ fn tell(jobs: Vec<Job<Applied>>, why: &GivenUp) {
 fn overtaken() -> GivenUp {
     let problem = Problem::new(
         Code::Busy,
-        "earlier commands of this client took all of its time",
+        "the command timed out in the client's queue, behind earlier commands",
     );
     Some(ClientError::Problem(Box::new(problem)))
 }

@@ -255,7 +255,8 @@ impl Links {
             lock(&link.connection)
                 .take_if(|(it, _)| used.is_some_and(|used| used.same_channel(it)));
             Err(Failed::Lost(
-                link.target.attempt(format!("no answer within {limit:.1?}")),
+                link.target
+                    .attempt(format!("no response within {limit:.1?}")),
             ))
         });
         if matches!(heard, Ok(Some(_))) {
@@ -274,7 +275,7 @@ impl Links {
             true => heard,
             false => Err(Failed::Protocol(
                 link.target
-                    .attempt("its response is not one to the request"),
+                    .attempt("the response does not match the request"),
             )),
         }
     }

@@ -39,7 +39,7 @@ impl Came {
         // TLS never counts as local: `Host` is not checked there, and clients that predate tokens do not use it.
         let local = (self.way == Way::Local).then_some(Caller::LOCAL);
         let known = token.map(access::digest).or(shown).or(local);
-        known.ok_or_else(|| unauthorized("no access token came"))
+        known.ok_or_else(|| unauthorized("the request has no access token"))
     }
 }
 
@@ -76,8 +76,8 @@ impl Needs {
 /// Returns the error for missing or unknown credentials.
 pub(crate) fn unauthorized(detail: &str) -> ApiError {
     ApiError::new(Code::Unauthorized, detail).with_hint(
-        "send the header `Authorization: Bearer TOKEN`; `coracle init` has made the first token, and \
-         `coracle token create access` makes others",
+        "send the header `Authorization: Bearer TOKEN`; `coracle init` creates the first token, and `coracle \
+         token create access` creates more",
     )
 }
 
@@ -86,10 +86,10 @@ fn denied(caller: &Caller, role: &str, scope: &Scope) -> ApiError {
     let place = printable(&place);
     let access = &caller.access;
     let detail = format!(
-        "this takes the role {role} on {place}, and the token {} of {} has only {access}",
+        "this request requires the role {role} on {place}, but the token {} of {} has only {access}",
         access::id(&caller.token),
         access.principal,
     );
     ApiError::new(Code::Forbidden, detail)
-        .with_hint("ask an admin of the cluster for a token that may do it")
+        .with_hint("ask an admin of the cluster for a token with the required role")
 }

@@ -21,11 +21,14 @@ impl Denials {
     pub(super) fn log(&self, came: &Came, entrance: Entrance, error: &ApiError) {
         if let Some(unshown) = self.admit() {
             if unshown > 0 {
-                warn!(unshown, "further requests were refused");
+                warn!(
+                    unshown,
+                    "further requests were denied, but not logged individually"
+                );
             }
             let from = Some(came.from);
             let reason = &error.problem().detail;
-            warn!(?from, what = entrance.name, reason, "a request is refused");
+            warn!(?from, what = entrance.name, reason, "request denied");
         }
     }
 

@@ -69,7 +69,7 @@ fn allow_files() -> Option<u64> {
         .fold(coracle_os::MAX_OPEN_FILES, u64::min);
     files.current = files.current.map(|granted| granted.max(most));
     if let Err(error) = setrlimit(Resource::Nofile, files) {
-        tracing::warn!(%error, "cannot raise the number of files that may be open");
+        tracing::warn!(%error, "cannot raise the limit on open files");
     }
     getrlimit(Resource::Nofile).current
 }
@@ -91,7 +91,7 @@ impl Time {
     ) -> Result<T, ApiError> {
         let ended = timeout(self.0 + GRACE, change).await;
         ended.unwrap_or_else(|_| {
-            let detail = format!("no answer within {:?}", self.0);
+            let detail = format!("the request did not complete within {:?}", self.0);
             Err(ApiError::new(Code::Timeout, detail))
         })
     }

@@ -20,7 +20,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/access",
             list,
             "listAccess",
-            "The access tokens that the caller may revoke.",
+            "Lists the access tokens that the caller may revoke.",
         )
         .answers::<AccessList>(),
         post(
@@ -28,7 +28,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/access",
             create,
             "createAccess",
-            "Makes an access token that may do no more than the caller.",
+            "Creates an access token with at most the caller's permissions.",
         )
         .takes::<Grant>()
         .answers::<AccessCreated>(),
@@ -37,7 +37,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/access/enable",
             enable,
             "enableTokens",
-            "Gives a migrated cluster its first access token; from then on every request needs one.",
+            "Sets the first access token of a migrated cluster. All later requests require a token.",
         )
         .takes::<EnableTokens>()
         .answers::<TokensEnabled>(),
@@ -46,7 +46,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/audit",
             trail,
             "auditTrail",
-            "Who has changed what lately, where the caller is an admin.",
+            "Lists recent audit records for the scope that the caller administers.",
         )
         .answers::<Records>(),
         delete(
@@ -54,7 +54,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/access/{id}",
             revoke,
             "revokeAccess",
-            "Revokes an access token, and those that were made with it.",
+            "Revokes an access token and all tokens that were created with it.",
         )
         .answers::<AccessRevoked>(),
     ]

@@ -15,7 +15,7 @@ use crate::api::exchange::APPLY;
 pub(super) const PATH: &str = "/v1/fsms/{fsm}/apply";
 
 pub(super) fn operation() -> Operation {
-    let summary = "Applies a command, or a batch of commands in their order.";
+    let summary = "Applies a command, or a batch of commands in order.";
     Operation {
         entrance: APPLY,
         admits_itself: true,
@@ -60,7 +60,7 @@ pub(super) async fn serve(
     {
         if headers.contains_key(header::WAIT) {
             let error = request::bad_request(format!(
-                "header {}: only a single command can wait",
+                "header {}: only a single command can wait, not a batch",
                 header::WAIT
             ));
             return Err(gate::refuse(headers, body, error).await);

@@ -60,7 +60,7 @@ pub(super) async fn begin(
         Err(error) if entrance.gated && error.problem().code != Code::DiskFull => Err(error),
         Err(error) => {
             let (who, what) = (&caller.access.principal, entrance.name);
-            warn!(%error, who, what, "it is done without an entry in the audit trail");
+            warn!(%error, who, what, "cannot write to the audit trail; performing the operation without a record");
             Ok(None)
         }
     }
@@ -123,7 +123,7 @@ pub(super) async fn end(api: &Api, id: u64, outcome: String) {
         .service()
         .end_deed(id, outcome, Instant::now() + WRITE_TIMEOUT);
     if let Err(error) = written.await {
-        warn!(%error, id, "the audit trail does not say what came of a deed");
+        warn!(%error, id, "cannot record an operation's outcome in the audit trail");
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/authority",
             show,
             "getAuthority",
-            "The certificates by which clients know the nodes.",
+            "Returns the CA certificates with which clients authenticate nodes.",
         )
         .answers::<AuthorityInfo>(),
         post(
@@ -29,7 +29,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/authority/replace",
             replace,
             "replaceAuthority",
-            "Has a new authority sign the certificates of all nodes; the old one is still trusted.",
+            "Reissues all node certificates from a new certificate authority. The old authority stays trusted.",
         )
         .answers::<AuthorityInfo>(),
         post(
@@ -37,7 +37,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/authority/finish",
             finish,
             "finishAuthority",
-            "Trusts the old authority no more, once all nodes and clients know the new one.",
+            "Stops trusting the old certificate authority. Call this once all nodes and clients have the new one.",
         )
         .may_take::<FinishAuthority>()
         .answers::<AuthorityInfo>(),

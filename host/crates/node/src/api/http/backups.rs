@@ -32,7 +32,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/backups",
             status,
             "getBackups",
-            "The schedule of backups, and its last runs.",
+            "Returns the backup schedule and its recent runs.",
         )
         .open()
         .answers::<BackupStatus>(),
@@ -41,7 +41,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/backups/schedule",
             set,
             "setBackupSchedule",
-            "Has the cluster take backups by itself, the first one now.",
+            "Sets the schedule for automatic backups. The first backup starts immediately.",
         )
         .takes::<BackupSchedule>()
         .answers::<BackupStatus>(),
@@ -50,7 +50,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/backups/schedule",
             end,
             "endBackupSchedule",
-            "Ends the schedule. Its backups stay.",
+            "Removes the backup schedule. Existing backups are kept.",
         )
         .answers::<BackupStatus>(),
         post(
@@ -58,7 +58,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/backups/run",
             run,
             "runBackupSchedule",
-            "Has the schedule run now, and answers at once.",
+            "Starts a scheduled backup now, without waiting for it to complete.",
         )
         .answers::<BackupStatus>(),
         post(
@@ -66,7 +66,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/backups/inventory",
             inventory,
             "takeInventory",
-            "All that a backup holds beside states and the files of plugins.",
+            "Returns the metadata for a backup: everything except fsm states and plugin files.",
         )
         .may_take::<BackupOf>()
         .answers::<Inventory>(),
@@ -75,7 +75,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/backup",
             pieces,
             "backUpFsm",
-            "The present state of an fsm, in the pieces of a backup.",
+            "Streams the current state of an fsm in the backup format.",
         )
         .unrecorded()
         .may_take::<BackupCut>()
@@ -86,7 +86,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}/signers/{signer}",
             restore_signer,
             "restoreSigner",
-            "Notes without proof that this key has signed a plugin, as a backup says.",
+            "Restores a plugin's signer from a backup, without verifying a signature.",
         )
         .answers::<PluginInfo>(),
     ]
@@ -111,7 +111,7 @@ async fn set(State(api): State<Api>, headers: HeaderMap, body: Bytes) -> Status 
     let Strict { schedule, unknown } = request::json(&body)?;
     if let Some(name) = unknown.keys().next() {
         return Err(request::bad_request(format!(
-            "the body: unknown field {name:?}"
+            "invalid request body: unknown field {name:?}"
         )));
     }
     let set = api
@@ -188,7 +188,7 @@ async fn pieces(
                 let is_good = api.admission.is_still_good(token).await;
                 is_good
                     .then_some(piece)
-                    .ok_or("the access token is no longer good")
+                    .ok_or("the access token is no longer valid")
             }
         });
     Ok((

@@ -105,9 +105,9 @@ pub(super) fn one_command(body: Bytes, token: Digest) -> Result<Bytes, ApiError>
 }
 
 fn has_key() -> ApiError {
-    bad_request("a batch has no idempotency key".into()).with_hint(
-        "repeat a batch with the header Coracle-Session of its first answer; send one command of several lines as \
-         application/octet-stream",
+    bad_request("a batch cannot have an idempotency key".into()).with_hint(
+        "to retry a batch, send the Coracle-Session header from its first response; to send a single multi-line \
+         command, use application/octet-stream",
     )
 }
 
@@ -191,13 +191,14 @@ impl Batch {
         if headers.contains_key(header::IDEMPOTENCY_KEY) {
             return Err(has_key());
         }
-        let session = request::parsed(headers, header::SESSION, "the name of a session")?;
+        let session = request::parsed(headers, header::SESSION, "a session id")?;
         match (session, request::parsed(headers, header::OMITTED, "a number of commands")?) {
             (Some(session), omitted) => Ok((session, omitted.unwrap_or(0))),
             (None, Some(1..)) => Err(bad_request("header Coracle-Omitted needs Coracle-Session".into())),
             (None, _) => match self.ask(Ask::Open).await? {
                 Response::Opened(Some(session)) => Ok((session, 0)),
-                _ => Err(ApiError::new(Code::Unavailable, "the fsm takes no batches: it does not run, or a node of the cluster is not known to read them")
+                _ => Err(ApiError::new(Code::Unavailable, "the fsm cannot accept batches: it is not running, or \
+                     some node is not known to support batches")
                     .with_hint("see `coracle status`; start or upgrade all nodes, or send one command in each request")),
             },
         }
@@ -291,7 +292,12 @@ impl Batch {
                     }
                     deadline = self.time.deadline();
                 }
-                Ok(_) => return Err(ApiError::new(Code::Internal, "a run got no answers")),
+                Ok(_) => {
+                    return Err(ApiError::new(
+                        Code::Internal,
+                        "unexpected response type for a batch of commands",
+                    ));
+                }
                 Err(error) if is_first && error.problem().code == Code::OutOfOrder => {}
                 Err(error) if passes(&error) && Instant::now() < deadline => {
                     in_doubt |= error.problem().outcome == Outcome::Unknown;

@@ -90,7 +90,7 @@ pub(super) async fn checked_query(
 }
 
 fn is_no_query(method: &str) -> ApiError {
-    let detail = format!("{method} is a command, and was called as a query");
+    let detail = format!("{method} is a command, but was called as a query");
     request::bad_request(detail).with_exact_code(exact_code::BAD_CALL)
 }
 
@@ -116,7 +116,9 @@ async fn checked(
         .unwrap_or("{}");
     let arguments = serde_json::from_slice::<Map<String, Value>>(&well_formed(text.as_bytes()));
     let arguments = arguments.map_err(|error| {
-        let detail = format!("the body: want a JSON object with the arguments by name: {error}");
+        let detail = format!(
+            "invalid request body: expected a JSON object with the arguments by name: {error}"
+        );
         request::bad_request(detail).with_exact_code(exact_code::BAD_CALL)
     })?;
     let time = permit.time;

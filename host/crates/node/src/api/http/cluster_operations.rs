@@ -34,7 +34,7 @@ pub(super) fn operations() -> Vec<Operation> {
             all,
             begin,
             "beginRestore",
-            "Begins to restore several fsms from uploads: all of them, or none.",
+            "Starts an atomic restore of several fsms from uploaded snapshots.",
         )
         .headers(&[header::TIMEOUT, header::IDEMPOTENCY_KEY])
         .takes_bytes(|_| MAX_RESTORE_BYTES)
@@ -45,7 +45,7 @@ pub(super) fn operations() -> Vec<Operation> {
             all,
             list,
             "listOperations",
-            "The restores and removals in progress, and the last that have ended.",
+            "Lists running and recently completed restores and removals.",
         )
         .answers::<OperationList>(),
         get(
@@ -53,7 +53,7 @@ pub(super) fn operations() -> Vec<Operation> {
             one,
             show,
             "getOperation",
-            "The progress or outcome of an operation.",
+            "Returns the progress or outcome of an operation.",
         )
         .answers::<OperationInfo>(),
         delete(
@@ -132,7 +132,7 @@ fn parse(body: &[u8]) -> Result<RestoreFsms, ApiError> {
     let tenants = BTreeSet::from_iter(names.iter().map(|name| tenant_of(name)));
     if count > MAX_MEMBERS || names.len() < count || tenants.len() != 1 {
         return Err(bad_request(format!(
-            "`fsms` has {count} entries: want 1 to {MAX_MEMBERS} different fsms of one tenant"
+            "invalid `fsms` ({count} entries): expected 1 to {MAX_MEMBERS} different fsms of one tenant"
         )));
     }
     for target in &restore.fsms {
@@ -140,14 +140,14 @@ fn parse(body: &[u8]) -> Result<RestoreFsms, ApiError> {
         check_fsm_name(name).map_err(|error| bad_request(error.to_string()))?;
         if hooks.len() > MAX_OUTGOING_LINKS || !hooks.keys().all(|hook| is_link_name(hook)) {
             return Err(bad_request(format!(
-                "`hooks` of {name}: want at most {MAX_OUTGOING_LINKS} names of links"
+                "invalid `hooks` of {name}: expected at most {MAX_OUTGOING_LINKS} valid link names"
             )));
         }
         if let Some(create) = &target.create {
             check_base(create.index_above)?;
             if target.group.is_some() {
                 return Err(bad_request(format!(
-                    "{name}: give either `create` or `group`"
+                    "{name}: specify either `create` or `group`, not both"
                 )));
             }
         }
@@ -162,7 +162,7 @@ fn parse(body: &[u8]) -> Result<RestoreFsms, ApiError> {
         }
         if !is_link_name(&link.name) || !names.contains(&link.from) || !names.contains(&link.to) {
             return Err(bad_request(format!(
-                "link {:.80?}: want a valid name, and both ends among `fsms`",
+                "link {:.80?} must have a valid name, and both its ends must be in `fsms`",
                 link.name
             )));
         }

@@ -46,7 +46,8 @@ pub(super) fn check_untagged(headers: &HeaderMap, is_tagged: bool) -> Result<(),
     if is_tagged || !headers.contains_key(IF_MATCH) || tags(headers, IF_MATCH).any(|it| it == "*") {
         return Ok(());
     }
-    let detail = "header If-Match: only the file of a snapshot has an entity tag; nothing was done";
+    let detail =
+        "header If-Match is supported only for snapshot downloads; the request was not executed";
     let error = ApiError::new(Code::Conflict, detail);
     Err(error.with_status(StatusCode::PRECONDITION_FAILED.as_u16()))
 }

@@ -73,7 +73,7 @@ pub(super) async fn follow(
 /// Excludes audit events, which only admins may see.
 fn without_audit(filter: &mut EventFilter) -> Result<(), ApiError> {
     if filter.kinds.contains(&EventKind::Audit) {
-        let detail = "the audit trail takes the role admin on the cluster";
+        let detail = "reading the audit trail requires the role admin on the cluster";
         return Err(ApiError::new(Code::Forbidden, detail));
     }
     if filter.kinds.is_empty() {

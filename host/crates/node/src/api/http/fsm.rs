@@ -47,16 +47,16 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms",
             list,
             "listFsms",
-            "The fsms that the caller may read.",
+            "Lists the fsms that the caller may read.",
         )
         .answers::<FsmList>(),
-        get(READ, "/v1/fsms/{fsm}", show, "getFsm", "One fsm.").answers::<FsmInfo>(),
+        get(READ, "/v1/fsms/{fsm}", show, "getFsm", "Returns one fsm.").answers::<FsmInfo>(),
         put(
             DEPLOY,
             "/v1/fsms/{fsm}",
             create,
             "createFsm",
-            "Creates an fsm; answers when it serves.",
+            "Creates an fsm and waits until it is ready.",
         )
         .headers(TIMEOUT)
         .takes::<NewFsm>()
@@ -67,7 +67,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}",
             remove,
             "removeFsm",
-            "Removes an fsm with its state.",
+            "Removes an fsm and its state.",
         )
         .headers(TIMEOUT)
         .answers::<Removed>(),
@@ -79,7 +79,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/barrier",
             barrier,
             "barrier",
-            "Answers once the asked node has applied everything that was acknowledged.",
+            "Waits until the contacted node has applied all acknowledged commands.",
         )
         .headers(TIMEOUT)
         .answers::<Barrier>(),
@@ -109,7 +109,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/skip",
             skip,
             "skip",
-            "Skips a log entry at which an fsm stands still.",
+            "Skips a log entry at which an fsm is stuck.",
         )
         .headers(TIMEOUT)
         .takes::<Skip>()
@@ -119,7 +119,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/trust",
             trust,
             "trust",
-            "Has the state of one node count, where the replicas have diverged.",
+            "Resolves a divergence between replicas in favour of one node's state.",
         )
         .headers(TIMEOUT)
         .takes::<Trust>()
@@ -177,7 +177,7 @@ struct NewFsm {
 pub(super) fn check_base(base: u64) -> Result<(), ApiError> {
     if base > MAX_BASE {
         return Err(request::bad_request(format!(
-            "index_above is {base}, and may be {MAX_BASE} at most"
+            "index_above is {base}, which exceeds the maximum of {MAX_BASE}"
         )));
     }
     Ok(())
@@ -335,7 +335,7 @@ async fn upgrade(
         (false, Some(probation)) => Care::Probation(probation),
         (true, Some(_)) => {
             return Err(request::bad_request(
-                "a probation needs the rehearsal: leave out `force`".into(),
+                "probation requires a dry run of the upgrade: omit `force`".into(),
             ));
         }
     };

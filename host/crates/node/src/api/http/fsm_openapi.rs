@@ -37,7 +37,7 @@ pub(super) fn describe(fsm: &str, schema: &Schema) -> Value {
             "schemas": types.schemas,
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
             "responses": { "Problem": {
-                "description": "It was refused or not done, or nobody knows whether it was: see `outcome`.",
+                "description": "The call was refused or failed. `outcome` indicates whether it was applied.",
                 "content": { header::PROBLEM_MEDIA_TYPE: { "schema": problem } },
             }},
         },
@@ -63,7 +63,7 @@ fn operation(method: &Method, types: &mut Types) -> Value {
     json!({
         "operationId": method.name,
         "summary": method.doc,
-        "description": format!("Takes the role `{role}`."),
+        "description": format!("Requires the role `{role}`."),
         "parameters": headers.iter().map(header).collect::<Vec<_>>(),
         "requestBody": {
             "required": !required.is_empty(),
@@ -75,7 +75,7 @@ fn operation(method: &Method, types: &mut Types) -> Value {
             }}},
         },
         "responses": {
-            "200": { "description": "Its result.", "content": { "application/json": { "schema": result } } },
+            "200": { "description": "The method's result.", "content": { "application/json": { "schema": result } } },
             "default": { "$ref": "#/components/responses/Problem" },
         },
     })

@@ -92,7 +92,7 @@ pub(super) async fn admit_from(
 pub(super) fn came(extensions: &Extensions) -> &Came {
     extensions
         .get()
-        .expect("invariant: a connection says how it came")
+        .expect("invariant: every request has connection information")
 }
 
 /// Reads the credentials in the headers.

@@ -43,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/history",
             history,
             "getHistory",
-            "The upgrades, restores and rollbacks of an fsm, and which ways back are open.",
+            "Returns an fsm's upgrades, restores and rollbacks, and its available rollback options.",
         )
         .open()
         .answers::<FsmHistory>(),
@@ -52,7 +52,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/upgrade",
             upgrade_status,
             "getUpgrade",
-            "The progress of an upgrade or code rollback that converts tables.",
+            "Returns the progress of an upgrade or code rollback that converts tables.",
         )
         .open()
         .answers::<UpgradeStatus>(),
@@ -81,7 +81,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/rollback/plan",
             plan_rollback,
             "planRollback",
-            "Shows what a way back from the last upgrade would lose.",
+            "Shows what a rollback of the last upgrade would lose.",
         )
         .unrecorded()
         .headers(TIMEOUT)
@@ -92,7 +92,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/rollback",
             roll_back,
             "rollBack",
-            "Undoes the last upgrade.",
+            "Rolls back the last upgrade.",
         )
         .headers(TIMEOUT)
         .takes::<Rollback>()

@@ -46,7 +46,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/tables",
             tables,
             "listTables",
-            "The tables and indexes of an fsm.",
+            "Lists the tables and indexes of an fsm.",
         )
         .answers::<TableList>(),
         get(
@@ -54,7 +54,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/tables/{table}/row",
             row,
             "getRow",
-            "One row of a table.",
+            "Returns one row of a table.",
         )
         .asks::<RowOptions>()
         .answers::<StoredRow>(),
@@ -63,7 +63,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/tables/{table}/rows",
             rows,
             "listRows",
-            "A page of a table, in key order.",
+            "Returns a page of a table's rows, in key order.",
         )
         .asks::<ScanOptions>()
         .answers::<RowPage>(),
@@ -72,7 +72,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/timers/pending",
             timers,
             "listPendingTimers",
-            "A page of timers with their arguments, in firing order.",
+            "Returns a page of pending timers with their arguments, in firing order.",
         )
         .asks::<TimerOptions>()
         .answers::<TimerPage>(),
@@ -153,7 +153,7 @@ async fn inspect(
 }
 
 fn names(path: TablePath) -> Result<(String, String), ApiError> {
-    let Path((fsm, table)) = path.map_err(|error| bad_request(format!("the path: {error}")))?;
+    let Path((fsm, table)) = path.map_err(|error| bad_request(format!("invalid path: {error}")))?;
     Ok((fsm_name(Ok(Path(fsm)))?, table))
 }
 
@@ -161,7 +161,7 @@ fn limit(given: Option<u16>) -> Result<u16, ApiError> {
     match given.unwrap_or(DEFAULT_PAGE_ITEMS) {
         limit @ 1..=MAX_PAGE_ITEMS => Ok(limit),
         limit => Err(bad_request(format!(
-            "limit {limit}: want 1 to {MAX_PAGE_ITEMS}"
+            "invalid limit {limit}: expected 1 to {MAX_PAGE_ITEMS}"
         ))),
     }
 }
@@ -172,7 +172,7 @@ fn cursor<const N: usize>(name: &str, given: Option<String>) -> Result<Option<[u
     };
     let invalid = || {
         bad_request(format!(
-            "{name} {text:?}: want the value from the previous page"
+            "invalid {name} parameter {text:?}: expected the value from the previous page"
         ))
     };
     parse_cursor(&text).map(Some).ok_or_else(invalid)

@@ -22,7 +22,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/leader",
             show,
             "listLeaders",
-            "Who leads, as the asked node knows.",
+            "Lists the leaders, as seen by the responding node.",
         )
         .open()
         .asks::<Which>()
@@ -32,7 +32,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/leader/spread",
             spread,
             "spreadLeaders",
-            "Spreads the leaders over the nodes.",
+            "Balances the leaders across the nodes.",
         )
         .open()
         .answers::<Spread>(),
@@ -41,7 +41,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/leader/{action}",
             act,
             "lead",
-            "Hands leadership over, gives it up, takes or verifies it.",
+            "Changes or verifies the leadership of a Raft group.",
         )
         .open()
         .may_take::<LeaderOrder>()
@@ -51,7 +51,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/node/drain",
             drain,
             "drain",
-            "Hands all leaderships of the asked node over.",
+            "Transfers all leaderships away from the contacted node.",
         )
         .open()
         .answers::<Drained>(),

@@ -34,12 +34,48 @@ pub(super) fn operations() -> Vec<Operation> {
         "/v1/tenants/{tenant}/hook-hosts",
     );
     let of_fsms = [
-        get(READ, "/v1/fsms/{fsm}/links", list, "listLinks", "The links of an fsm in both directions, with their backlogs."),
-        put(DEPLOY, link, set, "setLink", "Makes or changes a link, or lets a held one go on. Also takes `write` on the receiver.").may_take::<SetLink>(),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/links",
+            list,
+            "listLinks",
+            "Lists an fsm's incoming and outgoing links, with \
+             their backlogs.",
+        ),
+        put(
+            DEPLOY,
+            link,
+            set,
+            "setLink",
+            "Creates, updates or resumes a link. Also requires `write` on the \
+             receiver.",
+        )
+        .may_take::<SetLink>(),
         delete(DEPLOY, link, remove, "removeLink", "Removes a link.").asks::<Removal>(),
-        post(DEPLOY, "/v1/fsms/{fsm}/links/{link}/retry", retry, "retryLink", "Tries the messages and dormant answers of a link again at once."),
-        delete(DEPLOY, "/v1/fsms/{fsm}/links/{link}/answers", drop_answers, "dropAnswers", "Drops the dormant answers of a link."),
-        delete(DEPLOY, "/v1/fsms/{fsm}/senders/{sender}/{link}", remove_sender, "removeSender", "Removes a link that leads to this fsm.").asks::<Removal>(),
+        post(
+            DEPLOY,
+            "/v1/fsms/{fsm}/links/{link}/retry",
+            retry,
+            "retryLink",
+            "Immediately retries a link's \
+             pending messages and dormant answers (failed callbacks).",
+        ),
+        delete(
+            DEPLOY,
+            "/v1/fsms/{fsm}/links/{link}/answers",
+            drop_answers,
+            "dropAnswers",
+            "Discards a link's dormant \
+             answers (failed callbacks).",
+        ),
+        delete(
+            DEPLOY,
+            "/v1/fsms/{fsm}/senders/{sender}/{link}",
+            remove_sender,
+            "removeSender",
+            "Removes an incoming link.",
+        )
+        .asks::<Removal>(),
     ];
     let of_tenants = [
         get(
@@ -47,14 +83,14 @@ pub(super) fn operations() -> Vec<Operation> {
             hosts,
             hook_hosts,
             "getHookHosts",
-            "Where the hooks of a tenant may lead.",
+            "Lists the hosts that a tenant's webhooks may call.",
         ),
         put(
             CLUSTER_ADMIN,
             hosts,
             set_hook_hosts,
             "setHookHosts",
-            "Replaces the hosts to which the hooks of a tenant may lead.",
+            "Replaces the hosts that a tenant's webhooks may call.",
         )
         .takes::<HookHosts>()
         .takes_settings(),
@@ -89,7 +125,7 @@ async fn set(
     }
     if let Some(to) = wanted.to.take() {
         if wanted.url.is_some() || wanted.secret.is_some() || wanted.ordered.is_some() {
-            let detail = "`url`, `secret` and `ordered` are for a hook: leave them out, or `to`";
+            let detail = "`url`, `secret` and `ordered` apply only to a webhook, and cannot be combined with `to`";
             return Err(bad_request(detail.into()));
         }
         let to = other_end(&fsm, &to)?;
@@ -187,7 +223,8 @@ fn check_names(fsm: &str, link: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(bad_request(format!(
-        "{link:?} is not a name for a link: want 1 to {MAX_LINK_NAME_BYTES} of a-z, A-Z, 0-9, '_', '-', '.'"
+        "{link:?} is not a valid link name: expected 1 to {MAX_LINK_NAME_BYTES} characters from a-z, A-Z, 0-9, \
+         '_', '-', '.'"
     )))
 }
 
@@ -201,7 +238,7 @@ fn other_end(fsm: &str, given: &str) -> Result<String, ApiError> {
     let own = tenant_of(fsm);
     match given.split_once('/').unwrap_or((own, given)) {
         (tenant, _) if tenant != own => Err(bad_request(format!(
-            "a link stays within its tenant, and {given} is not of {own}"
+            "a link must stay within its tenant, but {given} does not belong to {own}"
         ))),
         (_, name) if fsm.contains('/') => Ok(format!("{own}/{name}")),
         (_, name) => Ok(name.to_owned()),
@@ -218,7 +255,9 @@ fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
         if link.to.take_if(|it| is_hidden(it)).is_some()
             && let Some(error) = &mut link.last_error
         {
-            *error = "the last try has failed; whoever may read the receiver sees why".into();
+            *error =
+                "the last delivery attempt failed; the details require read access to the receiver"
+                    .into();
         }
         // A queue without a route, as in a copied fsm, holds error text from an unidentified receiver.
         if !may_deploy && !link.hook && link.to.is_none() {

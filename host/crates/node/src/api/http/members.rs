@@ -23,7 +23,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/members",
             list,
             "listMembers",
-            "The nodes of the cluster.",
+            "Lists the nodes of the cluster.",
         )
         .open()
         .answers::<MemberList>(),
@@ -32,7 +32,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/members/{node}",
             show,
             "getMember",
-            "One node.",
+            "Returns one node.",
         )
         .answers::<MemberInfo>(),
         delete(
@@ -40,7 +40,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/members/{node}",
             remove,
             "removeMember",
-            "Removes a node for good.",
+            "Removes a node permanently.",
         )
         .asks::<ChangeParameters>()
         .answers::<MemberChanged>(),
@@ -58,7 +58,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/placement",
             place,
             "placeFsm",
-            "Chooses the nodes that an fsm runs on.",
+            "Sets the nodes on which an fsm runs.",
         )
         .takes::<PlaceFsm>()
         .answers::<Placed>(),
@@ -67,7 +67,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tickets",
             tickets,
             "listTickets",
-            "The tickets with which new nodes can join.",
+            "Lists the tickets (join tokens) for new nodes.",
         )
         .answers::<TicketList>(),
         post(
@@ -75,7 +75,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tickets",
             create_ticket,
             "createTicket",
-            "Makes a ticket for new nodes.",
+            "Creates a ticket (join token) for new nodes.",
         )
         .takes::<CreateTicket>()
         .answers::<TicketCreated>(),
@@ -121,7 +121,7 @@ async fn change(
     let time = api.time(&headers)?;
     let given: ChangeParameters = request::json(&body)?;
     if operation == "remove" {
-        return Err(bad("to remove a node, DELETE it".to_owned()));
+        return Err(bad("to remove a node, use the DELETE method".to_owned()));
     }
     let change = ChangeMember::new(&operation, given).map_err(bad)?;
     let changed = api.service().change_member(node, change, time.deadline());
@@ -178,8 +178,11 @@ async fn revoke_ticket(
     headers: HeaderMap,
 ) -> Result<Json<TicketRevoked>, ApiError> {
     let Path(text) = id.map_err(|e| bad(e.to_string()))?;
-    let id = u64::from_str_radix(&text, 16)
-        .map_err(|_| bad(format!("{text:?} is no id: want 16 hex digits")))?;
+    let id = u64::from_str_radix(&text, 16).map_err(|_| {
+        bad(format!(
+            "{text:?} is not a ticket id: expected 16 hex digits"
+        ))
+    })?;
     let time = api.time(&headers)?;
     let revoked = api.service().revoke_token(id, time.deadline());
     time.act(revoked).await.map(Json)
@@ -195,7 +198,7 @@ fn parse_node(text: &str) -> Result<u64, ApiError> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     digits.parse().map_err(|_| {
         bad(format!(
-            "{text:?} is no node: want a number, such as 4 or n4"
+            "{text:?} is not a node id: expected a number, such as 4 or n4"
         ))
     })
 }

@@ -27,8 +27,9 @@ const OF_CALLS: &[&str] = &[
 ];
 
 pub(super) fn operations() -> Vec<Operation> {
-    let calls = "Calls a method with the arguments in the body. A command takes the role `write`.";
-    let waits = "Answers when a call that was told `not-yet` is worth another try.";
+    let calls =
+        "Calls a method with the arguments in the body. A command requires the role `write`.";
+    let waits = "Waits until a call that returned `not-yet` should be retried.";
     vec![
         Operation {
             entrance: call::CALL,
@@ -57,7 +58,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/watch",
             watch::watch,
             "watch",
-            "The events of an fsm, as they happen.",
+            "Streams the events of an fsm.",
         )
         .headers(TIMEOUT)
         .asks::<watch::Watched>()
@@ -67,7 +68,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/schema",
             schema,
             "getSchema",
-            "The methods and topics of an fsm.",
+            "Returns the schema of an fsm's methods and topics.",
         )
         .headers(TIMEOUT)
         .answers::<Map<String, Value>>(),
@@ -76,7 +77,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/openapi.json",
             openapi,
             "getFsmOpenApi",
-            "The methods of an fsm in OpenAPI 3.1.",
+            "Describes the methods of an fsm in OpenAPI 3.1.",
         )
         .headers(TIMEOUT)
         .answers::<Map<String, Value>>(),
@@ -85,7 +86,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/timers",
             timers,
             "getTimers",
-            "How many timers an fsm has, and which have failed.",
+            "Returns an fsm's timer counts and recent timer failures.",
         )
         .headers(TIMEOUT)
         .answers::<FsmTimers>(),

@@ -24,7 +24,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/status",
             status,
             "getStatus",
-            "How the asked node sees the cluster.",
+            "Returns the cluster's status, as seen by the responding node.",
         )
         .answers::<StatusReport>(),
         get(
@@ -32,7 +32,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/health",
             health,
             "getHealth",
-            "What is wrong with the cluster, and how many more failures it survives.",
+            "Reports the cluster's problems, and how many more node failures it can tolerate.",
         )
         .answers::<Health>(),
         get(
@@ -40,7 +40,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/version",
             version,
             "getVersion",
-            "What the asked node runs.",
+            "Returns the version of the responding node.",
         )
         .answers::<Version>(),
         get(
@@ -48,7 +48,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/releases",
             releases,
             "getReleases",
-            "What each node runs, and which features are in use.",
+            "Returns each node's release and the enabled features.",
         )
         .answers::<Releases>(),
         get(
@@ -56,7 +56,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/config",
             config,
             "getConfig",
-            "The settings of the asked node.",
+            "Returns the settings of the responding node.",
         )
         .answers::<ConfigView>(),
         patch(
@@ -64,7 +64,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/config",
             change_config,
             "changeConfig",
-            "Changes settings while nodes run.",
+            "Changes settings at run time.",
         )
         .takes::<ConfigChange>()
         .answers::<ConfigChanged>(),
@@ -73,7 +73,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/events",
             events::follow,
             "followEvents",
-            "The events of the asked node, as they happen.",
+            "Streams the operational events of the responding node.",
         )
         .asks::<events::Wanted>()
         .headers(&[header::LAST_EVENT_ID])
@@ -83,7 +83,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/metrics",
             metrics::scrape,
             "getMetrics",
-            "Figures for Prometheus.",
+            "Returns metrics for Prometheus.",
         )
         .answers_text(MEDIA_TYPE),
         get(
@@ -91,7 +91,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/livez",
             live,
             "isAlive",
-            "Whether the process works at all.",
+            "Liveness probe: checks whether the process is working.",
         )
         .answers::<Probe>(),
         get(
@@ -99,7 +99,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/readyz",
             ready,
             "isReady",
-            "Whether the node should get requests.",
+            "Readiness probe: checks whether the node should receive requests.",
         )
         .answers::<Probe>(),
     ];
@@ -108,7 +108,7 @@ pub(super) fn operations() -> Vec<Operation> {
         "/v1/features/{feature}",
         use_feature,
         "useFeature",
-        "Brings a feature into use, for good.",
+        "Enables a cluster feature permanently.",
     );
     let all = all.map(Operation::open).into_iter();
     all.chain([use_feature.answers::<Releases>()]).collect()
@@ -124,7 +124,7 @@ async fn status(
     if caller.access.role < Role::Read {
         // The reason may quote the fsm's state.
         for it in &mut status.unexportable {
-            it.reason = "a token of the role read is told why".into();
+            it.reason = "viewing the reason requires the role read".into();
         }
     }
     Ok(Json(status))

@@ -79,7 +79,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/stats",
             stats,
             "getStats",
-            "A page of the caller's fsms, with their counters.",
+            "Returns a page of the caller's fsms, with their counters.",
         )
         .open()
         .asks::<WhichStats>()
@@ -89,7 +89,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/availability",
             availability,
             "getAvailability",
-            "Whether the caller's fsms accept commands and have all their replicas.",
+            "Reports whether the caller's fsms accept commands and have all their replicas.",
         )
         .open()
         .asks::<WhichFsm>()
@@ -99,7 +99,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/slow",
             slow,
             "listSlowCommands",
-            "The latest slow commands of the caller's fsms, from all nodes.",
+            "Lists recent slow commands of the caller's fsms, from all nodes.",
         )
         .open()
         .asks::<WhichSlow>()
@@ -109,7 +109,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/output",
             output,
             "getOutput",
-            "What an fsm has written lately on the asked node.",
+            "Returns an fsm's recent output on the responding node.",
         )
         .asks::<WhichLines>()
         .answers::<FsmOutput>(),
@@ -118,7 +118,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/log",
             log,
             "getLog",
-            "The latest committed entries of the log, in words.",
+            "Returns recent committed log entries in human-readable form.",
         )
         .asks::<WhichEntries>()
         .answers::<LogPage>(),
@@ -127,7 +127,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/nodes",
             nodes,
             "listNodes",
-            "The zone, disk, memory and processors of each node.",
+            "Lists the zone, disk, memory and processors of each node.",
         )
         .open()
         .answers::<NodeList>(),
@@ -136,7 +136,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugin-uses",
             plugin_uses,
             "listPluginUses",
-            "Which of the caller's fsms use each plugin.",
+            "Lists which of the caller's fsms use each plugin.",
         )
         .answers::<PluginUses>(),
     ]
@@ -243,7 +243,9 @@ async fn log(
 
 fn limit(given: Option<usize>, (default, most): (usize, usize)) -> Result<usize, ApiError> {
     match given.unwrap_or(default) {
-        limit if limit > most => Err(bad_request(format!("limit {limit}: want at most {most}"))),
+        limit if limit > most => Err(bad_request(format!(
+            "invalid limit {limit}: expected at most {most}"
+        ))),
         limit => Ok(limit),
     }
 }

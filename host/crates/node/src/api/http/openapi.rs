@@ -39,7 +39,7 @@ pub(super) fn describe(operations: &[Operation]) -> Value {
             "schemas": schemas,
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
             "responses": { "Problem": {
-                "description": "It was not done, or nobody knows whether it was: see `outcome`.",
+                "description": "The request failed. `outcome` indicates whether it was applied.",
                 "content": { header::PROBLEM_MEDIA_TYPE: { "schema": problem } },
             }},
         },
@@ -90,14 +90,14 @@ fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
         "summary": operation.summary,
         "parameters": parameters,
         "responses": {
-            "200": { "description": "It is done.", "content": content(&operation.answer, schemas) },
+            "200": { "description": "The request succeeded.", "content": content(&operation.answer, schemas) },
             "default": { "$ref": "#/components/responses/Problem" },
         },
     });
     match operation.entrance.needs {
         Needs::Nothing => described["security"] = json!([]),
         Needs::Role(role) | Needs::Cluster(role) | Needs::Somewhere(role) => {
-            described["description"] = json!(format!("Takes the role `{}`.", role.word()));
+            described["description"] = json!(format!("Requires the role `{}`.", role.word()));
         }
     }
     if !matches!(operation.body, Content::Nothing) {
@@ -108,7 +108,7 @@ fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
     }
     if let Some(successor) = operation.successor {
         described["deprecated"] = json!(true);
-        described["summary"] = json!(format!("The former name of `{successor}`."));
+        described["summary"] = json!(format!("Deprecated alias of `{successor}`."));
         former::refer_back(&mut described);
     }
     described

@@ -61,7 +61,10 @@ pub(super) fn check(
     if way == Way::Exposed {
         let hint = "use https:// and the certificate in the cluster's ca.crt; a proxy on another machine \
                     needs https:// in `proxy_pass`";
-        return Err(forbidden("plain HTTP is for the node's own machine".into()).with_hint(hint));
+        return Err(
+            forbidden("plain HTTP is allowed only from the node's own machine".into())
+                .with_hint(hint),
+        );
     }
     // Over TLS, the browser has already verified the host name against the certificate.
     let named = host(request).filter(|host| way == Way::Local && !is_address(host));
@@ -69,11 +72,14 @@ pub(super) fn check(
     // No browser speaks HTTP/1.0; nginx does, and sends the name of its `upstream`.
     if let Some(host) = named.filter(|_| !is_vouched_for && request.version() != Version::HTTP_10) {
         let hint = format!(
-            "use the node's address, for instance 127.0.0.1, or localhost. If the name is that of your proxy, \
-             add `allowed_origins = [\"http://{host}\"]` (or https) at the top of the node's coracle.toml and restart it, \
-             or have the proxy set the header Host to the address that it connects to"
+            "use the node's IP address, such as 127.0.0.1, or localhost. If the name belongs to your proxy, add \
+             `allowed_origins = [\"http://{host}\"]` (or https) at the top of the node's coracle.toml and restart \
+             the node, or make the proxy set the Host header to the node's address"
         );
-        return Err(forbidden(format!("header Host: {host:?} is no address")).with_hint(hint));
+        return Err(forbidden(format!(
+            "header Host: {host:?} is not an IP address or an allowed host name"
+        ))
+        .with_hint(hint));
     }
     if !request.method().is_safe() {
         check_origin(request)?;
@@ -81,7 +87,7 @@ pub(super) fn check(
     }
     if way == Way::Local && !is_vouched_for && is_unknown_page_behind_proxy(request) {
         return Err(unauthorized(
-            "no access token came, and a browser behind a proxy always needs one, or a session of the console",
+            "the request has no access token; a browser behind a proxy always needs a token or a console session",
         ));
     }
     Ok(())
@@ -94,14 +100,18 @@ fn check_origin(request: &Request) -> Result<(), ApiError> {
     };
     if let Some(origin) = text(request, ORIGIN.as_str()).filter(|it| !is_own(it)) {
         let hint = format!(
-            "if that page is yours, add `allowed_origins = [{origin:?}]` at the top of the node's coracle.toml and restart it"
+            "if you trust that origin, add `allowed_origins = [{origin:?}]` at the top of the node's coracle.toml \
+             and restart the node"
         );
-        return Err(forbidden(format!("a page of {origin:?} asks for it")).with_hint(hint));
+        return Err(forbidden(format!(
+            "requests from the origin {origin:?} are not allowed"
+        ))
+        .with_hint(hint));
     }
     match text(request, SITE) {
         None | Some("same-origin" | "none") => Ok(()),
         Some(site) => Err(forbidden(format!(
-            "a page of another site asks for it ({site:?})"
+            "requests from a page of another site are not allowed (Sec-Fetch-Site: {site:?})"
         ))),
     }
 }
@@ -118,10 +128,13 @@ fn check_content_type(request: &Request) -> Result<(), ApiError> {
         None => Ok(()),
         // A browser adds passwords and certificates by itself, but a token only for a page that the node has allowed.
         Some(TEXT) if has_token(request) => Ok(()),
-        Some(form) => Err(
-            forbidden(format!("header Content-Type: {form:?} is that of a form"))
-                .with_hint("send application/json or application/octet-stream, or text/plain with an access token"),
-        ),
+        Some(form) => Err(forbidden(format!(
+            "header Content-Type: {form:?} is not allowed, because a cross-site HTML form could \
+                 send it"
+        ))
+        .with_hint(
+            "send application/json or application/octet-stream, or text/plain with an access token",
+        )),
     }
 }
 

@@ -52,7 +52,7 @@ impl Parts {
         let begun = begun.ok_or_else(|| missing(offset))?;
         if offset + part.len() > limit {
             all.remove(&key);
-            let detail = format!("the plugin has more than {limit} bytes, which is the limit");
+            let detail = format!("the plugin exceeds the size limit of {limit} bytes");
             return Err(ApiError::new(Code::TooLarge, detail));
         }
         begun.bytes.truncate(offset);
@@ -69,7 +69,10 @@ impl Parts {
         begun.until = Instant::now() + KEPT_FOR;
         // A second copy would use memory that no slot accounts for.
         if Arc::strong_count(&begun.slot) > 1 {
-            return Err(ApiError::new(Code::Busy, "the plugin is being stored"));
+            return Err(ApiError::new(
+                Code::Busy,
+                "another request is already storing the plugin",
+            ));
         }
         let bytes = Bytes::copy_from_slice(&begun.bytes[..length]);
         Ok(Bytes::from_owner(With(bytes, Arc::clone(&begun.slot))))

@@ -28,7 +28,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/placement",
             overview,
             "getPlacement",
-            "The rules for replicas, how many each node has, and which move.",
+            "Returns the placement rules, the number of replicas on each node, and the moves in progress.",
         )
         .answers::<ClusterPlacement>(),
         put(
@@ -36,7 +36,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/placement",
             set_cluster_rule,
             "setPlacement",
-            "Replaces the cluster's rule for replicas.",
+            "Replaces the cluster's rule for replica counts.",
         )
         .takes::<SetPlacement>()
         .answers::<ClusterPlacement>(),
@@ -45,7 +45,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}/placement",
             set_tenant_rule,
             "setTenantPlacement",
-            "Replaces a tenant's rule for replicas.",
+            "Replaces a tenant's rule for replica counts.",
         )
         .takes::<SetPlacement>()
         .answers::<ClusterPlacement>(),
@@ -54,7 +54,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/replicas",
             replicas,
             "getReplicas",
-            "Where the replicas of an fsm are.",
+            "Returns the locations of an fsm's replicas.",
         )
         .answers::<FsmReplicas>(),
         put(
@@ -62,7 +62,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/replicas",
             set_replicas,
             "setReplicas",
-            "Gives an fsm a number of replicas, whose nodes the cluster chooses.",
+            "Sets an fsm's replica count. The cluster chooses the nodes.",
         )
         .takes::<SetReplicas>()
         .answers::<FsmReplicas>(),
@@ -71,7 +71,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}/fsms",
             create_many,
             "createFsms",
-            "Creates equal fsms; each succeeds or fails alone.",
+            "Creates several fsms with the same specification. Each succeeds or fails independently.",
         )
         .headers(&[header::TIMEOUT])
         .takes::<CreateFsms>()
@@ -146,7 +146,8 @@ async fn set_cluster_rule(
     let (time, service) = (api.time(&headers)?, api.service().placement());
     let wanted: SetPlacement = request::json(&body)?;
     if wanted.replace_after_seconds == Some(0) {
-        let words = "replace_after_seconds is 0: give at least 1, or leave it out to wait for ever";
+        let words =
+            "replace_after_seconds must be at least 1; omit it to disable automatic replacement";
         return Err(bad_request(words.into()));
     }
     let set =
@@ -163,7 +164,7 @@ async fn set_tenant_rule(
     let (time, service) = (api.time(&headers)?, api.service().placement());
     let wanted: SetPlacement = request::json(&body)?;
     if wanted.replace_after_seconds.is_some() {
-        let words = "replace_after_seconds holds for all tenants: set it at /v1/placement";
+        let words = "replace_after_seconds applies to all tenants: set it at /v1/placement";
         return Err(bad_request(words.into()));
     }
     let set = service.set_tenant_rule(given(tenant)?, wanted.rule(), time.deadline());
@@ -214,7 +215,7 @@ async fn create_many(
 fn full_names(tenant: &str, names: Vec<String>) -> Result<Vec<String>, ApiError> {
     if !(1..=MAX_CREATED_FSMS).contains(&names.len()) {
         let words = format!(
-            "one request creates 1 to {MAX_CREATED_FSMS} fsms, not {}",
+            "one request can create 1 to {MAX_CREATED_FSMS} fsms, not {}",
             names.len()
         );
         return Err(bad_request(words));
@@ -223,7 +224,7 @@ fn full_names(tenant: &str, names: Vec<String>) -> Result<Vec<String>, ApiError>
         let name = match tenant {
             _ if name.contains('/') => {
                 return Err(bad_request(format!(
-                    "name {name:.80?}: give it without a tenant"
+                    "invalid name {name:.80?}: specify the name without a tenant"
                 )));
             }
             DEFAULT_TENANT => name,

@@ -33,7 +33,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins",
             list,
             "listPlugins",
-            "The plugins that the caller may use.",
+            "Lists the plugins that the caller may use.",
         )
         .answers::<PluginList>(),
         get(
@@ -41,7 +41,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}",
             show,
             "getPlugin",
-            "One plugin.",
+            "Returns one plugin.",
         )
         .answers::<PluginInfo>(),
         get(
@@ -49,7 +49,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}/staging",
             staging,
             "getStaging",
-            "How far the nodes are with a plugin, also while it is uploaded.",
+            "Returns each node's progress in storing and compiling a plugin, even during the upload.",
         )
         .answers::<Staging>(),
         get(
@@ -57,7 +57,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}/file",
             fetch,
             "getPluginFile",
-            "The component of a plugin.",
+            "Downloads a plugin's WebAssembly component.",
         )
         .answers_bytes(),
         put(
@@ -65,7 +65,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}",
             upload,
             "uploadPlugin",
-            "Stores a plugin; answers once a majority of the nodes has it.",
+            "Uploads a plugin and waits until a majority of the nodes has stored it.",
         )
         .asks::<Sent>()
         .takes_bytes(|limits| limits.plugin_bytes)
@@ -75,7 +75,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}/parts/{offset}",
             add_part,
             "uploadPluginPart",
-            "Adds to a plugin that is too large for a proxy on its way.",
+            "Uploads one part of a plugin that exceeds a proxy's body size limit.",
         )
         .unrecorded()
         .takes_bytes(|_| SNAPSHOT_PART_BYTES)
@@ -85,7 +85,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/plugins/{sha256}/signatures",
             sign,
             "signPlugin",
-            "Says who vouches for a plugin.",
+            "Adds a signature to a plugin.",
         )
         .takes::<SignPlugin>()
         .answers::<PluginInfo>(),
@@ -231,7 +231,7 @@ async fn fetch(
 
 fn digest(path: Result<Path<String>, PathRejection>) -> Result<DigestHex, ApiError> {
     let bad = |detail: String| ApiError::new(Code::BadRequest, detail);
-    let Path(text) = path.map_err(|e| bad(format!("digest of the plugin: {e}")))?;
+    let Path(text) = path.map_err(|e| bad(format!("invalid plugin digest: {e}")))?;
     text.parse()
         .map_err(|e: coracle_client::InvalidDigest| bad(e.to_string()))
 }

@@ -25,8 +25,7 @@ const QUERIES: Entrance = Entrance {
 };
 
 pub(super) fn operation() -> Operation {
-    let summary =
-        "Calls the queries in the lines of the body, and answers the first of them, as a rule all.";
+    let summary = "Runs one query per line of the body. Returns results for a prefix of the queries, usually all.";
     Operation {
         entrance: QUERIES,
         admits_itself: true,
@@ -50,7 +49,10 @@ async fn serve(
     let (parts, body) = request.into_parts();
     let (fsm, permit, body) = gate::admit_for_fsm(&api, &parts, name, QUERIES, body).await?;
     if parts.headers.contains_key(header::WAIT) {
-        let detail = format!("header {}: only a single query can wait", header::WAIT);
+        let detail = format!(
+            "header {}: only a single query can wait, not a batch",
+            header::WAIT
+        );
         return Err(request::bad_request(detail).into());
     }
     let options = request::query_options(&parts.headers)?;

@@ -27,7 +27,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/recovery",
             recover,
             "recoverFsm",
-            "Continues an fsm without a majority from a surviving replica, and removes its lost nodes for good.",
+            "Recovers an fsm without a majority from a surviving replica. Permanently removes the lost nodes.",
         )
         .headers(TIMEOUT)
         .answers::<FsmRecovery>(),

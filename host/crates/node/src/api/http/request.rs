@@ -36,20 +36,21 @@ const SHOWN: usize = 80;
 pub(super) fn unreadable(error: TextError) -> ApiError {
     match error {
         TextError::TooLong(..) => ApiError::new(Code::TooLarge, error.to_string()),
-        _ => bad_request(format!("the body: {error}")),
+        _ => bad_request(format!("invalid request body: {error}")),
     }
 }
 
 /// Extracts and validates the fsm name in the path.
 pub(super) fn fsm_name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
-    let Path(name) = path.map_err(|e| bad_request(format!("name of the fsm: {e}")))?;
+    let Path(name) = path.map_err(|e| bad_request(format!("invalid fsm name: {e}")))?;
     check_fsm_name(&name).map_err(|e| bad_request(e.to_string()))?;
     Ok(name)
 }
 
 /// Extracts the parsed query string.
 pub(super) fn query_string<T>(given: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
-    let Query(query) = given.map_err(|error| bad_request(format!("the query: {error}")))?;
+    let Query(query) =
+        given.map_err(|error| bad_request(format!("invalid query string: {error}")))?;
     Ok(query)
 }
 
@@ -80,7 +81,7 @@ pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'
 
 fn bad_header(name: &str, value: &str, want: &str) -> ApiError {
     let value: String = value.chars().take(SHOWN).collect();
-    bad_request(format!("header {name}: {value:?}: want {want}"))
+    bad_request(format!("invalid header {name}: {value:?}: expected {want}"))
 }
 
 /// Parses `Idempotency-Key`.
@@ -173,7 +174,7 @@ pub(super) fn wait(headers: &HeaderMap, limits: &HttpLimits) -> Result<Duration,
     let wait = parse_duration(text)
         .ok()
         .filter(|it| *it <= limits.max_timeout);
-    let want = || format!("a time such as 30s, at most {:?}", limits.max_timeout);
+    let want = || format!("a duration such as 30s, at most {:?}", limits.max_timeout);
     wait.ok_or_else(|| bad_header(header::WAIT, text, &want()))
 }
 
@@ -227,13 +228,16 @@ pub(super) async fn bytes(
     let mut parts = Parts::default();
     while !hyper::body::Body::is_end_stream(&body) {
         let frame = timeout(SILENCE, body.frame()).await.map_err(|_| {
-            let detail = format!("nothing came for {SILENCE:?}, after {} bytes", parts.len());
+            let detail = format!(
+                "timed out reading the request body: no data for {SILENCE:?}, after {} bytes",
+                parts.len()
+            );
             ApiError::new(Code::SlowRequest, detail)
         })?;
         let Some(frame) = frame else {
             break;
         };
-        let frame = frame.map_err(|e| bad_request(format!("the body broke off: {e}")))?;
+        let frame = frame.map_err(|e| bad_request(format!("cannot read the request body: {e}")))?;
         let Ok(part) = frame.into_data() else {
             continue;
         };
@@ -311,9 +315,11 @@ async fn drain(mut body: Body) {
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     let body = text::decode(body).map_err(unreadable)?;
     if !body.trim_ascii_start().starts_with('{') {
-        return Err(bad_request("the body: want a JSON object".to_owned()));
+        return Err(bad_request(
+            "invalid request body: expected a JSON object".to_owned(),
+        ));
     }
-    serde_json::from_str(&body).map_err(|e| bad_request(format!("the body: {e}")))
+    serde_json::from_str(&body).map_err(|e| bad_request(format!("invalid request body: {e}")))
 }
 
 /// Parses a JSON body, or returns the default if the body is empty.
@@ -332,7 +338,8 @@ pub(super) fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     };
     let bearer = value.as_bytes().split_at_checked(SCHEME.len());
     let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(SCHEME));
-    let (_, token) = bearer.ok_or_else(|| unauthorized("header Authorization has no token"))?;
+    let (_, token) =
+        bearer.ok_or_else(|| unauthorized("header Authorization has no bearer token"))?;
     let wrong = |error| bad_request(format!("header Authorization: {error}"));
     text::value(token).map(Some).map_err(wrong)
 }

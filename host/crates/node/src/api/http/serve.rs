@@ -75,7 +75,7 @@ pub async fn serve(
         match accepted {
             Ok((stream, from)) => {
                 if let Err(error) = prepare(&stream) {
-                    tracing::debug!(%error, "a connection keeps the usual settings");
+                    tracing::debug!(%error, "cannot set socket options; using the defaults");
                 }
                 let client = Arc::new(clients.add());
                 let (router, https) = (router.clone(), https.clone());
@@ -277,7 +277,7 @@ async fn finish<C: GracefulConnection>(
         ended = connection.as_mut() => ended,
         must_leave = must_leave.next() => {
             if must_leave == Some(true) {
-                return tracing::debug!("a connection ends whose client is silent");
+                return tracing::debug!("closing an idle connection");
             }
             connection.as_mut().graceful_shutdown();
             connection.await

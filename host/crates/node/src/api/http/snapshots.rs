@@ -43,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/snapshots",
             list,
             "listSnapshots",
-            "The snapshots that the asked node has.",
+            "Lists an fsm's snapshots on the responding node.",
         )
         .answers::<SnapshotList>(),
         get(
@@ -51,7 +51,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/snapshots/{index}",
             fetch,
             "getSnapshot",
-            "The file of a snapshot.",
+            "Downloads a snapshot file.",
         )
         .tagged()
         .answers_bytes(),
@@ -60,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/snapshots/{index}/verify",
             verify,
             "verifySnapshot",
-            "Restores a snapshot beside the fsm, and compares.",
+            "Verifies a snapshot with a test restore, without affecting the running fsm.",
         )
         .answers::<Verification>(),
         get(
@@ -68,7 +68,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/log/{index}",
             entries,
             "getEntries",
-            "Committed entries of the log.",
+            "Downloads committed log entries.",
         )
         .answers_bytes(),
         post(
@@ -76,7 +76,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/restore",
             restore,
             "restore",
-            "Replaces the state by that of an upload.",
+            "Replaces an fsm's state with an uploaded snapshot.",
         )
         .takes::<RestoreBody>()
         .answers::<Restored>(),
@@ -85,7 +85,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/restore",
             cancel_restore,
             "cancelRestore",
-            "Removes an fsm only if it still waits for its restore.",
+            "Removes an fsm that was created for a restore and has not been restored yet.",
         )
         .headers(&[header::TIMEOUT])
         .answers::<Removed>(),
@@ -102,7 +102,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/uploads/{digest}/{offset}",
             add_to_upload,
             "addToUpload",
-            "Adds a part of a saved snapshot to its upload.",
+            "Uploads one part of a snapshot file.",
         )
         .unrecorded()
         .takes_bytes(|_| SNAPSHOT_PART_BYTES)
@@ -137,9 +137,11 @@ async fn entries(
 ) -> Result<Bytes, ApiError> {
     let Path((name, index)) = path.map_err(|e| bad_request(e.to_string()))?;
     let name = request::fsm_name(Ok(Path(name)))?;
-    let index = index
-        .parse()
-        .map_err(|_| bad_request(format!("entry {index:?}: want its index, or 0")))?;
+    let index = index.parse().map_err(|_| {
+        bad_request(format!(
+            "invalid entry {index:?}: expected a log index, or 0 for the oldest entry"
+        ))
+    })?;
     let time = api.time(&headers)?;
     let entries = api.service().entries(name, index, time.deadline());
     time.read(entries).await
@@ -152,7 +154,9 @@ fn snapshot_of(path: Given<(String, String)>) -> Result<(String, Option<u64>), A
     let index = match index.as_str() {
         "latest" => None,
         number => Some(number.parse().map_err(|_| {
-            bad_request(format!("snapshot {number:?}: want its index, or `latest`"))
+            bad_request(format!(
+                "invalid snapshot {number:?}: expected a log index or `latest`"
+            ))
         })?),
     };
     Ok((name, index))
@@ -175,7 +179,7 @@ async fn verify(
             // The reason may quote the state.
             code @ (Code::RestoreFailed | Code::CheckpointFailed) if !may_deploy => ApiError::new(
                 code,
-                "the snapshot does not come back as it was: a token of the role deploy is told why",
+                "the snapshot cannot be restored unchanged; viewing the reason requires the role deploy",
             ),
             _ => error,
         })
@@ -202,13 +206,16 @@ async fn fetch(
             return Ok((StatusCode::NOT_MODIFIED, [(ETAG, etag)]).into_response());
         }
         Selected::PreconditionFailed => {
-            let detail = format!("the snapshot at {} is another one here", file.info().index);
+            let detail = format!(
+                "this node's snapshot at index {} does not match the If-Match header",
+                file.info().index
+            );
             let error = ApiError::new(Code::Conflict, detail);
             return Err(error.with_status(StatusCode::PRECONDITION_FAILED.as_u16()));
         }
         Selected::NotSatisfiable => {
             let error = bad_request(format!(
-                "header Range: the snapshot has {} bytes",
+                "header Range cannot be satisfied: the snapshot has {} bytes",
                 whole.end
             ))
             .with_status(StatusCode::RANGE_NOT_SATISFIABLE.as_u16());
@@ -257,7 +264,7 @@ async fn next_piece(mut download: Download) -> Result<Option<(Bytes, Download)>,
         return Ok(None);
     }
     if !download.api.admission.is_still_good(download.token).await {
-        return Err("the access token is no longer good".into());
+        return Err("the access token is no longer valid".into());
     }
     let Range { start, end } = download.part;
     let piece = start..end.min(start + PIECE_BYTES as u64);
@@ -289,7 +296,7 @@ async fn add_to_upload(
     let upload = digest(&upload)?;
     let offset = offset
         .parse()
-        .map_err(|_| bad_request(format!("offset {offset:?}: want a number")))?;
+        .map_err(|_| bad_request(format!("invalid offset {offset:?}: expected a number")))?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let added = api.service().add_to_image(caller, upload, offset, body);
     time.act(added).await.map(Json)
@@ -331,9 +338,11 @@ impl TryFrom<RestoreBody> for Restore {
         let wrong = match (body.upload, body.image) {
             (Some(image), None) | (None, Some(image)) => return Ok(Self { image, fresh }),
             (None, None) => "missing field `upload`",
-            (Some(_), Some(_)) => "`image` is the former name of `upload`: give only one of them",
+            (Some(_), Some(_)) => {
+                "`image` is the former name of `upload`: specify only one of them"
+            }
         };
-        Err(bad_request(format!("the body: {wrong}")))
+        Err(bad_request(format!("invalid request body: {wrong}")))
     }
 }
 

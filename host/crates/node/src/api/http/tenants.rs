@@ -22,7 +22,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants",
             list,
             "listTenants",
-            "The tenants that the caller may read.",
+            "Lists the tenants that the caller may read.",
         )
         .answers::<TenantList>(),
         get(
@@ -30,7 +30,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}",
             show,
             "getTenant",
-            "One tenant, with what it may have and what it has.",
+            "Returns a tenant's quotas and usage.",
         )
         .answers::<TenantInfo>(),
         put(
@@ -38,7 +38,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}",
             set,
             "setTenant",
-            "Gives a tenant quotas instead of those it had; creates it if there is none.",
+            "Replaces a tenant's quotas, creating the tenant if necessary.",
         )
         .takes::<SetTenant>()
         .answers::<TenantInfo>(),
@@ -47,7 +47,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}/signers",
             trust,
             "setSigners",
-            "Chooses whose signature a tenant wants on its plugins.",
+            "Sets the public keys that a tenant trusts to sign its plugins.",
         )
         .takes::<SetSigners>()
         .answers::<TenantInfo>(),
@@ -56,7 +56,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}/restore",
             restore,
             "restoreTenant",
-            "Creates a tenant with the identity that it has in a backup.",
+            "Creates a tenant with the identity recorded in a backup.",
         )
         .takes::<RestoreTenant>()
         .answers::<TenantInfo>(),
@@ -65,7 +65,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/tenants/{tenant}",
             remove,
             "removeTenant",
-            "Removes a tenant that has no fsm, with its access tokens.",
+            "Removes a tenant and its access tokens. The tenant must have no fsms.",
         )
         .answers::<TenantRemoved>(),
     ]

@@ -20,7 +20,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/time/accept",
             accept,
             "acceptClocks",
-            "Has every node that holds a jump of its clock back go by that clock.",
+            "Confirms that a clock jump was correct, so that nodes use the new time.",
         )
         .answers::<ClocksAccepted>(),
         post(
@@ -28,7 +28,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/time/rewind",
             rewind,
             "rewindTime",
-            "Brings back the time of every group that is ahead of the clocks; machines see it run backwards.",
+            "Sets back the time of every group that is ahead of the clocks. Fsms see time move backwards.",
         )
         .answers::<Rewound>(),
     ]

@@ -88,7 +88,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/whoami",
             whoami,
             "whoAmI",
-            "Whom the caller's token names, and what it is good for.",
+            "Returns the principal and permissions of the caller's token.",
         )
         .answers::<WhoAmI>(),
         // What is done in the session is recorded under its token.
@@ -97,7 +97,7 @@ pub(super) fn operations() -> Vec<Operation> {
             LINKS,
             link,
             "createConsoleLink",
-            "Makes a link to the asked node's console that is good once.",
+            "Creates a single-use sign-in link for the responding node's console.",
         )
         .unrecorded()
         .may_take::<CreateConsoleLink>()
@@ -107,7 +107,7 @@ pub(super) fn operations() -> Vec<Operation> {
             SESSION,
             enter,
             "signIn",
-            "Exchanges a link for a session of the console.",
+            "Exchanges a sign-in link for a console session.",
         )
         .takes::<SignIn>()
         .answers::<SignedIn>(),
@@ -116,7 +116,7 @@ pub(super) fn operations() -> Vec<Operation> {
             SESSION,
             leave,
             "signOut",
-            "Ends the session in which it is sent.",
+            "Ends the current console session.",
         )
         .answers::<SignedOut>(),
     ];
@@ -165,10 +165,13 @@ fn session_of(sessions: &Sessions, request: &Request) -> Result<Session, ApiErro
     let session = secret.and_then(|it| sessions.find(it, cookies));
     // A cluster without tokens is open to its own machine only.
     let session = session.filter(|it| it.token != Caller::LOCAL || way == Some(Way::Local));
-    let session = session
-        .ok_or_else(|| ended("the session of the console has ended, or its cookie did not come"))?;
+    let session =
+        session.ok_or_else(|| ended("the console session has ended, or its cookie is missing"))?;
     if request.uri().path() == LINKS {
-        let error = ApiError::new(Code::Forbidden, "a session cannot begin another one");
+        let error = ApiError::new(
+            Code::Forbidden,
+            "a console session cannot create sign-in links",
+        );
         return Err(error.with_hint("get a new link from `coracle ui`"));
     }
     Ok(session)
@@ -184,7 +187,7 @@ async fn link(
     if ttl.is_zero() || ttl > MAX_SESSION_TIME {
         let (ttl, most) = (ttl.as_secs(), MAX_SESSION_TIME.as_secs());
         return Err(request::bad_request(format!(
-            "a session of {ttl} seconds: want 1 to {most}"
+            "invalid session lifetime of {ttl} seconds: expected 1 to {most}"
         )));
     }
     api.sessions.link(&caller, LINK_TIME, ttl).map(Json)

@@ -48,7 +48,8 @@ pub(super) async fn wait(
     let (fsm, permit, _) = gate::admit_for_fsm(&api, &parts, name, WAIT, body).await?;
     let Awaited { topic, index } = request::query_string(awaited)?;
     if !is_topic(topic.as_bytes()) {
-        let detail = format!("the topic: want printable text of 1 to {MAX_TOPIC_BYTES} bytes");
+        let detail =
+            format!("invalid topic: expected printable text of 1 to {MAX_TOPIC_BYTES} bytes");
         return Err(request::bad_request(detail).into());
     }
     let until = Instant::now() + request::wait(&parts.headers, &api.limits())?;
@@ -92,7 +93,7 @@ pub(super) async fn apply(
             biased;
             // The router would otherwise keep retrying, even across an election.
             () = came.client.hung_up(), if copy.is_some() => {
-                let detail = "the connection was closed while the command was tried again";
+                let detail = "the connection was closed while the command was being retried";
                 return Err(ApiError::new(Code::OutcomeUnknown, detail));
             }
             tried = permit.time.act(tried) => tried,

@@ -58,23 +58,28 @@ impl Watched {
                 }
                 "topic" => {
                     return Err(bad_request(format!(
-                        "the query: want at most {MAX_TOPICS} topics of at most {MAX_TOPIC_BYTES} bytes"
+                        "invalid query string: expected at most {MAX_TOPICS} topics of at most {MAX_TOPIC_BYTES} \
+                         bytes"
                     )));
                 }
                 "after" if is_first => watched.after = Some(value),
                 "index" if is_first => {
-                    let wrong =
-                        |_| bad_request(format!("the query: index {value:.80?}: want a log index"));
+                    let wrong = |_| {
+                        bad_request(format!(
+                            "invalid query string: index {value:.80?} is not a log index"
+                        ))
+                    };
                     watched.index = Some(value.parse().map_err(wrong)?);
                 }
                 "after" | "index" => {
                     return Err(bad_request(
-                        "the query: give `after` or `index`, once".into(),
+                        "invalid query string: specify at most one `after` or `index` parameter"
+                            .into(),
                     ));
                 }
                 _ => {
                     return Err(bad_request(format!(
-                        "the query: {name:.80?}: want topic, after or index"
+                        "unknown query parameter {name:.80?}: expected topic, after or index"
                     )));
                 }
             }

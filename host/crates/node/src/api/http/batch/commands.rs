@@ -80,9 +80,17 @@ impl Commands {
 
     /// Waits for more of the body.
     pub(super) async fn receive(&mut self) -> Result<(), ApiError> {
-        let silent = |_| ApiError::new(Code::SlowRequest, format!("nothing came for {SILENCE:?}"));
+        let silent = |_| {
+            ApiError::new(
+                Code::SlowRequest,
+                format!(
+                    "timed out reading the request body: no data \
+             for {SILENCE:?}"
+                ),
+            )
+        };
         let frame = timeout(SILENCE, self.body.frame()).await.map_err(silent)?;
-        let broke = |error| bad_request(format!("the body broke off: {error}"));
+        let broke = |error| bad_request(format!("cannot read the request body: {error}"));
         let frame = frame.transpose().map_err(broke)?;
         self.has_ended = frame.is_none();
         let piece = frame.and_then(|it| it.into_data().ok()).unwrap_or_default();

@@ -48,7 +48,9 @@ impl Packed {
         }
         if self.buffer.len() < START + length {
             return match has_ended && (self.left > 0 || !self.buffer.is_empty()) {
-                true => Err(bad_request("the body ends inside a packed frame".into())),
+                true => Err(bad_request(
+                    "the request body ends in the middle of a packed frame".into(),
+                )),
                 false => Ok(None),
             };
         }

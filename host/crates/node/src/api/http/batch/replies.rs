@@ -169,6 +169,6 @@ fn line(number: u64, answer: &Answer) -> Line<'_> {
 }
 
 fn put(piece: &mut Vec<u8>, line: &impl Serialize) {
-    serde_json::to_writer(&mut *piece, line).expect("invariant: plain data encodes");
+    serde_json::to_writer(&mut *piece, line).expect("invariant: the value is serializable");
     piece.push(b'\n');
 }

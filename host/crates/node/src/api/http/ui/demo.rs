@@ -55,7 +55,10 @@ pub struct Order {
     pub done: oneshot::Sender<Result<(), ApiError>>,
 }
 
-#[expect(missing_debug_implementations, reason = "it holds a token")]
+#[expect(
+    missing_debug_implementations,
+    reason = "the struct contains an access token"
+)]
 pub struct DemoConsole {
     address: SocketAddr,
     token: String,
@@ -136,7 +139,7 @@ impl DemoConsole {
         let current = self.current.load(Ordering::SeqCst);
         let next = running.min_by_key(|it| it.node != current);
         let next =
-            next.ok_or_else(|| down("no node is running".into()).with_hint("restart one"))?;
+            next.ok_or_else(|| down("no node is running".into()).with_hint("restart a node"))?;
         self.current.store(next.node, Ordering::SeqCst);
         Ok(next)
     }
@@ -152,7 +155,7 @@ async fn refuse_other_sites(request: Request, next: Next) -> Result<Response, Ap
 fn check(session: &InSession) -> Result<(), ApiError> {
     match session {
         Some(_) => Ok(()),
-        None => Err(ended("this takes a session of the console")),
+        None => Err(ended("this request requires a console session")),
     }
 }
 
@@ -175,12 +178,12 @@ async fn order(
         "restart" => false,
         _ => {
             return Err(request::bad_request(format!(
-                "{action:?}: want kill or restart"
+                "unknown action {action:?}: expected kill or restart"
             )));
         }
     };
     let (done, outcome) = oneshot::channel();
-    let busy = || ApiError::new(Code::Busy, "the demo is busy, or ends");
+    let busy = || ApiError::new(Code::Busy, "the demo is busy or shutting down");
     demo.orders
         .try_send(Order {
             node,
@@ -201,7 +204,7 @@ async fn pass_on(demo: Demo, session: InSession, mut asked: Request) -> Result<R
     let path = asked.uri().path_and_query().map(|it| it.as_str());
     let path = path.filter(|it| it.starts_with('/')).unwrap_or("/");
     let uri = format!("{}{path}", node.http).parse();
-    *asked.uri_mut() = uri.map_err(|it| request::bad_request(format!("the path: {it}")))?;
+    *asked.uri_mut() = uri.map_err(|it| request::bad_request(format!("invalid path: {it}")))?;
     *asked.version_mut() = Version::HTTP_11;
     if session.is_some()
         && let Ok(bearer) = format!("Bearer {}", demo.token).parse()
@@ -216,7 +219,7 @@ async fn pass_on(demo: Demo, session: InSession, mut asked: Request) -> Result<R
             true => Code::Unavailable,
             false => Code::OutcomeUnknown,
         };
-        ApiError::new(code, format!("n{} has not answered", node.node))
+        ApiError::new(code, format!("n{} did not respond", node.node))
     })?;
     Ok(answer.map(Body::new))
 }

@@ -108,7 +108,7 @@ impl Sessions {
         }) = found
         else {
             return Err(ended(
-                "this link was used already, is too old, or is another node's",
+                "this link was used already, has expired, or belongs to another node",
             ));
         };
         all.remove(&link);
