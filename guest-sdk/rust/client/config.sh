@@ -5,14 +5,14 @@ usage='A client of the settings.
 
 set KEY VALUE
 remove KEY
-follow PREFIX   shows the keys that begin so, and then each change'
+follow PREFIX   prints the keys that start with PREFIX, and then each change'
 
 follow() {
-  # Such as {"index":7,"result":[{"key":"colour","value":"red","version":1795296000000004}]}.
+  # Example: {"index":7,"result":[{"key":"colour","value":"red","version":1795296000000004}]}.
   seen=$(coracle call settings entries "prefix=$1" -o json)
   index=${seen%%,*} entries=${seen#*\"result\":}
   printf '%s\n' "${entries%?}"
-  # From the index that the query has seen, so no change falls between the two. It fails if it has missed one.
+  # Watch from the query's log index, so that no change is missed. The watch fails if it detects a gap.
   exec coracle watch settings "key/$1" --index "${index#*:}"
 }
 

@@ -1,7 +1,7 @@
 #!/bin/sh
 set -eu
 
-usage='Runs a command while it holds a lock. The command finds its token in the variable FENCING_TOKEN.
+usage='Runs a command while holding a lock. The command receives the token in the environment variable FENCING_TOKEN.
 
 LOCK COMMAND...'
 
@@ -19,13 +19,13 @@ renew() {
   while sleep $renew_seconds; do
     coracle call locks renew "lock=$lock" "token=$token" || break
   done
-  # It must not go on without the lease.
+  # The command must not continue without the lease.
   kill -KILL $child
 }
 
 renew > /dev/null 2>&1 &
 renewing=$!
-# Commands in the background do not hear Ctrl-C.
+# Background commands ignore Ctrl-C, so stop the command explicitly.
 trap 'kill $child' INT TERM
 status=0
 wait $child || status=$?

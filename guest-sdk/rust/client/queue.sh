@@ -4,18 +4,18 @@ set -eu
 usage='A client of the queue.
 
 push JOB          adds a job
-work COMMAND...   runs the command for each job, which it finds in the variable JOB, as JSON
-watch             shows what becomes of jobs'
+work COMMAND...   runs the command for each job, passing the job as JSON in the environment variable JOB
+watch             prints job events'
 
-# The exit code for a refusal, and for a wait whose time is over.
+# The exit code for a refusal, and for a wait that timed out.
 refused=9
 
 work() {
   while :; do
-    # Such as {"job":"resize 7.png","ticket":1795296000000004,"tries":1}.
+    # Example: {"job":"resize 7.png","ticket":1795296000000004,"tries":1}.
     taken=$(coracle call jobs take --wait 60m) || { [ $? = $refused ] && continue; exit 1; }
     job=${taken#*:} ticket=${taken##*\"ticket\":}
-    # A job that fails comes again when its time is over.
+    # A failed job is retried when its lease expires.
     if JOB=${job%,\"ticket\":*} "$@"; then
       coracle call jobs 'done' "ticket=${ticket%,*}" > /dev/null || [ $? = $refused ]
     fi

@@ -1,49 +1,51 @@
 //! The environment of a state machine: time, random numbers, settings and the log.
 
-/// What a machine may know of the world, the same on every replica: each answer comes from the log
-/// entry being applied.
+/// Provides the time, random numbers, settings and logging. In a command, the values come from the log entry being
+/// applied, so they are the same on every replica.
 #[derive(Debug)]
 pub struct Environment(world::World);
 
 impl Environment {
-    /// The time of the log entry, in nanoseconds since the Unix epoch. It decreases only by `coracle time rewind`.
-    /// In queries: the clock of the node that answers, but never before the last entry.
+    /// Returns the log entry's time, in nanoseconds since the Unix epoch. Only `coracle time rewind` can decrease it.
+    ///
+    /// In a query, returns the serving node's time or the time of the last entry, whichever is later.
     pub fn time(&self) -> u64 {
         self.0.time()
     }
 
-    /// The log index of the entry. It never falls, but commands that came together have the same.
-    /// In queries: that of the last entry that was applied.
+    /// Returns the index of the log entry. The index never decreases, but commands in one batch share an index.
+    ///
+    /// In a query, returns the index of the last applied entry.
     pub fn index(&self) -> u64 {
         self.0.index()
     }
 
-    /// Who gives the command or query: the name of the access token that it comes with, as `coracle token list` shows
-    /// it. None if nobody knows, as of commands that were given before the fsm was upgraded to a plugin that asks.
+    /// Returns the name of the caller's access token, as shown by `coracle token list`.
     ///
-    /// A plugin that uses this gets each command in a call of its own, which is slower.
+    /// Returns `None` if the caller was not recorded, for example because the command was submitted before the fsm was
+    /// upgraded to a plugin that uses this method. Such a plugin receives commands individually, which is slower.
     pub fn caller(&self) -> Option<String> {
         self.0.caller()
     }
 
-    /// Fills `bytes` with random numbers, the same on every replica. Constant in queries.
+    /// Fills `bytes` with random data that is the same on every replica. In a query, the data is constant.
     pub fn random(&self, bytes: &mut [u8]) {
         self.0.random(bytes);
     }
 
-    /// Eight random bytes as a number.
+    /// Returns a random number that is the same on every replica.
     pub fn random_u64(&self) -> u64 {
         let mut bytes = [0; 8];
         self.random(&mut bytes);
         u64::from_le_bytes(bytes)
     }
 
-    /// A setting given when the fsm was created. Text that is not UTF-8 reads as none.
+    /// Returns the value of one of the fsm's settings, or `None` if the setting is missing or is not UTF-8.
     pub fn config(&self, key: &str) -> Option<String> {
         self.0.config(key)
     }
 
-    /// Writes a line into the log of the node, for people.
+    /// Writes a message to the node's diagnostic log.
     pub fn log(&self, level: Level, message: impl AsRef<str>) {
         self.0.log(level, message.as_ref());
     }
@@ -61,36 +63,36 @@ pub(crate) fn warn(warning: &str) {
     ));
 }
 
-/// The level of a line in the log.
+/// The severity of a log message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Level {
-    /// Every step.
+    /// Detailed tracing of each step.
     Trace,
-    /// Decisions.
+    /// Information for debugging.
     Debug,
-    /// What an operator may want to know.
+    /// Information about normal operation.
     Info,
-    /// What an operator should look at.
+    /// A possible problem that an operator should investigate.
     Warn,
-    /// What an operator must look at.
+    /// A failure that requires an operator's attention.
     Error,
 }
 
 #[cfg(target_family = "wasm")]
 impl Environment {
-    /// The one the host gives to the call that runs now.
+    /// The environment that the host provides to the current call.
     pub(crate) const HOST: Self = Self(world::World);
 }
 
 #[cfg(not(target_family = "wasm"))]
 impl Environment {
-    /// For native tests: the Unix epoch, log index 0, random numbers from seed 0, no settings.
+    /// Creates an environment for native tests, with time 0, log index 0, random seed 0 and no settings.
     pub fn test() -> Self {
         Self(world::World::default())
     }
 
-    /// The environment of the entry with this time and index. The index seeds its random numbers.
+    /// Creates the environment of a log entry. `index` is also the random seed.
     pub(crate) fn at(time: u64, index: u64) -> Self {
         Self(world::World {
             time,
@@ -100,7 +102,7 @@ impl Environment {
         })
     }
 
-    /// With a setting.
+    /// Adds a setting.
     #[must_use]
     pub fn with_config(mut self, key: &str, value: &str) -> Self {
         self.0.config.insert(key.to_owned(), value.to_owned());
@@ -111,27 +113,27 @@ impl Environment {
         self.0.caller = caller.map(str::to_owned);
     }
 
-    /// Moves the clock and starts another stream of random numbers, as the next entry does.
+    /// Simulates the next log entry: increments the index, and sets the time and the random seed.
     pub fn enter(&mut self, time: u64, seed: u64) {
         self.0.time = time;
         self.0.index += 1;
         self.0.stream.set(seed);
     }
 
-    /// The lines written so far.
+    /// Returns the messages logged so far.
     pub fn logged(&self) -> Vec<(Level, String)> {
         self.0.lines.borrow().clone()
     }
 }
 
-/// The world as the host gives it.
+/// Implements the environment with the host's imports.
 #[cfg(target_family = "wasm")]
 mod world {
     use crate::guest::bindings::coracle::fsm::{caller, environment, log};
 
     use super::Level;
 
-    /// What one call may ask for (`wit/coracle-fsm.wit`).
+    /// The maximum number of random bytes per host call (`wit/coracle-fsm.wit`).
     const MAX_RANDOM: usize = 65_536;
 
     #[derive(Debug)]
@@ -166,7 +168,7 @@ mod world {
     }
 }
 
-/// The world in native tests.
+/// Simulates the environment in native tests.
 #[cfg(not(target_family = "wasm"))]
 mod world {
     use std::{

@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-/// An error of `init`, `snapshot` or `restore`: a text for the operator.
+/// An error message from `init`, `snapshot` or `restore`, which is shown to the operator.
 ///
-/// Any [`std::error::Error`] and any text turns into it, so that `?` just works.
+/// Any [`std::error::Error`] converts into this type, so the `?` operator works.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error(String);
 
 impl Error {
-    /// Makes an error with this text.
+    /// Creates an error with the given message.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }

@@ -1,9 +1,9 @@
-//! The macro that makes a component of a machine.
+//! Macros that export a state machine as a WebAssembly component.
 
 /// Exports a [`StateMachine`](crate::StateMachine) as the component's `coracle:fsm/machine`.
 ///
-/// Expands to nothing off wasm, because a native linker cannot write the contract's names; so the
-/// same crate has native unit tests.
+/// Expands to nothing on other targets than WebAssembly, because native linkers reject the exported names. The same
+/// crate can therefore have native unit tests.
 #[macro_export]
 macro_rules! export {
     (@by $($module:ident)::+, $machine:ty) => {
@@ -50,8 +50,8 @@ macro_rules! export {
     };
 }
 
-/// Exports a hand-written implementation of the generated `Guest` trait. For plugins that break the
-/// contract on purpose; see [`export!`].
+/// Exports a custom implementation of the generated `Guest` trait. This macro is for test plugins that deliberately
+/// violate the plugin contract. Other plugins use [`export!`].
 #[macro_export]
 macro_rules! export_component {
     ($component:ident) => {

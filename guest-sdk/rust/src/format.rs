@@ -1,4 +1,4 @@
-//! Encodings of commands and answers.
+//! Encodings of commands, queries and their results.
 
 use std::{fmt, str::FromStr};
 
@@ -9,14 +9,14 @@ use crate::json::{Dialect, Reader, Scanner, Writer};
 
 /// Reads a `T` from the bytes of a command or query.
 pub trait Decode<'a, T> {
-    /// Decodes a value that takes up all of these bytes.
+    /// Decodes a value, which must occupy all of `bytes`.
     ///
     /// # Errors
-    /// They are not a `T`; the command or query is refused.
+    /// Fails if the bytes are not a valid `T`. The command or query is then refused.
     fn decode(bytes: &'a [u8]) -> Result<T, Malformed>;
 }
 
-/// Writes a `T` as the bytes of an answer.
+/// Encodes a `T` as the result of a command or query.
 pub trait Encode<T> {
     /// Appends the value to `out`.
     fn encode(value: &T, out: &mut Vec<u8>);
@@ -27,7 +27,7 @@ pub trait Encode<T> {
 pub struct Malformed(String);
 
 impl Malformed {
-    /// Makes an error with this reason.
+    /// Creates an error with the given reason.
     pub fn new(why: impl fmt::Display) -> Self {
         Self(format!("malformed: {why}"))
     }
@@ -53,15 +53,15 @@ impl From<Malformed> for Vec<u8> {
     }
 }
 
-/// Typed commands by serde, compact on the wire.
+/// The compact binary postcard format, for types that implement serde's traits.
 #[derive(Debug, Clone, Copy)]
 pub struct Postcard;
 
 impl Postcard {
-    /// The bytes of one value, as a client sends it.
+    /// Encodes a value as a client would send it.
     ///
     /// # Panics
-    /// The value's own `Serialize` fails, or it is a sequence of unknown length.
+    /// Panics if the value's `Serialize` implementation fails, or writes a sequence of unknown length.
     pub fn bytes<T: Serialize>(value: &T) -> Vec<u8> {
         let mut out = Vec::new();
         Self::encode(value, &mut out);
@@ -89,11 +89,11 @@ impl<T: Serialize> Encode<T> for Postcard {
     }
 }
 
-/// JSON, and text as it is. `5` and `{"put":["a",1]}` are JSON; `open` is none, so it is the string "open". Answers that
-/// are strings have no quotes either.
+/// JSON, with optional quotes around a top-level string. `5` and `{"put":["a",1]}` are parsed as JSON. `open` is not
+/// valid JSON, so it is read as the string "open". A string result is written without quotes.
 ///
-/// A field that the type does not have is malformed, and so is a whole number that it cannot hold exactly. In an answer, a float
-/// that is not finite is `"NaN"`, `"Infinity"` or `"-Infinity"`.
+/// Input is malformed if it has an unknown field, or an integer that the target type cannot represent exactly. In a
+/// result, a non-finite float is written as `"NaN"`, `"Infinity"` or `"-Infinity"`.
 #[derive(Debug, Clone, Copy)]
 pub struct Json;
 
@@ -104,7 +104,7 @@ impl<'a, T: Deserialize<'a>> Decode<'a, T> for Json {
             Ok(value) => return Ok(value),
             Err(wrong) => wrong,
         };
-        // JSON that nearly fits is not meant as a text.
+        // Valid JSON that was rejected only because data would be lost must not be retried as a plain string.
         let mut json = Scanner::new(text, 0);
         let is_meant = wrong.is_loss() && json.value().is_ok() && json.is_at_end();
         let as_text = || T::deserialize(BorrowedStrDeserializer::<serde_json::Error>::new(text));
@@ -126,7 +126,7 @@ impl<T: Serialize> Encode<T> for Json {
     }
 }
 
-/// Text that people type and read: commands by [`FromStr`], answers by [`Display`](fmt::Display).
+/// Human-readable text. Commands are parsed with [`FromStr`], and results are formatted with [`Display`](fmt::Display).
 #[derive(Debug, Clone, Copy)]
 pub struct Text;
 
@@ -146,7 +146,7 @@ impl<T: fmt::Display> Encode<T> for Text {
     }
 }
 
-/// Bytes as they are, without a copy. The machine decodes them itself.
+/// Raw bytes, passed without copying. The machine decodes them itself.
 #[derive(Debug, Clone, Copy)]
 pub struct Raw;
 

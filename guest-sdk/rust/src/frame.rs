@@ -1,7 +1,7 @@
-//! Frames: the packed form of a group of commands, and of their outcomes.
+//! Encodes batches of commands (frames) and their outcomes.
 //!
-//! Frame: `u32 n`, then n times (`u32 len`, bytes). Outcomes: `u32 n`, then n times (`u8` 0 ok |
-//! 1 refused, `u32 len`, bytes). Little-endian, unpadded.
+//! A frame is `u32 n`, then n times (`u32 len`, bytes). The outcomes are `u32 n`, then n times (`u8` status, `u32 len`,
+//! bytes), where status 0 is success and 1 is a refusal. Integers are little-endian, and there is no padding.
 
 use std::fmt;
 
@@ -10,14 +10,14 @@ use crate::{Decode, Encode, Environment, StateMachine};
 const OK: u8 = 0;
 const REFUSED: u8 = 1;
 
-/// Bytes of an outcome before its reply.
+/// The size of the status and length that precede each reply.
 const OUTCOME_HEADER: usize = 5;
 
-/// Applies a frame of commands and answers their outcomes. A command is decoded in place, and its
-/// reply is written straight into the answer.
+/// Applies a frame of commands and returns the encoded outcomes. Commands are decoded in place, and replies are written
+/// directly to the output.
 ///
 /// # Errors
-/// The frame is malformed, which only a broken host does; nothing is applied then.
+/// Fails without applying any command if the frame is malformed, which indicates a bug in the host.
 pub fn apply_frame<M: StateMachine>(
     machine: &mut M,
     environment: &Environment,
@@ -39,7 +39,7 @@ pub fn apply_frame<M: StateMachine>(
     Ok(outcomes)
 }
 
-/// Answers one query; `Err` holds the bytes of a refusal.
+/// Runs one query. `Err` contains the encoded refusal.
 pub fn query<M: StateMachine>(
     machine: &M,
     environment: &Environment,
@@ -74,10 +74,10 @@ fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a reply is shorter than 4 GiB")
 }
 
-/// The commands of a frame, in order. The whole frame is checked first.
+/// Validates the whole frame, then returns its commands in order.
 ///
 /// # Errors
-/// The frame is malformed.
+/// Fails if the frame is malformed.
 pub fn commands(frame: &[u8]) -> Result<impl ExactSizeIterator<Item = &[u8]>, BadFrame> {
     let (count, mut rest) = split_u32(frame).ok_or(BadFrame::Short { at: 0 })?;
     let body = rest;
@@ -106,17 +106,17 @@ fn split_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
     Some((u32::from_le_bytes(*head), rest))
 }
 
-/// A frame that the contract does not allow.
+/// The error for a malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BadFrame {
-    /// It ends inside the field at this offset.
+    /// The frame ends in the middle of a field.
     Short {
-        /// Offset in bytes.
+        /// The byte offset of the truncated field.
         at: usize,
     },
-    /// Bytes follow its last command.
+    /// The frame has trailing bytes after its last command.
     Long {
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
 }

@@ -1,5 +1,6 @@
-//! The contract's exports, as functions of a machine. [`export!`](crate::export) uses them; only a
-//! plugin that breaks the contract on purpose calls them itself.
+//! Implements the plugin's exports for a `StateMachine`.
+//!
+//! [`export!`](crate::export) calls these functions. Only test plugins that violate the contract call them directly.
 
 pub mod methods;
 
@@ -12,7 +13,7 @@ use crate::{Environment, Error, StateMachine, state::CHUNK_BYTES};
 
 use bindings::exports::coracle::fsm::machine::{Description, Sink, Source};
 
-/// What `wit/coracle-fsm.wit` turns into.
+/// The bindings generated from `wit/coracle-fsm.wit`.
 #[allow(
     missing_docs,
     missing_debug_implementations,
@@ -31,10 +32,10 @@ pub mod bindings {
     });
 }
 
-/// Where the component keeps its machine.
+/// Holds the component's machine. Empty until `init` or `restore` succeeds.
 pub type Slot<M> = RefCell<Option<M>>;
 
-/// `describe`.
+/// Returns the plugin's name and version.
 pub fn describe<M: StateMachine>() -> Description {
     Description {
         name: M::NAME.into(),
@@ -42,12 +43,12 @@ pub fn describe<M: StateMachine>() -> Description {
     }
 }
 
-/// `init`.
+/// Creates the machine and stores it in `slot`.
 pub fn init<M: StateMachine>(slot: &Slot<M>) -> Result<(), Vec<u8>> {
     begin(slot, M::init(&Environment::HOST))
 }
 
-/// `restore`.
+/// Restores the machine from a snapshot and stores it in `slot`.
 pub fn restore<M: StateMachine>(slot: &Slot<M>, source: Source) -> Result<(), Vec<u8>> {
     load(slot, source, |source| {
         M::restore(&Environment::HOST, source)
@@ -70,10 +71,10 @@ fn begin<M>(slot: &Slot<M>, machine: Result<M, Error>) -> Result<(), Vec<u8>> {
     Ok(())
 }
 
-/// `apply`.
+/// Applies a frame of commands and returns the encoded outcomes.
 ///
 /// # Panics
-/// The frame is malformed, or neither `init` nor `restore` was called.
+/// Panics if the frame is malformed, or neither `init` nor `restore` was called.
 pub fn apply<M: StateMachine>(slot: &Slot<M>, frame: &[u8]) -> Vec<u8> {
     let mut slot = slot.borrow_mut();
     let machine = slot.as_mut().expect(NOT_STARTED);
@@ -83,10 +84,10 @@ pub fn apply<M: StateMachine>(slot: &Slot<M>, frame: &[u8]) -> Vec<u8> {
     }
 }
 
-/// `query`.
+/// Runs a query.
 ///
 /// # Panics
-/// Neither `init` nor `restore` was called.
+/// Panics if neither `init` nor `restore` was called.
 pub fn query<M: StateMachine>(slot: &Slot<M>, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     let slot = slot.borrow();
     crate::query(
@@ -96,10 +97,10 @@ pub fn query<M: StateMachine>(slot: &Slot<M>, request: &[u8]) -> Result<Vec<u8>,
     )
 }
 
-/// `snapshot`.
+/// Writes a snapshot of the machine to `sink`.
 ///
 /// # Panics
-/// Neither `init` nor `restore` was called.
+/// Panics if neither `init` nor `restore` was called.
 pub fn snapshot<M: StateMachine>(slot: &Slot<M>, sink: Sink) -> Result<(), Vec<u8>> {
     save(slot, sink, |machine, sink| {
         machine.snapshot(&Environment::HOST, sink)

@@ -1,19 +1,20 @@
-//! JSON that gives back what it was given, for states, commands and answers (docs/reference/state-form.md).
+//! Lossless JSON serialization of states, commands and results (docs/state-form.md).
 //!
-//! `serde_json` spells texts and numbers here, but cannot do the rest: a reader has to look into an object for a tag before
-//! it tells serde what stands there, and has to see the digits of a number.
+//! In a state, a value that JSON cannot represent is wrapped in a type tag, as in `{"~#float":"NaN"}`. The content of
+//! the tag is called the bare form. `serde_json` is used only to format strings and numbers, because the deserializer
+//! must look ahead for tags and needs the original digits of numbers.
 
 mod arguments; // the named arguments of a call
-mod error; // what went wrong, and where
-mod foreign; // bare forms as the types of other crates want them
-mod members; // the parts of lists, objects and variants
+mod error; // errors and their locations
+mod foreign; // conversions for third-party types
+mod members; // access to items, members and variants
 mod number; // numbers without rounding
-mod probe; // what serde does with the values that it buffers
+mod probe; // detects data loss in buffered values
 mod read; // the deserializer
-mod sample; // a part of a value that stands for the whole
+mod sample; // reduces a value for probing
 mod scan; // the syntax
-mod sharing; // one object that is reached in two ways
-mod token; // the next value, with its tag taken off
+mod sharing; // detects shared mutable objects
+mod token; // the tokenizer
 mod write; // the serializer
 
 pub(crate) use arguments::{Arguments, Spans};
@@ -24,11 +25,12 @@ pub(crate) use read::{Dialect, Reader};
 pub(crate) use scan::{Scanner, path, step};
 pub(crate) use write::Writer;
 
-/// The name under which [`Value`](crate::Value) asks for tags, and hands them back.
+/// The serde type name that [`Value`](crate::Value) uses to read and write type tags unchanged.
 pub(crate) const KEEPS_TAGS: &str = "$coracle::Value";
 
-/// The name under which a table is serialized, and the error if it stands where none can.
+/// The serde type name that identifies a table field.
 pub(crate) const TABLE: &str = "$coracle::Table";
+/// The error message for a table that is not a direct field of the machine.
 pub(crate) const MISPLACED_TABLE: &str = "a table must be and stay a field of the struct in `methods!`, whose fields may then \
      have no `flatten`, and no attributes but `index`, `unique`, `version`, `serde`, `allow` and `expect`";
 
@@ -36,14 +38,15 @@ pub(crate) const MISPLACED_TABLE: &str = "a table must be and stay a field of th
 pub(crate) const RAW_VALUE: &str = "$serde_json::private::RawValue";
 const RAW_NUMBER: &str = "$serde_json::private::Number";
 
-/// What a tag begins with, and an escaped key.
+/// The prefix of a type tag, including the opening quote.
 const TAG: &str = "\"~#";
+/// The prefix of an object key that contains JSON, such as a tuple or a string that resembles a tag.
 const ESCAPE: &str = "~#:";
 
-/// In `~#as`, this and hexadecimal bits name a NaN that is not the usual one.
+/// In an `~#as` tag, the prefix of the hexadecimal bits of a non-canonical NaN.
 const NAN_BITS: &str = "nan:";
 
-/// What is left of a name in each of serde's cases.
-pub(crate) fn letters(name: &str) -> String {
+/// Normalizes a name so that all of serde's `rename_all` conventions compare equal.
+pub(crate) fn normalize_name(name: &str) -> String {
     name.to_lowercase().replace(['_', '-'], "")
 }

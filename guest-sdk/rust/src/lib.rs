@@ -1,12 +1,13 @@
-//! The Rust guest SDK, to write a replicated state machine.
+//! The SDK for writing Coracle plugins (replicated state machines) in Rust.
 //!
-//! The macro [`methods!`] makes one with named methods, timers and events, which a [`testing::Harness`] runs in unit tests.
+//! Most plugins use [`methods!`], which defines a machine with named methods, timers and events. Use
+//! [`testing::Harness`] to run the machine in unit tests.
 //!
-//! The macro [`machine!`] makes one of a state and two functions. What it cannot do, the trait [`StateMachine`] can, whose
-//! type is named in [`export!`]. Built for `wasm32-wasip2` it is a component for Coracle; built natively the same crate
-//! runs in unit tests on a [`TestHost`], because the component is left out there.
+//! [`machine!`] defines a simpler machine from a state and two functions. For full control, implement [`StateMachine`]
+//! and pass the type to [`export!`]. A build for `wasm32-wasip2` produces a Coracle plugin. A native build omits the
+//! exports, so that unit tests can run the machine on a [`TestHost`].
 //!
-//! The trait with typed commands:
+//! This example implements the trait with typed commands:
 //!
 //! ```
 //! use coracle_guest::{Environment, Error, Malformed, Postcard, StateMachine, TestHost, state};
@@ -87,24 +88,23 @@
 //!
 //! # Determinism
 //!
-//! A machine's answers and its state may depend on nothing but its commands and the
-//! [`Environment`]. The host enforces it: there are no files and no sockets, and the clocks and the
-//! random numbers of `std` give constants of the entry.
+//! A machine's results and state may depend only on its commands and the [`Environment`]. The host enforces this: a
+//! plugin has no files or sockets, and the clocks and random numbers of `std` are derived from the log entry.
 
-// Its users read the documentation outside this repository.
+// Plugin authors read this crate's documentation without access to the repository.
 #![warn(missing_docs)]
 
-mod environment; // what a machine may know of the world
-mod error; // why it cannot begin or end
-mod export; // the macro
-mod format; // commands and replies to bytes and back
-mod frame; // a group of commands to a group of outcomes
-mod json; // JSON that gives back what it was given
-mod machine; // the trait
+mod environment; // time, random numbers, settings and logging
+mod error; // errors of init, snapshot and restore
+mod export; // the `export!` macro
+mod format; // encodings of commands and results
+mod frame; // batches of commands
+mod json; // lossless JSON
+mod machine; // the `StateMachine` trait
 pub mod messages;
 #[doc(hidden)]
 pub mod methods; // named methods, timers and events
-mod short; // the macro for a state and two functions
+mod short; // the `machine!` macro
 pub mod state;
 pub mod store;
 pub mod table;

@@ -1,4 +1,4 @@
-//! The trait of a state machine.
+//! The `StateMachine` trait.
 
 use std::io::{BufRead, Write};
 
@@ -6,75 +6,75 @@ use crate::{Decode, Encode, Environment, Error, Malformed};
 
 /// A replicated state machine.
 ///
-/// A panic in any of these is a trap: the command that caused it has no effect, and the others go
-/// on from the state before it.
+/// A panic in any method causes a WebAssembly trap. The command that panicked has no effect, and later commands
+/// continue from the previous state.
 pub trait StateMachine: Sized + 'static {
-    /// Name of the plugin, for people.
+    /// The plugin's display name.
     const NAME: &'static str;
-    /// Version of the plugin, for people; `env!("CARGO_PKG_VERSION")` is a good one.
+    /// The plugin's display version, usually `env!("CARGO_PKG_VERSION")`.
     const VERSION: &'static str;
 
-    /// The encoding of commands, queries and answers: [`Postcard`](crate::Postcard) for types of
-    /// your own, [`Text`](crate::Text) for what people type, [`Raw`](crate::Raw) for plain bytes.
+    /// The encoding of commands, queries and results: [`Postcard`](crate::Postcard) for custom types,
+    /// [`Text`](crate::Text) for human-readable text, or [`Raw`](crate::Raw) for plain bytes.
     type Format: for<'a> Decode<'a, Self::Command<'a>>
         + for<'a> Decode<'a, Self::Query<'a>>
         + Encode<Self::Reply>
         + Encode<Self::Answer>
         + Encode<Self::Refusal>;
-    /// A command. May borrow from the bytes it came in.
+    /// A decoded command, which may borrow from the input.
     type Command<'a>;
-    /// A query. May borrow from the bytes it came in.
+    /// A decoded query, which may borrow from the input.
     type Query<'a>;
-    /// The answer to a command.
+    /// The result of a command.
     type Reply;
-    /// The answer to a query.
+    /// The result of a query.
     type Answer;
-    /// The reason for which a command or query is refused, also if it cannot be decoded.
+    /// The reason for refusing a command or query. Decoding errors are converted to this type too.
     type Refusal: From<Malformed>;
 
-    /// Creates the state machine, when an fsm is created.
+    /// Creates the initial state of a new fsm.
     ///
     /// # Errors
-    /// Refuses the creation; the reason goes to the operator.
+    /// An error prevents the fsm from being created, and is reported to the operator.
     fn init(environment: &Environment) -> Result<Self, Error>;
 
     /// Applies a command.
     ///
     /// # Errors
-    /// The command is refused. The state must then be as it was: nothing is rolled back.
+    /// An error refuses the command. Nothing is rolled back, so the implementation must leave the state unchanged.
     fn apply(
         &mut self,
         environment: &Environment,
         command: Self::Command<'_>,
     ) -> Result<Self::Reply, Self::Refusal>;
 
-    /// Answers a query.
+    /// Runs a read-only query.
     ///
     /// # Errors
-    /// The query is refused.
+    /// An error refuses the query.
     fn query(
         &self,
         environment: &Environment,
         query: Self::Query<'_>,
     ) -> Result<Self::Answer, Self::Refusal>;
 
-    /// Writes the whole state. `sink` is buffered; see [`state`](crate::state) for the usual forms.
+    /// Writes the whole state to the buffered `sink`. See [`state`](crate::state) for the common formats.
     ///
-    /// The host keeps the state without it, in images. A plugin that leaves this and `restore` out
-    /// can never be upgraded, and no other plugin can take its state over.
+    /// Durability does not depend on this method, because the host takes snapshots of the plugin's memory. However, a
+    /// plugin without `snapshot` and `restore` can never be upgraded, because no other plugin can read its state.
     ///
     /// # Errors
-    /// The snapshot is not taken and the fsm goes on; the reason goes to the operator.
+    /// An error cancels the snapshot and is reported to the operator. The fsm keeps running.
     fn snapshot(&self, environment: &Environment, sink: &mut impl Write) -> Result<(), Error> {
         let _ = (environment, sink);
         Err(Error::new("the plugin has no `snapshot`"))
     }
 
-    /// Creates the state machine from a snapshot: of this plugin or, in an upgrade, of its
-    /// predecessor. It is an error to leave bytes unread.
+    /// Creates the state machine from a snapshot written by this plugin or, in an upgrade, by the previous plugin. The
+    /// implementation must read the whole snapshot.
     ///
     /// # Errors
-    /// The upgrade is refused and the old plugin goes on; the reason goes to the operator.
+    /// An error rejects the upgrade and is reported to the operator. The old plugin keeps running.
     fn restore(environment: &Environment, source: &mut impl BufRead) -> Result<Self, Error> {
         let _ = (environment, source);
         Err(Error::new("the plugin has no `restore`"))

@@ -1,5 +1,6 @@
-//! Messages to other fsms and to hooks. [`Context::send`](crate::Context::send) sends one, and a timer method takes its
-//! [`Answer`].
+//! Messages to other fsms and to webhooks.
+//!
+//! [`Context::send`](crate::Context::send) sends a message, and a callback (a timer method) receives the [`Answer`].
 
 use std::fmt;
 
@@ -16,41 +17,41 @@ pub use crate::testing::network::Network;
 #[cfg(not(target_family = "wasm"))]
 pub use crate::testing::queues::Message;
 
-/// What became of a message.
+/// The outcome of delivering a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Outcome {
-    /// The message is applied.
+    /// The receiver applied the message.
     Ok,
-    /// The receiver has said no.
+    /// The receiver refused the message.
     Refused,
-    /// The receiver could not take it.
+    /// The receiver could not process the message, so the message was not applied.
     Failed,
-    /// The message may be applied, or not.
+    /// The message may or may not have been applied.
     #[serde(other)]
     Unknown,
 }
 
-/// What the sender is told of a message, in the parameter `answer` of a timer method.
+/// The response to a message. The sender's callback receives it in the parameter `answer`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Answer {
     /// The name of the link.
     pub link: String,
-    /// The message's id, which a hook sends as `webhook-id`.
+    /// The message's id, which a webhook receives in the `webhook-id` header.
     pub id: String,
-    /// Whether the message is applied.
+    /// Whether the message was applied.
     pub outcome: Outcome,
-    /// The JSON that an fsm's method has returned, or else `null`.
+    /// The JSON result of the receiving fsm's method, or `null` if there is no result.
     pub result: String,
-    /// Why the outcome is not ok, in words for people.
+    /// A human-readable explanation, if the outcome is not `Ok`.
     pub reason: String,
-    /// A hook's HTTP status, or else 0.
+    /// The HTTP status of a webhook's response, or 0 if there is no such response.
     pub status: u16,
-    /// The body of a hook's response.
+    /// The body of a webhook's response.
     pub body: String,
-    /// The body or reason is cut, or the result is left out.
+    /// Whether the body or reason was truncated, or the result was omitted.
     pub truncated: bool,
 }
 
@@ -68,33 +69,33 @@ impl Answer {
         }
     }
 
-    /// The message is applied.
+    /// Returns whether the message was applied.
     pub fn is_ok(&self) -> bool {
         self.outcome == Outcome::Ok
     }
 
-    /// The message is certainly not applied: it was refused, or has failed.
+    /// Returns whether the message was definitely not applied, because it was refused or failed.
     pub fn is_not_applied(&self) -> bool {
         matches!(self.outcome, Outcome::Refused | Outcome::Failed)
     }
 
-    /// The message may be applied, or not.
+    /// Returns `true` if the message may or may not have been applied.
     pub fn is_unknown(&self) -> bool {
         self.outcome == Outcome::Unknown
     }
 
-    /// What the receiver's method has returned.
+    /// Deserializes the result of the receiver's method, ignoring fields that `T` lacks.
     ///
     /// # Errors
-    /// It is of another type. Fields that the type lacks are passed over.
+    /// Fails if the result does not match `T`.
     pub fn parse_result<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
         parse("result", &self.result, Reader::of_result(&self.result))
     }
 
-    /// The JSON in a hook's body.
+    /// Deserializes the JSON body of a webhook's response, ignoring fields that `T` lacks.
     ///
     /// # Errors
-    /// As [`parse_result`](Self::parse_result).
+    /// Fails if the body does not match `T`.
     pub fn parse_body<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
         parse(
             "body",
@@ -103,7 +104,8 @@ impl Answer {
         )
     }
 
-    /// The result stays a text, so that nothing that a receiver returns keeps the method from running.
+    /// Parses an answer. The result is left unparsed, so that an unexpected result cannot prevent the callback from
+    /// running.
     fn read(text: &str) -> crate::json::Result<Self> {
         let mut answer = Self::new(Outcome::Unknown, "");
         let mut members = Arguments::new(text);
@@ -124,7 +126,8 @@ impl Answer {
     }
 }
 
-/// The SDK's reader knows how other languages write times and numbers, but refuses a field that the receiver has added.
+/// Parses with the SDK's reader, which understands other languages' times and numbers. That reader may reject fields
+/// that the receiver has added, so `serde_json` is the fallback.
 fn parse<'a, T: Deserialize<'a>>(
     part: &str,
     text: &'a str,
@@ -132,9 +135,11 @@ fn parse<'a, T: Deserialize<'a>>(
 ) -> Result<T, Error> {
     let read = reader.all();
     read.or_else(|error| {
-        serde_json::from_str(text).map_err(|other| match error.way_to_unknown(text).is_empty() {
-            true => error.within(text).to_string(),
-            false => other.to_string(),
+        serde_json::from_str(text).map_err(|other| {
+            match error.unknown_field_path(text).is_empty() {
+                true => error.within(text).to_string(),
+                false => other.to_string(),
+            }
         })
     })
     .map_err(|why| Error::new(format!("the answer's {part} does not fit: {why}")))

@@ -1,6 +1,6 @@
-//! The macro for a machine that is only a state and two functions.
+//! The `machine!` macro, for a machine that consists of a state and two functions.
 
-/// Makes a component of a type with `apply` and `query`. The state begins with `Default`, and goes into snapshots as JSON.
+/// Defines a plugin from a type with `apply` and `query`. The initial state is `Default`, and snapshots use JSON.
 ///
 /// ```
 /// use coracle_guest::machine;
@@ -28,12 +28,13 @@
 /// # Ok::<(), coracle_guest::Error>(())
 /// ```
 ///
-/// The struct may also stand in the macro, before the `impl`, and then has these traits by itself. After an upgrade a new field
-/// begins with its default, and a state with a field that is gone is refused, so that nothing is lost by a slip.
+/// If the struct is declared inside the macro, before the `impl`, the macro derives these traits, and a field added by
+/// an upgrade starts with its default. An upgrade that removes a saved field is rejected, to prevent accidental data
+/// loss.
 ///
-/// Commands, queries and answers are of any type with serde's traits, see [`Json`](crate::Json). Both functions may take
-/// `environment: &Environment` as a last parameter, and other methods may follow them. Whoever needs more, for instance
-/// settings at the beginning or another form of the state, implements [`StateMachine`](crate::StateMachine).
+/// Commands, queries and results may have any type that implements serde's traits; see [`Json`](crate::Json). Both
+/// functions may take `environment: &Environment` as their last parameter, and other methods may follow them. To read
+/// settings during initialization or use another snapshot format, implement [`StateMachine`](crate::StateMachine).
 #[macro_export]
 macro_rules! machine {
     ($(#[$about:meta])* $visibility:vis struct $machine:ident { $($fields:tt)* } $($functions:tt)+) => {
@@ -100,7 +101,7 @@ macro_rules! machine {
                 _environment: &$crate::Environment,
                 command: $Command,
             ) -> Result<$Reply, $Refusal> {
-                // The function of the type itself goes before the trait's.
+                // The inherent method takes precedence over the trait method.
                 <$machine>::apply(
                     self,
                     command
@@ -155,7 +156,7 @@ mod tests {
 
     machine! {
         impl Notes {
-            /// Keeps a note with its time.
+            /// Stores a note with its time.
             fn apply(&mut self, note: String, environment: &Environment) -> Result<usize, String> {
                 if note.is_empty() {
                     return Err(Self::refusal());

@@ -1,10 +1,12 @@
-//! The usual forms of a snapshot: the state as JSON, which a plugin in any language can read; or a header, and then
-//! fields written one by one, so that a large state is never in memory twice.
+//! Helpers for writing and reading snapshots.
+//!
+//! `save` and `load` use JSON, which a plugin in any language can read. Alternatively, write a header and then the
+//! individual fields, so that a large state is never in memory twice.
 
 #[doc(hidden)]
 pub mod check; // reads a state back
-mod mark; // says that a state has tags
-mod tagged; // the binary form of one release
+mod mark; // the marker line for type tags
+mod tagged; // a legacy binary format
 
 use std::fmt::Debug;
 use std::io::{BufRead, Read, Write};
@@ -14,37 +16,38 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::Error;
 use crate::json::{Dialect, Reader, Writer};
 
-/// Bytes that cross to the host at a time.
+/// The number of bytes transferred to or from the host per call.
 pub const CHUNK_BYTES: usize = 64 << 10;
 
-/// The kinds of headers that [`load`] knows, each in one layout. No JSON begins like them.
+/// The magic bytes of the legacy formats that [`load`] reads. Neither is a valid start of JSON.
 const TAGGED: &[u8; 8] = b"sdkstate";
 const POSTCARD: &[u8; 8] = b"postcard";
 const FORMAT: u32 = 1;
 
-/// Why a state with `shared` or `~#ref` is refused.
+/// The error message for a state that has shared references (`shared` or `~#ref`).
 pub(crate) const SHARING: &str = "the state has an object that is reached in two ways, which Rust cannot keep: let the old build \
      hold it in one place, and its key in the others";
 
-/// What to do about a field that is gone.
+/// The hint for a saved field that the type no longer has.
 pub(crate) const REMEDY: &str = "Take it over with `#[serde(alias)]`, or drop it with a field \
      `#[serde(default, skip_serializing)]` of the type `IgnoredAny`";
 
-/// Writes the whole state as JSON, with one call of `Serialize` and little memory. What JSON has no value for gets a tag that
-/// the other SDKs read too: any key, any float, `Some(None)`.
+/// Streams the whole state as JSON, calling `Serialize` once. Values that JSON cannot represent, such as compound keys,
+/// non-finite floats and `Some(None)`, get type tags that the other SDKs also read.
 ///
 /// # Errors
-/// The sink fails, or the value's own `Serialize`. Two fields have one name. An object that can change is reached through two
-/// `Rc`s or `Arc`s.
+/// Fails if the sink or the `Serialize` implementation fails, if two fields have the same name, or if two `Rc`s or
+/// `Arc`s point to the same mutable object.
 pub fn save<T: Serialize>(state: &T, sink: &mut impl Write) -> Result<(), Error> {
     write(state, sink).map(drop)
 }
 
-/// As [`save`], and then reads the state back and compares. On a node, the comparison is limited to states of 1 MiB.
-/// [`machine!`](crate::machine!) saves in this way.
+/// Writes the state like [`save`], then verifies that it reads back unchanged. On a node, only states of up to 1 MiB
+/// are verified. [`machine!`](crate::machine!) performs the same check.
 ///
 /// # Errors
-/// Also if a field that `skip_serializing_if` leaves out, or a variant of an untagged enum, would come back as another.
+/// Fails if `save` would fail, or if a field omitted by `skip_serializing_if` or a variant of an untagged enum would be
+/// restored with a different value.
 pub fn save_checked<T>(state: &T, sink: &mut impl Write) -> Result<(), Error>
 where
     T: Serialize + DeserializeOwned + Debug,
@@ -52,7 +55,7 @@ where
     check::save(state, |state| Some(state), sink)
 }
 
-/// Answers whether a field was left out.
+/// Writes the state, and returns whether `skip_serializing_if` omitted a field.
 pub(crate) fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<bool, Error> {
     let Writer {
         needs_mark,
@@ -60,34 +63,36 @@ pub(crate) fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<boo
         ..
     } = Writer::state(state, sink)?;
     if needs_mark {
-        sink.write_all(mark::BEHIND)?;
+        sink.write_all(mark::TRAILER)?;
     }
     Ok(has_skipped)
 }
 
-/// Reads what [`save`] wrote, in this language or another one, and in any release. Needs its size in memory once more.
+/// Reads a state written by [`save`], or by any release of another language's SDK. Buffers the whole snapshot in
+/// memory.
 ///
-/// The first release wrote postcard, which has no names: such a state needs the types and the order of fields that it was
-/// saved with.
+/// The first release used postcard, which stores no field names. Such a snapshot requires the original field types and
+/// order.
 ///
 /// # Errors
-/// The source fails or holds something else, such as a field that `T` does not have or a number that it cannot hold.
+/// Fails if the source fails or the snapshot does not match `T`, for example because of an unknown field or a number
+/// that is out of range.
 pub fn load<T: DeserializeOwned>(source: &mut impl BufRead) -> Result<T, Error> {
     let bytes = read_all(source)?;
-    let (state, rest) = if let Some(body) = behind_header(&bytes, POSTCARD)? {
-        postcard::take_from_bytes(body).map_err(another)?
-    } else if let Some(body) = behind_header(&bytes, TAGGED)? {
-        tagged::read(body).map_err(another)?
+    let (state, rest) = if let Some(body) = strip_header(&bytes, POSTCARD)? {
+        postcard::take_from_bytes(body).map_err(incompatible)?
+    } else if let Some(body) = strip_header(&bytes, TAGGED)? {
+        tagged::read(body).map_err(incompatible)?
     } else {
-        return parse(&bytes, is_asked_for_field);
+        return parse(&bytes, reports_unknown_field);
     };
     match rest.len() {
         0 => Ok(state),
-        extra => Err(left(extra)),
+        extra => Err(trailing_bytes(extra)),
     }
 }
 
-/// Takes twice their size in memory. A list that doubles would take up to four times that.
+/// Reads the source in chunks, using twice its size in memory. A growing `Vec` could use four times its size.
 fn read_all(source: &mut impl Read) -> Result<Vec<u8>, Error> {
     let mut chunks = Vec::new();
     loop {
@@ -99,8 +104,8 @@ fn read_all(source: &mut impl Read) -> Result<Vec<u8>, Error> {
     }
 }
 
-/// What follows the header, if it is of this kind.
-fn behind_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a [u8]>, Error> {
+/// Returns the bytes after the header, or `None` if the input does not start with `magic`.
+fn strip_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a [u8]>, Error> {
     if !bytes.starts_with(magic) {
         return Ok(None);
     }
@@ -110,23 +115,24 @@ fn behind_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a 
     }
 }
 
-/// With `reports`, the error is the path of an unknown field for the host (docs/reference/state-form.md), and no sentence.
+/// Parses a JSON state. If `reports` returns true, an error contains the machine-readable path of the unknown field
+/// instead of a message (docs/state-form.md).
 fn parse<T: DeserializeOwned>(bytes: &[u8], reports: fn() -> bool) -> Result<T, Error> {
-    let text = str::from_utf8(bytes).map_err(another)?;
-    let (mut reader, state) = mark::reader(text).map_err(another)?;
+    let text = str::from_utf8(bytes).map_err(incompatible)?;
+    let (mut reader, state) = mark::reader(text).map_err(incompatible)?;
     reader.all().map_err(|error| match reports() {
         true => {
-            let path = serde_json::to_string(&error.way_to_unknown(state));
+            let path = serde_json::to_string(&error.unknown_field_path(state));
             Error::new(format!(
                 r#"{{"unknown_field":{}}}"#,
                 path.unwrap_or_default()
             ))
         }
-        false => another(error.within(state)),
+        false => incompatible(error.within(state)),
     })
 }
 
-/// Reads a row of a table. Its tags count with or without a mark.
+/// Reads a table row. Type tags are interpreted even if the row has no marker line.
 pub(crate) fn read_row<T: DeserializeOwned>(
     bytes: &[u8],
     drops_unknown_fields: bool,
@@ -137,15 +143,15 @@ pub(crate) fn read_row<T: DeserializeOwned>(
     Ok(reader.all().map_err(|error| error.within(row))?)
 }
 
-/// Refuses a state for another reason than an unknown field.
+/// Creates the error that rejects a state for a reason other than an unknown field.
 pub(crate) fn refusal(why: String) -> Error {
-    match is_asked_for_field() {
+    match reports_unknown_field() {
         true => Error::new(r#"{"unknown_field":[]}"#),
         false => Error::new(why),
     }
 }
 
-fn is_asked_for_field() -> bool {
+fn reports_unknown_field() -> bool {
     #[cfg(target_family = "wasm")]
     return crate::Environment::HOST
         .config("coracle.unknown_field")
@@ -154,24 +160,24 @@ fn is_asked_for_field() -> bool {
     false
 }
 
-fn another(error: impl std::fmt::Display) -> Error {
+fn incompatible(error: impl std::fmt::Display) -> Error {
     Error::new(format!("the snapshot is another one: {error}"))
 }
 
-/// Writes what kind of state follows, and the version of its layout.
+/// Writes a header: magic bytes that identify the kind of state, and a format version.
 ///
 /// # Errors
-/// The sink fails.
+/// Fails if the sink fails.
 pub fn write_header(sink: &mut impl Write, magic: &[u8; 8], format: u32) -> Result<(), Error> {
     sink.write_all(magic)?;
     sink.write_all(&format.to_le_bytes())?;
     Ok(())
 }
 
-/// Reads a header of this kind and answers the version of the layout.
+/// Reads a header and returns its format version.
 ///
 /// # Errors
-/// The source fails, ends too soon, or holds another kind of state.
+/// Fails if the source fails, is truncated, or does not start with `magic`.
 pub fn read_header(source: &mut impl Read, magic: &[u8; 8]) -> Result<u32, Error> {
     let found: [u8; 8] = read_array(source)?;
     if found != *magic {
@@ -184,42 +190,43 @@ pub fn read_header(source: &mut impl Read, magic: &[u8; 8]) -> Result<u32, Error
     Ok(u32::from_le_bytes(read_array(source)?))
 }
 
-/// The error of a layout that this plugin does not know.
+/// Creates the error for a format version that this plugin does not support.
 pub fn unknown_format(format: u32) -> Error {
     Error::new(format!(
         "snapshot format {format} is unknown to this version of the plugin"
     ))
 }
 
-/// Writes a number.
+/// Writes a little-endian `u64`.
 ///
 /// # Errors
-/// The sink fails.
+/// Fails if the sink fails.
 pub fn write_u64(sink: &mut impl Write, value: u64) -> Result<(), Error> {
     Ok(sink.write_all(&value.to_le_bytes())?)
 }
 
-/// Reads a number.
+/// Reads a little-endian `u64`.
 ///
 /// # Errors
-/// The source fails or ends too soon.
+/// Fails if the source fails or is truncated.
 pub fn read_u64(source: &mut impl Read) -> Result<u64, Error> {
     Ok(u64::from_le_bytes(read_array(source)?))
 }
 
-/// Writes a length and the bytes.
+/// Writes `bytes` with a length prefix.
 ///
 /// # Errors
-/// The sink fails, or there are 4 GiB or more.
+/// Fails if the sink fails, or the length is 4 GiB or more.
 pub fn write_bytes(sink: &mut impl Write, bytes: &[u8]) -> Result<(), Error> {
     sink.write_all(&u32::try_from(bytes.len())?.to_le_bytes())?;
     Ok(sink.write_all(bytes)?)
 }
 
-/// Reads what [`write_bytes`] wrote. A damaged length does not make it allocate more than there is.
+/// Reads bytes written by [`write_bytes`]. The buffer grows as data arrives, so a corrupt length cannot cause a large
+/// allocation.
 ///
 /// # Errors
-/// The source fails, ends too soon, or the length is more than `max`.
+/// Fails if the source fails or is truncated, or the length exceeds `max`.
 pub fn read_bytes(source: &mut impl Read, max: usize) -> Result<Vec<u8>, Error> {
     let length = u32::from_le_bytes(read_array(source)?) as usize;
     if length > max {
@@ -230,33 +237,33 @@ pub fn read_bytes(source: &mut impl Read, max: usize) -> Result<Vec<u8>, Error> 
     let mut bytes = Vec::with_capacity(length.min(CHUNK_BYTES));
     source.take(length as u64).read_to_end(&mut bytes)?;
     if bytes.len() < length {
-        return Err(cut());
+        return Err(truncated());
     }
     Ok(bytes)
 }
 
-/// Checks that nothing follows.
+/// Checks that the source has been read completely.
 ///
 /// # Errors
-/// The source fails, or there are more bytes.
+/// Fails if the source fails or has trailing bytes.
 pub fn end(source: &mut impl BufRead) -> Result<(), Error> {
     match source.fill_buf()?.len() {
         0 => Ok(()),
-        extra => Err(left(extra)),
+        extra => Err(trailing_bytes(extra)),
     }
 }
 
 fn read_array<const N: usize>(source: &mut impl Read) -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
-    source.read_exact(&mut bytes).map_err(|_| cut())?;
+    source.read_exact(&mut bytes).map_err(|_| truncated())?;
     Ok(bytes)
 }
 
-fn cut() -> Error {
+fn truncated() -> Error {
     Error::new("snapshot ends too soon")
 }
 
-fn left(extra: usize) -> Error {
+fn trailing_bytes(extra: usize) -> Error {
     Error::new(format!("snapshot has at least {extra} bytes after its end"))
 }
 

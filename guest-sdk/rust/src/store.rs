@@ -1,12 +1,14 @@
-//! Ordered tables of bytes, which the host keeps on disk (docs/reference/contract-tables.md). Most machines want a
-//! [`Table`](crate::Table) instead; one that has any refuses upgrades while other tables have rows.
+//! Low-level ordered key-value tables, which the host stores on disk (docs/contract-tables.md).
 //!
-//! Only a machine with methods may use them, and a query may only read. A write beyond the limits traps.
+//! Most machines should use [`Table`](crate::Table) instead. Do not mix the two: an upgrade to a machine with `Table`
+//! fields is rejected while undeclared tables have rows.
+//!
+//! Only a machine with methods may use tables, and a query may only read them. A write that exceeds a limit traps.
 
 #[cfg(target_family = "wasm")]
 mod imported; // the tables of a node
 #[cfg(not(target_family = "wasm"))]
-mod memory; // those of a unit test
+mod memory; // the tables of a unit test
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,32 +18,32 @@ pub(crate) use imported::Store;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use memory::Store;
 
-/// The most bytes that a key may have.
+/// The maximum length of a key.
 pub const MAX_KEY_BYTES: usize = 1 << 10;
-/// The most bytes that a value may have.
+/// The maximum length of a value.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
-/// A scan ends once its answer has so many bytes.
+/// A scan stops once its result reaches this size.
 pub(crate) const MAX_SCAN_BYTES: usize = 1 << 20;
 
 thread_local! {
-    /// Whether the present command has written, so that its refusal needs the undo.
+    /// Whether the current command has written to a table, in which case a refusal requires a rollback.
     pub(crate) static HAS_WRITTEN: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A row as the host has it.
+/// A row as stored by the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Row {
-    /// Rows are ordered by these bytes.
+    /// The key. Rows are sorted by these bytes.
     pub key: Vec<u8>,
-    /// Names the form of the value.
+    /// A number that identifies the format of the value.
     pub version: u32,
-    /// Any bytes.
+    /// The value, which may be any bytes.
     pub value: Vec<u8>,
 }
 
 impl Row {
-    /// The row's size in the answer to a scan.
+    /// Returns the row's encoded size in the result of a scan.
     pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 3 * size_of::<u32>()
     }
@@ -55,7 +57,7 @@ pub(crate) struct IndexTarget {
     pub(crate) fields: usize,
 }
 
-/// The row with this key.
+/// Returns the row with the given key.
 pub fn get(table: &str, key: &[u8]) -> Option<Row> {
     Store::current().get(table, key)
 }
@@ -66,18 +68,19 @@ pub fn put(table: &str, key: &[u8], version: u32, value: &[u8]) {
     Store::current().put(table, key, version, value);
 }
 
-/// Deletes a row, and answers whether there was one.
+/// Deletes a row, and returns whether it existed.
 pub fn remove(table: &str, key: &[u8]) -> bool {
     HAS_WRITTEN.set(true);
     Store::current().remove(table, key)
 }
 
-/// The rows from `start` to below `end`; an empty `end` is no bound. The answer ends after `most` rows, or once it has 1 MiB.
-pub fn scan(table: &str, start: &[u8], end: &[u8], reverse: bool, most: u32) -> Vec<Row> {
-    Store::current().scan(table, start, end, reverse, most)
+/// Returns the rows with keys from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound. The
+/// scan stops after `max_rows` rows, or once the result reaches 1 MiB.
+pub fn scan(table: &str, start: &[u8], end: &[u8], reverse: bool, max_rows: u32) -> Vec<Row> {
+    Store::current().scan(table, start, end, reverse, max_rows)
 }
 
-/// How many rows the table has.
+/// Returns the number of rows in the table.
 pub fn count(table: &str) -> u64 {
     Store::current().count(table)
 }
@@ -88,7 +91,7 @@ pub fn clear(table: &str) {
     Store::current().clear(table);
 }
 
-/// The tables that have rows, each with the number of rows of each version.
+/// Returns the names of the non-empty tables, each with its row count per version.
 pub fn tables() -> BTreeMap<String, BTreeMap<u32, u64>> {
     Store::current().tables()
 }

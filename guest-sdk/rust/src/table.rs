@@ -1,4 +1,4 @@
-//! Typed tables: fields of a machine with methods whose rows the host keeps on disk (docs/authors/tables-rust.md).
+//! Typed tables, whose rows the host stores on disk (docs/authors/tables-rust.md).
 
 pub(crate) mod catalog; // what the host stores about a table
 pub(crate) mod convert; // converts a row for the host
@@ -6,7 +6,7 @@ pub(crate) mod declared; // the declaration of a table
 pub(crate) mod defaults; // the defaults of a row type
 pub(crate) mod fields; // the tables of a machine
 mod index; // entries of indexes
-mod instant; // times as ordered texts
+mod instant; // times as sortable strings
 pub(crate) mod key; // keys as ordered bytes
 pub(crate) mod open; // a table without its types
 pub(crate) mod scan; // ranges of rows
@@ -31,72 +31,83 @@ use crate::store::Row;
 use crate::{Error, state};
 use convert::Request;
 use declared::{Attributes, Declared};
-use defaults::Echo;
+use defaults::RoundTrip;
 use fields::{Field, Typed};
-use open::{Before, Open, unreadable};
+use open::{Open, PreviousRow, unreadable};
 
-/// An ordered map on disk. It must be a field of the struct in [`methods!`](crate::methods!).
+/// An ordered map stored on disk. A table must be a field of the struct in [`methods!`](crate::methods!).
 ///
 /// A key is a string, an integer, a `bool`, a `Vec<u8>`, a time, a type that serde writes as one of these (such as a
-/// UUID, a date or an enum without data), or a tuple of them. The field takes `#[index(a, b)]`, `#[unique(a, b)]` and
-/// `#[version(2, migrate)]`.
+/// UUID, a date or an enum without data), or a tuple of them. The field accepts the attributes `#[index(a, b)]`,
+/// `#[unique(a, b)]` and `#[version(2, migrate)]`.
 ///
-/// A key or row that is too long, or a duplicate in a unique index, refuses the call when the method returns. Reading a
-/// row that its type rejects causes a panic; [`insert`](Self::insert) and [`delete`](Self::delete) still work on it.
+/// If a key or row is too long, or a unique index has a duplicate, the call is refused when the method returns. Reading
+/// a row that cannot be deserialized panics, but [`insert`](Self::insert) and [`delete`](Self::delete) still work on
+/// it.
 pub struct Table<K, V> {
     version: u32,
     migrate: Option<Migration<V>>,
     indexes: Vec<(Vec<&'static str>, bool)>,
     debug: fn(&V) -> Option<&dyn fmt::Debug>,
     open: OnceCell<Open>,
-    /// A borrow ends before the next use of the table, so only one row is ever unwritten.
-    lent: RefCell<Option<Lent<V>>>,
-    /// The entries of a map in the saved state, until they are rows.
+    /// The row most recently borrowed mutably. The next table operation writes it back, so at most one row is pending.
+    borrowed: RefCell<Option<BorrowedRow<V>>>,
+    /// The entries to import, if this field was a map in the saved state.
     moved: RefCell<Vec<(K, V)>>,
 }
 
 type Migration<V> = fn(u32, OldRow<'_>) -> Result<V, Error>;
 
-struct Lent<V> {
-    /// The key, or none if it cannot be written, which has refused the command.
+struct BorrowedRow<V> {
+    /// The encoded key, or `None` if encoding failed, in which case the command will be refused.
     key: Option<Vec<u8>>,
-    /// The JSON of the row that it replaces, if that was read.
-    before: Option<Before>,
+    /// The previous JSON of the row, if it was read.
+    before: Option<PreviousRow>,
     row: V,
 }
 
 impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, V> {
-    /// The row with this key, to read.
+    /// Returns the row with the given key, for reading.
     pub fn get<Q: Serialize + ?Sized>(&self, key: &Q) -> Option<Ref<'_, V>>
     where
         K: Borrow<Q>,
     {
         let row = self.flushed().find(&key)?;
-        Some(Ref(sure(self.decode(&row)), PhantomData))
+        Some(Ref(or_panic(self.decode(&row)), PhantomData))
     }
 
-    /// The row with this key, to change. It is written only if it differs afterwards.
+    /// Returns a mutable reference to the row with the given key. The row is written back only if it changes.
     pub fn get_mut<Q: Serialize + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
         let key = self.open().declared.keys.encode(&key).ok()?;
-        if self.lent.get_mut().as_ref().and_then(|it| it.key.as_ref()) == Some(&key) {
-            return self.lent.get_mut().as_mut().map(|it| &mut it.row);
+        if self
+            .borrowed
+            .get_mut()
+            .as_ref()
+            .and_then(|pending| pending.key.as_ref())
+            == Some(&key)
+        {
+            return self
+                .borrowed
+                .get_mut()
+                .as_mut()
+                .map(|pending| &mut pending.row);
         }
         let stored = self.flushed().get(&key)?;
-        Some(self.lend(stored))
+        Some(self.borrow_row(stored))
     }
 
-    /// The row with this key, which is made if there is none.
+    /// Returns the row with the given key, first inserting the result of `make` if the row does not exist.
     pub fn get_or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
         match self.flushed().find(&key) {
-            Some(stored) => self.lend(stored),
+            Some(stored) => self.borrow_row(stored),
             None => self.insert(key, make()),
         }
     }
 
-    /// Whether there is a row with this key.
+    /// Returns whether a row with the given key exists.
     pub fn contains_key<Q: Serialize + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -104,20 +115,20 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
         self.flushed().find(&key).is_some()
     }
 
-    /// Adds or replaces a row, and answers the new one.
+    /// Adds or replaces a row, and returns a mutable reference to the new row.
     pub fn insert(&mut self, key: K, row: V) -> &mut V {
-        let lent = self.replacement(&key, row);
-        &mut self.lent.get_mut().insert(lent).row
+        let borrowed = self.replacement(&key, row);
+        &mut self.borrowed.get_mut().insert(borrowed).row
     }
 
-    /// Deletes a row, and answers it.
+    /// Deletes a row, and returns it if it existed.
     pub fn remove<Q: Serialize + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
         let stored = self.flushed().find(&key)?;
-        self.lend(stored);
-        self.remove_lent()
+        self.borrow_row(stored);
+        self.remove_borrowed()
     }
 
     /// Deletes a row, even if its type cannot read it. Returns whether the row existed.
@@ -133,33 +144,33 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
         true
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub fn len(&self) -> u64 {
         self.flushed().count()
     }
 
-    /// Whether there is no row.
+    /// Returns whether the table has no rows.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Deletes all rows, in constant time.
     pub fn clear(&mut self) {
-        self.lent.take();
+        self.borrowed.take();
         self.open().clear();
     }
 
-    /// The rows in the order of their keys, to read.
+    /// Returns a read-only scan of the rows in key order.
     pub fn iter(&self) -> Scan<&Self> {
         Scan::new(self)
     }
 
-    /// The rows in the order of their keys, to change or delete.
+    /// Returns a scan in key order that can modify or delete rows.
     pub fn iter_mut(&mut self) -> Scan<&mut Self> {
         Scan::new(self)
     }
 
-    /// Short for `iter().by(index, values)`.
+    /// Returns the rows that have the given values in an index. Equivalent to `iter().by(index, values)`.
     pub fn by(&self, index: &str, values: impl Serialize) -> Scan<&Self> {
         self.iter().by(index, values)
     }
@@ -178,21 +189,21 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
         self.open.get().expect(MISPLACED_TABLE)
     }
 
-    /// The table, with the lent row written.
+    /// Writes back the pending row if it has changed, and returns the underlying table.
     fn flushed(&self) -> &Open {
         let open = self.open();
-        if let Some(Lent {
+        if let Some(BorrowedRow {
             key: Some(key),
             before,
             row,
-        }) = self.lent.take()
+        }) = self.borrowed.take()
         {
-            let (after, has_skipped) = sure(self.encode(&row));
+            let (after, has_skipped) = or_panic(self.encode(&row));
             if before.as_ref().and_then(|before| before.rewritten.as_ref()) != Some(&after) {
                 if has_skipped || open.declared.is_opaque {
                     let checked = state::check::read_back(&row, self.debug, &after, has_skipped);
                     open.or_refuse(
-                        checked.map_err(|why| format!("the row {}: {why}", key::shown(&key))),
+                        checked.map_err(|why| format!("the row {}: {why}", key::display(&key))),
                     );
                 }
                 open.write(&key, before.as_ref(), Some(&after));
@@ -201,44 +212,45 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
         open
     }
 
-    fn lend(&mut self, stored: Row) -> &mut V {
-        let row = sure(self.decode(&stored));
+    fn borrow_row(&mut self, stored: Row) -> &mut V {
+        let row = or_panic(self.decode(&stored));
         // The stored bytes would not show whether the row changes, because a `HashMap` has a new order each time.
-        let rewritten = Some(sure(self.encode(&row)).0);
-        let before = Some(Before {
+        let rewritten = Some(or_panic(self.encode(&row)).0);
+        let before = Some(PreviousRow {
             stored: stored.value,
             rewritten,
         });
-        let lent = Lent {
+        let borrowed = BorrowedRow {
             key: Some(stored.key),
             before,
             row,
         };
-        &mut self.lent.get_mut().insert(lent).row
+        &mut self.borrowed.get_mut().insert(borrowed).row
     }
 
-    fn remove_lent(&mut self) -> Option<V> {
-        let lent = self.lent.take()?;
-        self.open().write(&lent.key?, lent.before.as_ref(), None);
-        Some(lent.row)
+    fn remove_borrowed(&mut self) -> Option<V> {
+        let borrowed = self.borrowed.take()?;
+        self.open()
+            .write(&borrowed.key?, borrowed.before.as_ref(), None);
+        Some(borrowed.row)
     }
 
-    fn replacement(&self, key: &K, row: V) -> Lent<V> {
+    fn replacement(&self, key: &K, row: V) -> BorrowedRow<V> {
         let open = self.flushed();
         let key = open.or_refuse(open.declared.keys.encode(key));
         // Only indexes need the old row, to delete its entries.
         let old = key.as_ref().filter(|_| !self.indexes.is_empty());
         let old = old.and_then(|key| open.get(key));
-        Lent {
+        BorrowedRow {
             key,
             before: old.map(|old| self.before(old)),
             row,
         }
     }
 
-    fn before(&self, stored: Row) -> Before {
+    fn before(&self, stored: Row) -> PreviousRow {
         let rewritten = self.decode(&stored).and_then(|row| self.encode(&row));
-        Before {
+        PreviousRow {
             stored: stored.value,
             rewritten: rewritten.ok().map(|(json, _)| json),
         }
@@ -262,8 +274,8 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
     }
 }
 
-/// What fails here is a bug of the machine.
-fn sure<T>(result: Result<T, String>) -> T {
+/// Unwraps a result whose error indicates a bug in the machine.
+fn or_panic<T>(result: Result<T, String>) -> T {
     result.unwrap_or_else(|why| panic!("{why}"))
 }
 
@@ -326,10 +338,10 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
         state::check::read_back(&row, self.debug, &json, has_skipped).map(|()| json)
     }
 
-    fn echo(&self, example: &Shape) -> Option<Echo> {
+    fn echo(&self, example: &Shape) -> Option<RoundTrip> {
         let row: V = state::read_row(example.to_string().as_bytes(), false).ok()?;
         let (json, skipped) = Writer::with_skipped(&row).ok()?;
-        Some(Echo {
+        Some(RoundTrip {
             skipped,
             written: serde_json::from_slice(&json).ok()?,
             debug: (self.debug)(&row).map_or_else(String::new, |row| format!("{row:?}")),
@@ -338,7 +350,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
 
     fn finish(&self, has_succeeded: bool) -> Result<(), String> {
         if !has_succeeded {
-            self.lent.take();
+            self.borrowed.take();
         }
         for (key, row) in self.moved.take() {
             let open = self.flushed();
@@ -351,7 +363,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
                     "the saved map would replace the row {key}: remove one of the two first"
                 )));
             }
-            self.lent.replace(Some(self.replacement(&key, row)));
+            self.borrowed.replace(Some(self.replacement(&key, row)));
         }
         self.flushed().finish(has_succeeded)
     }
@@ -365,7 +377,7 @@ impl<K, V> Default for Table<K, V> {
             indexes: Vec::new(),
             debug: |_| None,
             open: OnceCell::new(),
-            lent: RefCell::default(),
+            borrowed: RefCell::default(),
             moved: RefCell::default(),
         }
     }
@@ -413,13 +425,13 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Entries<K, 
     }
 }
 
-/// A row that can only be read.
+/// A read-only view of a row.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub struct Ref<'a, V>(V, #[serde(skip)] PhantomData<&'a ()>);
 
 impl<V> Ref<'_, V> {
-    /// A copy, whose changes do not reach the table.
+    /// Returns an owned copy of the row. Changing the copy does not affect the table.
     pub fn into_owned(self) -> V {
         self.0
     }
@@ -438,16 +450,16 @@ impl<V> Deref for Ref<'_, V> {
 pub struct OldRow<'a>(&'a [u8]);
 
 impl OldRow<'_> {
-    /// Reads it as the type that it had.
+    /// Deserializes the row as its old type `T`.
     ///
     /// # Errors
-    /// It has a field or a value that `T` cannot hold.
+    /// Fails if the row has a field or a value that `T` cannot represent.
     pub fn read<T: DeserializeOwned>(self) -> Result<T, Error> {
         state::read_row(self.0, false)
     }
 }
 
-/// The type of a field that was a [`Table`]. An upgrade deletes its rows and indexes.
+/// Replaces the type of a [`Table`] field to drop the table. The upgrade deletes the table's rows and indexes.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct DroppedTable;

@@ -7,10 +7,10 @@ use crate::{Environment, Error, StateMachine, apply_frame, query, state};
 /// The outcome of a command or query. `Err` holds the bytes of a refusal.
 pub type Outcome = Result<Vec<u8>, Vec<u8>>;
 
-/// Time between two groups in a test, nanoseconds.
+/// The simulated time between two log entries, in nanoseconds.
 const TICK: u64 = 1_000_000;
 
-/// A state machine with its environment.
+/// Runs a `StateMachine` in a unit test, with a simulated environment.
 #[derive(Debug)]
 pub struct TestHost<M> {
     machine: M,
@@ -22,15 +22,15 @@ impl<M: StateMachine> TestHost<M> {
     /// Creates a state machine with `init`, without settings.
     ///
     /// # Errors
-    /// What `init` says.
+    /// Fails if `init` fails.
     pub fn new() -> Result<Self, Error> {
         Self::with(Environment::test())
     }
 
-    /// Creates a state machine with `init` in this environment.
+    /// Creates a state machine with `init` in the given environment.
     ///
     /// # Errors
-    /// What `init` says.
+    /// Fails if `init` fails.
     pub fn with(environment: Environment) -> Result<Self, Error> {
         let machine = M::init(&environment)?;
         Ok(Self {
@@ -43,15 +43,15 @@ impl<M: StateMachine> TestHost<M> {
     /// Creates a state machine with `restore`, without settings.
     ///
     /// # Errors
-    /// What `restore` says, or that it left bytes unread.
+    /// Fails if `restore` fails or leaves bytes unread.
     pub fn restore(snapshot: &[u8]) -> Result<Self, Error> {
         Self::restore_with(Environment::test(), snapshot)
     }
 
-    /// Creates a state machine with `restore` in this environment.
+    /// Creates a state machine with `restore` in the given environment.
     ///
     /// # Errors
-    /// What `restore` says, or that it left bytes unread.
+    /// Fails if `restore` fails or leaves bytes unread.
     pub fn restore_with(environment: Environment, mut snapshot: &[u8]) -> Result<Self, Error> {
         let machine = M::restore(&environment, &mut snapshot)?;
         state::end(&mut snapshot)?;
@@ -62,12 +62,12 @@ impl<M: StateMachine> TestHost<M> {
         })
     }
 
-    /// Applies one command, as an entry of its own.
+    /// Applies one command as a separate log entry.
     pub fn apply(&mut self, command: impl AsRef<[u8]>) -> Outcome {
         self.apply_group(&[command]).remove(0)
     }
 
-    /// Applies one command that `caller` gives.
+    /// Applies one command on behalf of `caller`.
     pub fn apply_as(&mut self, caller: &str, command: impl AsRef<[u8]>) -> Outcome {
         self.environment.set_caller(Some(caller));
         let outcome = self.apply(command);
@@ -75,7 +75,7 @@ impl<M: StateMachine> TestHost<M> {
         outcome
     }
 
-    /// Applies commands as one entry.
+    /// Applies a batch of commands as one log entry.
     pub fn apply_group(&mut self, commands: &[impl AsRef<[u8]>]) -> Vec<Outcome> {
         self.entries += 1;
         self.environment.enter(self.entries * TICK, self.entries);
@@ -84,12 +84,12 @@ impl<M: StateMachine> TestHost<M> {
         unpack(&outcomes)
     }
 
-    /// Answers a query.
+    /// Runs a query.
     pub fn query(&self, request: impl AsRef<[u8]>) -> Outcome {
         query(&self.machine, &self.environment, request.as_ref())
     }
 
-    /// Answers a query that `caller` asks.
+    /// Runs a query on behalf of `caller`.
     pub fn query_as(&mut self, caller: &str, request: impl AsRef<[u8]>) -> Outcome {
         self.environment.set_caller(Some(caller));
         let outcome = self.query(request);
@@ -100,29 +100,30 @@ impl<M: StateMachine> TestHost<M> {
     /// Takes a snapshot.
     ///
     /// # Errors
-    /// What `snapshot` says.
+    /// Fails if the machine's `snapshot` fails.
     pub fn snapshot(&self) -> Result<Vec<u8>, Error> {
         let mut sink = Vec::new();
         self.machine.snapshot(&self.environment, &mut sink)?;
         Ok(sink)
     }
 
-    /// The state machine.
+    /// Returns the state machine.
     pub fn machine(&self) -> &M {
         &self.machine
     }
 
-    /// The environment.
+    /// Returns the simulated environment.
     pub fn environment(&self) -> &Environment {
         &self.environment
     }
 }
 
-/// Applies `before`, takes a snapshot, and then applies `after` both to the machine and to one
-/// restored from the snapshot.
+/// Checks that a restored machine behaves like the original. Applies `before`, restores a second machine from a
+/// snapshot, and applies `after` to both.
 ///
 /// # Panics
-/// The two differ in an outcome or in their last snapshot, or the machine fails.
+/// Panics if the machines differ in an outcome or in their final snapshots, or if `init`, `snapshot` or `restore`
+/// fails.
 pub fn check_restore<M: StateMachine>(before: &[&str], after: &[&str]) {
     let mut original = expect(TestHost::<M>::new(), "init");
     original.apply_group(before);

@@ -28,14 +28,14 @@
 //! ```
 
 mod exact; // JSON without rounded integers
-mod exports; // what can be called of either kind of machine
-pub(crate) mod network; // joins machines
+mod exports; // a common interface for all machines
+pub(crate) mod network; // delivers messages between harnesses
 pub(crate) mod queues; // messages and their answers
 mod row_types; // whether one row type reads what another wrote
 pub(crate) mod tables; // the node's part of a schema change
 pub(crate) mod timer_keys; // timers with equal arguments
 mod timers; // the table of timers
-mod upgrade; // hands a machine's data to another machine
+mod upgrade; // simulates upgrades
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -48,7 +48,7 @@ pub use serde_json::{Value, json};
 pub use timers::Timer;
 
 use crate::methods::Kind;
-use crate::methods::native::{Effect, Outcome, spell};
+use crate::methods::native::{Effect, Outcome, encode_call};
 use crate::store::Store;
 use crate::table::fields::Opening;
 use crate::{Delay, Environment};
@@ -57,26 +57,26 @@ use queues::Queues;
 use timer_keys::equal_timers;
 use timers::{Firing, Timers, method_of};
 
-/// Where `coracle test` begins too, in nanoseconds.
-const BEGIN: u64 = 1_700_000_000_000_000_000;
+/// The default start time, in nanoseconds since the Unix epoch. `coracle test` uses the same time.
+const START_TIME: u64 = 1_700_000_000_000_000_000;
 
-/// The timers that a cluster of one node sets for a machine that starts.
+/// The lifecycle calls that a single-node cluster makes when a machine starts.
 const START_CALLS: [&str; 2] = [
     "on_start",
     r#"on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}"#,
 ];
 
-/// Why a call has no result.
+/// The reason that a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
-    /// The machine has refused it, with this reason.
+    /// The machine refused the call for this reason.
     Refused(String),
     /// The call may succeed after an event on this topic.
     NotYet(String),
-    /// There is no such method, or the arguments do not fit it. The method has not run.
+    /// The method does not exist, or the arguments are invalid. The method did not run.
     BadCall(String),
-    /// The machine has panicked with this message. The call is undone.
+    /// The machine panicked with this message. The call was rolled back.
     Trap(String),
 }
 
@@ -92,7 +92,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// How a machine begins.
+/// The initial settings and time of a harness.
 #[derive(Debug, Clone)]
 pub struct Options {
     config: BTreeMap<String, String>,
@@ -103,7 +103,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             config: BTreeMap::new(),
-            now: BEGIN,
+            now: START_TIME,
         }
     }
 }
@@ -116,16 +116,17 @@ impl Options {
         self
     }
 
-    /// At this time, in nanoseconds since the Unix epoch.
+    /// Sets the start time, in nanoseconds since the Unix epoch.
     #[must_use]
     pub fn now(self, now: u64) -> Self {
         Self { now, ..self }
     }
 }
 
-/// A machine with its settings, clock, tables, timers and events. Time passes, and timers fire, only in [`advance`](Self::advance).
+/// Runs a machine in a unit test, with simulated settings, clock, tables, timers and events. Call
+/// [`advance`](Self::advance) to move the clock and fire timers.
 ///
-/// A call is undone by a snapshot, so fields that are not saved begin anew then.
+/// A failed call is rolled back by restoring a snapshot, which resets any fields that are not saved.
 #[derive(Debug)]
 pub struct Harness<M> {
     state: M,
@@ -136,11 +137,11 @@ pub struct Harness<M> {
     timers: Timers,
     queues: Queues,
     events: Vec<(String, Value)>,
-    /// The first bug in a timer that `advance` has not returned yet.
-    bug: Option<Failure>,
+    /// The first trap or invalid call in a timer that `advance` has not reported yet.
+    timer_failure: Option<Failure>,
 }
 
-/// What a node would tell the machine.
+/// The simulated inputs that a node would provide to the machine.
 #[derive(Debug, Clone)]
 struct World {
     config: BTreeMap<String, String>,
@@ -153,7 +154,9 @@ impl World {
         let mut environment = Environment::at(self.time, self.index);
         environment.set_caller(caller);
         let settings = self.config.iter();
-        settings.fold(environment, |it, (key, value)| it.with_config(key, value))
+        settings.fold(environment, |environment, (key, value)| {
+            environment.with_config(key, value)
+        })
     }
 }
 
@@ -165,19 +168,19 @@ impl<M: Machine> Default for Harness<M> {
 }
 
 impl<M: Machine> Harness<M> {
-    /// Makes the machine without settings, and calls its `on_start` and `on_members`.
+    /// Creates the machine without settings, and calls its `on_start` and `on_members`.
     ///
     /// # Panics
-    /// Its `init`, `on_start` or `on_members` fails.
+    /// Panics if `init`, `on_start` or `on_members` fails.
     #[track_caller]
     pub fn new() -> Self {
         Self::with(Options::default())
     }
 
-    /// Makes the machine, and calls its `on_start` and `on_members`.
+    /// Creates the machine with the given options, and calls its `on_start` and `on_members`.
     ///
     /// # Panics
-    /// Its `init`, `on_start` or `on_members` fails.
+    /// Panics if `init`, `on_start` or `on_members` fails.
     #[track_caller]
     pub fn with(Options { config, now }: Options) -> Self {
         let world = World {
@@ -196,7 +199,7 @@ impl<M: Machine> Harness<M> {
             timers: Timers::default(),
             queues: Queues::default(),
             events: Vec::new(),
-            bug: None,
+            timer_failure: None,
         };
         harness.store.keep();
         harness.start().expect("the machine starts");
@@ -204,7 +207,9 @@ impl<M: Machine> Harness<M> {
     }
 
     fn has_method(name: &str) -> bool {
-        (M::EXPORTS.signatures)().iter().any(|it| it.name == name)
+        (M::EXPORTS.signatures)()
+            .iter()
+            .any(|method| method.name == name)
     }
 
     fn start(&mut self) -> Result<(), Failure> {
@@ -216,16 +221,17 @@ impl<M: Machine> Harness<M> {
         Ok(())
     }
 
-    /// Calls a command or query as a client does. The arguments are `json!({..})` or a struct with their names, a tuple or an
-    /// array in the order of the parameters, or `()`.
+    /// Calls a command or query as a client would. Pass the arguments by name in `json!({..})` or a struct, by position
+    /// in a tuple or an array, or as `()`.
     ///
-    /// An integer that a [`Value`] would round is given as a string of its digits, also in events and timers.
+    /// An integer that a [`Value`] would round is returned as a string of digits. The same applies to events and
+    /// timers.
     ///
     /// # Errors
-    /// As a client would get.
+    /// Returns the failure that a client would receive.
     pub fn call(&mut self, method: &str, arguments: impl Serialize) -> Result<Value, Failure> {
         let kinds = [Kind::Command, Kind::Query];
-        let (kind, call) = spell(&(M::EXPORTS.signatures)(), kinds, method, &arguments)?;
+        let (kind, call) = encode_call(&(M::EXPORTS.signatures)(), kinds, method, &arguments)?;
         let result = match kind {
             Kind::Query => self.query(call)?,
             _ => self.apply(call)?,
@@ -233,50 +239,50 @@ impl<M: Machine> Harness<M> {
         Ok(parsed(&result))
     }
 
-    /// Calls a method as a timer would that is due now. The timers that are set stay.
+    /// Calls a method as if a timer were due now, without consuming any pending timer.
     ///
     /// # Errors
-    /// As [`call`](Self::call).
+    /// Fails if the call is invalid, is refused or panics.
     pub fn fire(&mut self, method: &str, arguments: impl Serialize) -> Result<(), Failure> {
         // Tests for release 0.3.0 may fire this timer to fill indexes, which are now always complete.
         if M::EXPORTS.has_tables && method == "coracle_fill_indexes" {
             return Ok(());
         }
         let kinds = [Kind::Command, Kind::Timer];
-        let (_, call) = spell(&(M::EXPORTS.signatures)(), kinds, method, &arguments)?;
+        let (_, call) = encode_call(&(M::EXPORTS.signatures)(), kinds, method, &arguments)?;
         let timer = Firing::at(self.world.time);
         self.run(call.as_bytes(), Some(timer)).map(drop)
     }
 
-    /// Gives a command to a machine with one `apply`, as `coracle apply` does.
+    /// Applies a raw command, as `coracle apply` does. Use this for a machine without named methods.
     ///
     /// # Errors
-    /// As a client would get.
+    /// Returns the failure that a client would receive.
     ///
     /// # Panics
-    /// The answer is no text. A [`TestHost`](crate::TestHost) gives bytes.
+    /// Panics if the result is not UTF-8. Use [`TestHost`](crate::TestHost) for binary results.
     pub fn apply(&mut self, command: impl AsRef<[u8]>) -> Result<String, Failure> {
         self.run(command.as_ref(), None)
     }
 
-    /// Gives a query to a machine with one `query`.
+    /// Runs a raw query. Use this for a machine without named methods.
     ///
     /// # Errors
-    /// As a client would get.
+    /// Returns the failure that a client would receive.
     ///
     /// # Panics
-    /// As [`apply`](Self::apply).
+    /// Panics if the result is not UTF-8.
     pub fn query(&self, request: impl AsRef<[u8]>) -> Result<String, Failure> {
         let environment = self.world.environment(Some(&self.caller));
         self.store.enter();
-        let answer = caught(|| (M::EXPORTS.query)(&self.state, environment, request.as_ref()));
+        let answer = catch_panic(|| (M::EXPORTS.query)(&self.state, environment, request.as_ref()));
         answer?.result()
     }
 
-    /// Lets so many seconds or a `Duration` pass, and fires each timer at its time.
+    /// Advances the clock by a `Duration` or a number of seconds, and fires each timer at its due time.
     ///
     /// # Errors
-    /// The first [`Failure::Trap`] of a timer, once all the time has passed.
+    /// Returns the first [`Failure::Trap`] in a timer. The clock still advances by the full delay.
     pub fn advance(&mut self, delay: impl Delay) -> Result<(), Failure> {
         let end = self.world.time.saturating_add(delay.nanoseconds());
         while let Some((command, timer)) = self.timers.pop(end) {
@@ -284,7 +290,7 @@ impl<M: Machine> Harness<M> {
             self.fire_timer(command, timer);
         }
         self.world.time = end;
-        self.bug.take().map_or(Ok(()), Err)
+        self.timer_failure.take().map_or(Ok(()), Err)
     }
 
     /// Fires the due timers in order, up to the last whose command matches.
@@ -299,9 +305,9 @@ impl<M: Machine> Harness<M> {
     fn fire_timer(&mut self, command: String, timer: Firing) {
         match self.run(command.as_bytes(), Some(timer)) {
             Ok(_) => self.queues.forget_answer(&command),
-            Err(bug @ (Failure::Trap(_) | Failure::BadCall(_))) => {
+            Err(timer_failure @ (Failure::Trap(_) | Failure::BadCall(_))) => {
                 self.timers.keep_dormant(command, timer);
-                self.bug.get_or_insert(bug);
+                self.timer_failure.get_or_insert(timer_failure);
             }
             Err(_)
                 if self.queues.keeps_answer(&command)
@@ -313,33 +319,33 @@ impl<M: Machine> Harness<M> {
         }
     }
 
-    /// Has calls come with an access token of this name. At first it is `test`.
+    /// Sets the access token name that later calls see as their caller. The default is `test`.
     pub fn set_caller(&mut self, name: &str) {
         name.clone_into(&mut self.caller);
     }
 
-    /// The events since this was last asked, in their order: each topic with its data.
+    /// Removes and returns the recorded events in order, as pairs of topic and data.
     pub fn take_events(&mut self) -> Vec<(String, Value)> {
         std::mem::take(&mut self.events)
     }
 
-    /// The timers that are set, in the order in which they fire.
+    /// Returns the timers in the order in which they will fire.
     pub fn timers(&self) -> Vec<Timer> {
         self.timers.listed()
     }
 
-    /// The machine's time, in nanoseconds since the Unix epoch.
+    /// Returns the simulated time, in nanoseconds since the Unix epoch.
     pub fn now(&self) -> u64 {
         self.world.time
     }
 
-    /// The machine itself.
+    /// Returns the machine, for inspecting its state.
     pub fn state(&self) -> &M {
         self.store.enter();
         &self.state
     }
 
-    /// Undoes what a node would undo.
+    /// Applies a command and records its effects, or rolls it back in the cases where a node would.
     fn run(&mut self, command: &[u8], timer: Option<Firing>) -> Result<String, Failure> {
         self.world.index += 1;
         if timer.is_some() {
@@ -348,9 +354,10 @@ impl<M: Machine> Harness<M> {
         let own = self.world.environment(None);
         let before = (M::EXPORTS.save)(&self.state, &own);
         let caller = timer.is_none().then_some(&*self.caller);
-        let (environment, due) = (self.world.environment(caller), timer.map(|it| it.due));
+        let (environment, due) = (self.world.environment(caller), timer.map(|timer| timer.due));
         self.store.begin();
-        let outcome = caught(|| (M::EXPORTS.apply)(&mut self.state, environment, due, command));
+        let outcome =
+            catch_panic(|| (M::EXPORTS.apply)(&mut self.state, environment, due, command));
         let outcome = outcome.and_then(|outcome| {
             self.queues
                 .check_space(&outcome.effects, timer.map(|_| command))?;
@@ -384,7 +391,7 @@ impl<M: Machine> Harness<M> {
     }
 }
 
-fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
+fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
         let formatted = panic.downcast_ref::<String>().map(String::as_str);
         let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());

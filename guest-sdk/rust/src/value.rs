@@ -1,4 +1,4 @@
-//! A value of any type, for the places of a state or a command that have none.
+//! A dynamically typed value for states and commands.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crate::json::KEEPS_TAGS;
 
 pub(crate) const EXPECTED: &str = "any value of a state";
 
-/// Whatever an SDK of any language saves. It is written back with the tags that it was read with.
+/// A dynamically typed value that can hold the saved state of any language's SDK, preserving its type tags.
 ///
 /// ```
 /// use coracle_guest::{Tag, Value, state};
@@ -28,33 +28,36 @@ pub enum Value {
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// A whole number. A larger one is a text with [`Tag::Int`].
+    /// An integer. An integer outside the range of `i128` is a string tagged with [`Tag::Int`].
     Int(i128),
-    /// Any other number.
+    /// A floating-point number.
     Float(f64),
-    /// A text.
+    /// A string.
     Text(String),
     /// A list.
     List(Vec<Self>),
-    /// Members in their order. With other keys than texts they are a list of pairs with [`Tag::Map`].
+    /// An object's members, in order. A map with non-string keys is a list of pairs tagged with [`Tag::Map`].
     Object(Vec<(String, Self)>),
-    /// A tag and its bare form.
+    /// A type tag and the plain JSON value that it wraps.
     Tagged(Tag, Box<Self>),
 }
 
 impl Value {
-    /// The member of an object that has this name.
+    /// Returns the member called `name`, or `None` if it is missing or the value is not an object.
     pub fn get(&self, name: &str) -> Option<&Self> {
         let Self::Object(members) = self else {
             return None;
         };
-        members.iter().find(|it| it.0 == name).map(|it| &it.1)
+        members
+            .iter()
+            .find(|member| member.0 == name)
+            .map(|member| &member.1)
     }
 }
 
 macro_rules! tags {
     ($($(#[$about:meta])+ $Tag:ident $name:literal)+) => {
-        /// What the bare form of a [`Value`] stands for.
+        /// The type of a tagged [`Value`], which determines how the wrapped JSON is interpreted.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Tag {
@@ -79,19 +82,19 @@ macro_rules! tags {
 }
 
 tags! {
-    /// A whole number without bounds, as a text.
+    /// An arbitrary-precision integer, as a string.
     Int "~#int"
-    /// A decimal, as a text.
+    /// A decimal, as a string.
     Decimal "~#decimal"
     /// Bytes, in base64.
     Bytes "~#bytes"
-    /// A text that is not UTF-8, in base64.
+    /// A string that is not valid UTF-8, in base64.
     Text "~#text"
-    /// A point in time, by RFC 3339.
+    /// A point in time, in RFC 3339 format.
     Time "~#time"
-    /// A day, such as `2026-12-27`.
+    /// A date, such as `2026-12-27`.
     Date "~#date"
-    /// Seconds, as a text.
+    /// A duration in seconds, as a string.
     Duration "~#duration"
     /// A UUID.
     Uuid "~#uuid"
@@ -101,13 +104,13 @@ tags! {
     Tuple "~#tuple"
     /// A map, as a list of pairs.
     Map "~#map"
-    /// An option that holds nothing, or another such option.
+    /// A `Some` whose content would otherwise be read as `None`, such as `Some(None)`.
     Some "~#some"
     /// JavaScript's `undefined`, as `null`.
     Undefined "~#undefined"
-    /// The name of a class, and a value of it.
+    /// A class instance, as a pair of class name and value.
     Class "~#class"
-    /// The name of a narrower type of one language, and a value of it.
+    /// A value of a language-specific type, as a pair of type name and value.
     As "~#as"
 }
 
@@ -120,7 +123,9 @@ impl Serialize for Value {
             Self::Float(number) => to.serialize_f64(*number),
             Self::Text(text) => to.serialize_str(text),
             Self::List(items) => to.collect_seq(items),
-            Self::Object(members) => to.collect_map(members.iter().map(|it| (&it.0, &it.1))),
+            Self::Object(members) => {
+                to.collect_map(members.iter().map(|member| (&member.0, &member.1)))
+            }
             Self::Tagged(tag, bare) => {
                 to.serialize_newtype_variant(KEEPS_TAGS, *tag as u32, tag.name(), bare)
             }
@@ -135,7 +140,7 @@ impl<'de> Deserialize<'de> for Value {
 }
 
 struct Any {
-    /// Other deserializers than the SDK's answer the question for tags with a newtype.
+    /// Whether to accept a newtype wrapper, which third-party deserializers produce in response to `KEEPS_TAGS`.
     is_wrapped: bool,
 }
 
@@ -184,8 +189,10 @@ impl<'de> Visitor<'de> for Any {
     fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let pairs = std::iter::from_fn(|| map.next_entry().transpose());
         let pairs: Vec<(Value, Value)> = pairs.collect::<Result<_, _>>()?;
-        if pairs.iter().any(|it| !matches!(it.0, Value::Text(_))) {
-            let pairs = pairs.into_iter().map(|it| Value::List(vec![it.0, it.1]));
+        if pairs.iter().any(|pair| !matches!(pair.0, Value::Text(_))) {
+            let pairs = pairs
+                .into_iter()
+                .map(|pair| Value::List(vec![pair.0, pair.1]));
             return Ok(Value::Tagged(Tag::Map, Value::List(pairs.collect()).into()));
         }
         let members = pairs.into_iter().filter_map(|pair| match pair {

@@ -1,4 +1,4 @@
-//! Settings that clients watch. Each change has a larger version.
+//! A configuration store that clients can watch. Every change gets a higher version number.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Entry {
     key: String,
-    /// None in the event of a removal.
+    /// The value, or `None` in the event for a removed key.
     value: Option<String>,
     version: u64,
 }
 
-/// The version after `last`. A restore brings an old count back, but the log's index and the microseconds go on.
+/// Returns a version above `last`. The log index and time keep versions increasing even after a backup is restored.
 fn next(last: u64, entry: &Environment) -> u64 {
     (last + 1).max(entry.index() + entry.time() / 1000)
 }
@@ -25,7 +25,7 @@ methods! {
     }
 
     impl Config {
-        /// Sets a key and answers its version. With `if_version` only if it has that one, which is 0 if it is absent.
+        /// Sets a key and returns its version. If given, `if_version` must match the current version (0 if absent).
         #[command(checks_first)]
         fn set(&mut self, key: String, value: String, if_version: Option<u64>, context: &Context) -> Result<u64, Refusal> {
             // The key becomes part of a topic.
@@ -43,7 +43,7 @@ methods! {
             Ok(self.version)
         }
 
-        /// Removes a key, and answers whether it was there.
+        /// Removes a key and returns whether it existed.
         #[command]
         fn remove(&mut self, key: String, context: &Context) -> bool {
             if self.values.remove(&key).is_none() {
@@ -54,13 +54,13 @@ methods! {
             true
         }
 
-        /// The entry of a key.
+        /// Returns the entry for a key.
         #[query]
         fn get(&self, key: String) -> Option<Entry> {
             self.values.get(&key).cloned()
         }
 
-        /// The entries whose keys begin with the prefix, sorted by key.
+        /// Returns the entries whose keys start with the prefix, sorted by key.
         #[query]
         fn entries(&self, prefix: String = String::new()) -> Vec<Entry> {
             let from = self.values.range(prefix.clone()..).map(|(_, entry)| entry);

@@ -1,4 +1,4 @@
-//! Adds whole numbers up. The total is never negative.
+//! A counter that sums integers. The total is never negative.
 coracle_guest::machine! {
     pub struct Counter { total: u64 }
 

@@ -1,4 +1,4 @@
-//! Accounts. Money comes in without a payer, and goes out without a payee.
+//! A ledger of accounts. A payment without a payer is a deposit, and a payment without a payee is a withdrawal.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ machine! {
             if amount == 0 {
                 return Err("an amount is more than nothing".into());
             }
-            // Everything is checked before anything is changed.
+            // Validate before changing the state, because `machine!` does not roll back a refused command.
             let paid = payee.as_ref().map_or(0, |payee| self.balance(payee));
             paid.checked_add(amount).ok_or("that is too much money")?;
             if let Some(payer) = payer {

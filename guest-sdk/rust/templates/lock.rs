@@ -1,4 +1,4 @@
-//! Locks with leases. Each new holder gets a larger token, to show to whatever the lock protects.
+//! Locks with leases. Each holder gets a higher fencing token, so a protected resource can reject stale holders.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ struct Holder {
     token: u64,
 }
 
-/// The token after `last`. A restore brings an old count back, but the log's index and the microseconds go on.
+/// Returns a token above `last`. The log index and time keep tokens increasing even after a backup is restored.
 fn next(last: u64, entry: &Environment) -> u64 {
     (last + 1).max(entry.index() + entry.time() / 1000)
 }
@@ -23,7 +23,7 @@ methods! {
     }
 
     impl Locks {
-        /// Takes a lock for some seconds, or waits until it is free. Answers the token.
+        /// Acquires a lock for `seconds`, waiting until it is free. Returns the fencing token.
         #[command(checks_first)]
         fn acquire(&mut self, lock: String, owner: String, seconds: f64 = 30.0, context: &Context) -> Result<u64, Refusal> {
             // The name becomes part of a topic.
@@ -39,7 +39,7 @@ methods! {
             Ok(self.tokens)
         }
 
-        /// Lets the lease end some seconds from now.
+        /// Renews the lease so that it expires `seconds` from now.
         #[command(checks_first)]
         fn renew(&mut self, lock: String, token: u64, seconds: f64 = 30.0, context: &Context) -> Result<(), Refusal> {
             self.check(&lock, token)?;
@@ -47,7 +47,7 @@ methods! {
             Ok(())
         }
 
-        /// Gives a lock back.
+        /// Releases a lock.
         #[command(checks_first)]
         fn release(&mut self, lock: String, token: u64, context: &Context) -> Result<(), Refusal> {
             self.check(&lock, token)?;
@@ -63,7 +63,7 @@ methods! {
             }
         }
 
-        /// Who has the lock.
+        /// Returns the current holder of a lock.
         #[query]
         fn holder(&self, lock: String) -> Option<Holder> {
             self.held.get(&lock).cloned()

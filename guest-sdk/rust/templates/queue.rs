@@ -1,4 +1,4 @@
-//! A queue of jobs. A job that is not done in time is given out again, three times at most.
+//! A job queue. A job that is not completed in time is retried, for up to three attempts in total.
 
 use std::collections::{BTreeMap, LinkedList};
 
@@ -27,14 +27,14 @@ struct Stats {
     taken: usize,
 }
 
-/// The ticket after `last`. A restore brings an old count back, but the log's index and the microseconds go on.
+/// Returns a ticket above `last`. The log index and time keep tickets increasing even after a backup is restored.
 fn next(last: u64, entry: &Environment) -> u64 {
     (last + 1).max(entry.index() + entry.time() / 1000)
 }
 
 methods! {
     pub struct Queue {
-        // A VecDeque doubles when it is full, for which a long queue has no room.
+        // A VecDeque doubles its capacity when full, which could exceed the memory limit for a long queue.
         ready: LinkedList<Job>,
         taken: BTreeMap<u64, Job>,
         dead: Vec<String>,
@@ -42,7 +42,7 @@ methods! {
     }
 
     impl Queue {
-        /// Adds a job, and answers how many are ready.
+        /// Adds a job and returns the number of ready jobs.
         #[command]
         fn push(&mut self, job: String, context: &Context) -> usize {
             context.emit("ready", &job);
@@ -50,7 +50,7 @@ methods! {
             self.ready.len()
         }
 
-        /// Gives out the oldest job for some seconds, or waits for one.
+        /// Leases the oldest job for `seconds`, or waits for a job.
         #[command(checks_first)]
         fn take(&mut self, seconds: f64 = 30.0, context: &Context) -> Result<Taken, Refusal> {
             let Job { job, tries } = self.ready.pop_front().ok_or(Wait("ready"))?;
@@ -61,7 +61,7 @@ methods! {
             Ok(Taken { job, ticket, tries })
         }
 
-        /// Ends a job. The ticket keeps a late worker from ending another's try.
+        /// Completes a job. The ticket prevents a late worker from completing another worker's attempt.
         #[command(checks_first)]
         fn done(&mut self, ticket: u64, context: &Context) -> Result<(), Refusal> {
             let taken = self.taken.remove(&ticket).ok_or("too late: the ticket has expired")?;
@@ -82,7 +82,7 @@ methods! {
             }
         }
 
-        /// Makes the dead jobs ready again, and answers how many they were.
+        /// Requeues the dead jobs and returns their number.
         #[command]
         fn revive(&mut self, context: &Context) -> usize {
             let count = self.dead.len();
@@ -92,13 +92,13 @@ methods! {
             count
         }
 
-        /// Counts the jobs.
+        /// Counts the jobs in each state.
         #[query]
         fn stats(&self) -> Stats {
             Stats { dead: self.dead.len(), ready: self.ready.len(), taken: self.taken.len() }
         }
 
-        /// The jobs that have used up their tries.
+        /// Returns the jobs that have failed every attempt.
         #[query]
         fn dead_letters(&self) -> Vec<String> {
             self.dead.clone()

@@ -1,15 +1,15 @@
-//! A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back.
+//! A shop that stores stock and orders in tables. An order that is not paid in time releases its stock.
 //!
-//! `checkout` needs a hook: `coracle fsm link shop billing --url URL --secret-file FILE`.
+//! `checkout` needs a webhook: `coracle fsm link shop billing --url URL --secret-file FILE`.
 
 use coracle_guest::messages::{Answer, json};
 use coracle_guest::{Refusal, Table, methods};
 use serde::{Deserialize, Serialize};
 
-/// The most orders in one answer.
+/// The maximum number of orders per page.
 const MAX_PAGE: usize = 100;
 
-/// How long an order holds its stock.
+/// How long an unpaid order reserves its stock.
 const HOLD_SECONDS: f64 = 900.0;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ methods! {
     }
 
     impl Shop {
-        /// Adds to the stock of an item, and answers how much there is.
+        /// Adds to the stock of an item and returns the new quantity.
         #[command(checks_first)]
         fn restock(&mut self, item: String, count: i64) -> Result<i64, Refusal> {
             if count <= 0 {
@@ -54,7 +54,7 @@ methods! {
             Ok(stock.count)
         }
 
-        /// Holds stock for some seconds. Answers the id of the order.
+        /// Reserves stock for `seconds` and returns the order id.
         #[command(checks_first)]
         fn reserve(&mut self, customer: String, item: String, count: i64, seconds: f64 = HOLD_SECONDS, context: &Context) -> Result<i64, Refusal> {
             if count <= 0 {
@@ -69,7 +69,7 @@ methods! {
             Ok(id)
         }
 
-        /// Makes an order final.
+        /// Marks an order as paid.
         #[command(checks_first)]
         fn pay(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
             let order = self.orders.get_mut(&id).ok_or("no such order")?;
@@ -83,7 +83,7 @@ methods! {
             Ok(())
         }
 
-        /// Charges for an order through the hook `billing`. It does not expire meanwhile.
+        /// Charges for an order through the `billing` webhook. The order does not expire while the charge is pending.
         #[command(checks_first)]
         fn checkout(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
             let order = self.orders.get(&id).ok_or("no such order")?;
@@ -106,7 +106,7 @@ methods! {
                 return;
             };
             if answer.is_unknown() {
-                // The money may be taken. A person finds out, and calls `pay`.
+                // The customer may have been charged. An operator must check, and call `pay` if so.
                 return context.emit("unsettled", id);
             }
             self.charging.retain(|other| *other != id);
@@ -128,25 +128,25 @@ methods! {
             Ok(())
         }
 
-        /// How much of an item can be reserved.
+        /// Returns the quantity of an item that can be reserved.
         #[query]
         fn available(&self, item: String) -> i64 {
             self.stock.get(&item).map_or(0, |stock| stock.count)
         }
 
-        /// A page of a customer's orders. `after` is the last id of the page before.
+        /// Returns a page of a customer's orders. `after` is the last id of the previous page.
         #[query]
         fn orders_of(&self, customer: String, after: Option<i64>, limit: usize = 20) -> Vec<Order> {
             self.orders.by("customer", customer).after(after).limit(limit.min(MAX_PAGE)).to_vec()
         }
 
-        /// The newest orders.
+        /// Returns the newest orders.
         #[query]
         fn latest(&self, limit: usize = 20) -> Vec<Order> {
             self.orders.iter().reverse().limit(limit.min(MAX_PAGE)).to_vec()
         }
 
-        /// How many items and orders there are.
+        /// Counts the items and orders.
         #[query]
         fn stats(&self) -> Stats {
             Stats { items: self.stock.len(), orders: self.orders.len() }

@@ -1,5 +1,6 @@
-//! The contract's exports, as functions of a machine with methods. Only these use the interface `methods`, so that no other
-//! plugin imports it.
+//! Implements the plugin's exports for a machine with named methods.
+//!
+//! These functions are separate so that other plugins do not import the `methods` interface.
 
 use super::bindings::coracle::fsm::methods::{declare, due};
 use super::{Description, NOT_STARTED, Sink, Slot, Source};
@@ -7,7 +8,7 @@ use crate::methods::{self, Methods};
 use crate::table::fields::{Opening, opened};
 use crate::{Context, Environment};
 
-/// `describe`.
+/// Declares the schema to the host, and returns the plugin's name and version.
 pub fn describe<M: Methods>() -> Description {
     declare(methods::schema::<M>().as_bytes());
     Description {
@@ -16,22 +17,22 @@ pub fn describe<M: Methods>() -> Description {
     }
 }
 
-/// `init`.
+/// Creates the default machine, opens its tables, and stores the machine in `slot`.
 pub fn init<M: Methods>(slot: &Slot<M>) -> Result<(), Vec<u8>> {
     super::begin(slot, opened(M::default(), Opening::Start))
 }
 
-/// `restore`.
+/// Restores the machine from a snapshot, opens its tables, and stores the machine in `slot`.
 pub fn restore<M: Methods>(slot: &Slot<M>, source: Source) -> Result<(), Vec<u8>> {
     super::load(slot, source, |source| {
         opened(M::load(source)?, Opening::Start)
     })
 }
 
-/// `apply`.
+/// Applies a frame of commands and returns the encoded outcomes.
 ///
 /// # Panics
-/// The frame is malformed, or neither `init` nor `restore` was called.
+/// Panics if the frame is malformed, or neither `init` nor `restore` was called.
 pub fn apply<M: Methods>(slot: &Slot<M>, frame: &[u8]) -> Vec<u8> {
     let mut slot = slot.borrow_mut();
     let machine = slot.as_mut().expect(NOT_STARTED);
@@ -40,10 +41,10 @@ pub fn apply<M: Methods>(slot: &Slot<M>, frame: &[u8]) -> Vec<u8> {
     methods::apply_frame(machine, &mut context, frame).unwrap_or_else(|bad| panic!("{bad}"))
 }
 
-/// `query`.
+/// Runs a query.
 ///
 /// # Panics
-/// Neither `init` nor `restore` was called.
+/// Panics if neither `init` nor `restore` was called.
 pub fn query<M: Methods>(slot: &Slot<M>, request: &[u8]) -> Result<Vec<u8>, Vec<u8>> {
     let slot = slot.borrow();
     let machine = slot.as_ref().expect(NOT_STARTED);
@@ -51,10 +52,10 @@ pub fn query<M: Methods>(slot: &Slot<M>, request: &[u8]) -> Result<Vec<u8>, Vec<
     methods::query(machine, &context, request).map_err(String::into_bytes)
 }
 
-/// `snapshot`.
+/// Writes a snapshot of the machine to `sink`.
 ///
 /// # Panics
-/// Neither `init` nor `restore` was called.
+/// Panics if neither `init` nor `restore` was called.
 pub fn snapshot<M: Methods>(slot: &Slot<M>, sink: Sink) -> Result<(), Vec<u8>> {
     super::save(slot, sink, M::save)
 }

@@ -1,4 +1,4 @@
-//! The named arguments of a call, read in one pass.
+//! Parses the named arguments of a call in one pass.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -7,14 +7,14 @@ use serde::Deserialize;
 
 use super::{Dialect, Error, Reader, Result};
 
-/// The places of the values that can be written in several ways, in the order in which they end.
+/// The byte ranges of values that have several equivalent encodings, ordered by end offset.
 #[derive(Default)]
 pub(crate) struct Spans {
     pub(crate) sets: Vec<Range<usize>>,
     pub(crate) decimals: Vec<Range<usize>>,
 }
 
-/// An object whose members each have a type of their own.
+/// A parser for a JSON object whose members are each deserialized into a different type.
 pub(crate) struct Arguments<'a> {
     reader: Reader<'a, 'a>,
     is_first: bool,
@@ -34,12 +34,12 @@ impl<'a> Arguments<'a> {
         self.reader.is_from_machine = is_from_machine;
     }
 
-    /// While this is `Some`, the reader records spans in it.
+    /// Returns the recorded spans. Set the option to `Some` to enable recording.
     pub(crate) fn spans(&mut self) -> &mut Option<Box<Spans>> {
         &mut self.reader.spans
     }
 
-    /// The name of the next argument, or none at the end of the text.
+    /// Returns the name of the next argument, or `None` at the end of the input.
     pub(crate) fn name(&mut self) -> Result<Option<Cow<'a, str>>> {
         let scanner = &mut self.reader.scanner;
         let is_first = std::mem::take(&mut self.is_first);
@@ -64,13 +64,13 @@ impl<'a> Arguments<'a> {
         self.reader.typed()
     }
 
-    /// Passes over the value, and answers its spelling.
+    /// Skips the next value and returns its JSON text.
     pub(crate) fn pass(&mut self) -> Result<&'a str> {
         self.reader.scanner.value()
     }
 
-    /// The error with the way to its value.
-    pub(crate) fn placed(&self, error: Error) -> Error {
+    /// Adds the path of the offending value to the error.
+    pub(crate) fn with_path(&self, error: Error) -> Error {
         error.within(self.reader.scanner.text)
     }
 }

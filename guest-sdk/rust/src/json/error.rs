@@ -1,4 +1,4 @@
-//! What went wrong while JSON was read or written, and where.
+//! JSON errors and their locations.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -8,14 +8,14 @@ use serde::de::{self, Expected, Unexpected};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
-/// One word, because every frame of a deep state has room for some.
+/// A JSON error. It is boxed to keep stack frames small while a deeply nested state is processed.
 #[derive(Debug)]
 pub(crate) struct Error(Box<Details>);
 
 #[derive(Debug)]
 struct Details {
     message: Cow<'static, str>,
-    /// Where the value begins that could not be read.
+    /// The byte offset of the value that could not be read.
     offset: Option<usize>,
     path: String,
     loses: bool,
@@ -31,16 +31,16 @@ enum Unknown {
     Named(String),
 }
 
-/// The errors that were made during a probe, also those that serde has swallowed to try another variant.
+/// Records the errors created during a probe (see `probe`), including those that serde discards to try another variant.
 #[derive(Default)]
 pub(super) struct Trace {
     pub(super) errors: usize,
-    /// What was expected where a value of the wrong type stood.
+    /// The types that serde expected in place of the probe's invalid value.
     pub(super) expected: Vec<String>,
 }
 
 thread_local! {
-    /// serde makes errors by functions without `self`.
+    /// Thread-local because serde's error constructors have no access to the deserializer.
     static TRACE: RefCell<Option<Trace>> = const { RefCell::new(None) };
 }
 
@@ -62,25 +62,26 @@ impl Error {
         }))
     }
 
-    /// The value fits its type, but a part of it would be lost.
+    /// Creates an error for a value that matches its type, but could only be read by losing data.
     pub(super) fn loss(message: String) -> Self {
         let mut error = Self::new(message);
         error.0.loses = true;
         error
     }
 
-    /// Says where the value of an unknown field begins.
+    /// Records the offset of an unknown field's value.
     pub(super) fn unknown_at(mut self, offset: usize) -> Self {
         self.0.unknown = Some(Unknown::At(offset));
         self
     }
 
-    /// The keys that lead to the unknown field in the text that was read, with `None` for an item. Empty if there is none.
-    pub(crate) fn way_to_unknown(&self, text: &str) -> Vec<Option<String>> {
+    /// Returns the keys that lead to the unknown field in `text`, with `None` for each list item. The result is empty
+    /// if the error is not about an unknown field.
+    pub(crate) fn unknown_field_path(&self, text: &str) -> Vec<Option<String>> {
         match &self.0.unknown {
             Some(Unknown::At(offset)) => super::scan::keys(text, *offset),
             Some(Unknown::Named(name)) => {
-                let owner = self.0.offset.map(|it| super::scan::keys(text, it));
+                let owner = self.0.offset.map(|offset| super::scan::keys(text, offset));
                 let mut keys = owner.unwrap_or_default();
                 keys.push(Some(name.clone()));
                 keys
@@ -93,7 +94,7 @@ impl Error {
         self.0.loses
     }
 
-    /// Says where the value begins, unless one within it has said so.
+    /// Records the offset of the offending value, unless a nested value has already recorded an offset.
     #[cold]
     pub(super) fn at(mut self, offset: usize) -> Self {
         self.place(offset);
@@ -104,13 +105,13 @@ impl Error {
         self.0.offset.get_or_insert(offset);
     }
 
-    /// For an error in a text that was made for the occasion.
-    pub(super) fn unplaced(mut self) -> Self {
+    /// Clears the location, for an error whose offsets refer to temporary text instead of the original input.
+    pub(super) fn without_location(mut self) -> Self {
         (self.0.offset, self.0.unknown) = (None, None);
         self
     }
 
-    /// Finds the path in the text that was read.
+    /// Resolves the error's offset to a path in `text`.
     pub(crate) fn within(mut self, text: &str) -> Self {
         if let Some(offset) = self.0.offset {
             self.0.path = super::scan::path(text, offset);
@@ -118,7 +119,7 @@ impl Error {
         self
     }
 
-    /// Puts the name of a member before the path.
+    /// Prepends a member name to the path.
     #[cold]
     pub(super) fn in_member(mut self, name: &str) -> Self {
         self.0.path.insert_str(0, &super::step(name));
@@ -152,7 +153,7 @@ impl serde::ser::Error for Error {
 impl de::Error for Error {
     #[cold]
     fn custom<T: fmt::Display>(message: T) -> Self {
-        let count = |trace: &mut Option<Trace>| trace.as_mut().map(|it| it.errors += 1);
+        let count = |trace: &mut Option<Trace>| trace.as_mut().map(|trace| trace.errors += 1);
         match TRACE.with_borrow_mut(count) {
             Some(()) => Self::new("nobody reads the error of a probe"),
             None => Self::new(message.to_string()),

@@ -1,7 +1,7 @@
-//! The bare forms that other languages write, as the types of `std` and of well-known crates want to read them.
+//! Converts values written by other languages' SDKs to the JSON that types in `std` and well-known crates expect.
 //!
-//! The SDK depends on none of these crates, so it knows their types by name. Each function answers JSON, or `None` if the
-//! type is not one of its own.
+//! The SDK does not depend on these crates, so it recognizes a type by its name, `target`. The conversion functions
+//! return the replacement JSON, or `None` if the type needs no conversion.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,10 +11,10 @@ use super::{Error, Result};
 
 const NANOS: i128 = 1_000_000_000;
 
-/// The digits that a `rust_decimal::Decimal` always holds. It rounds what it cannot hold.
+/// The number of digits that a `rust_decimal::Decimal` can always represent. It rounds longer numbers.
 const DECIMAL_DIGITS: usize = 28;
 
-/// Whether [`from_text`] has to see a text for a type that takes texts.
+/// Returns whether a type that accepts strings still needs [`from_text`] to check or convert them.
 #[inline]
 pub(super) fn misreads_text(target: &str) -> bool {
     target.starts_with("time::") || is_decimal(target) || is_instant(target)
@@ -25,7 +25,7 @@ pub(super) fn is_decimal(target: &str) -> bool {
     target.starts_with("rust_decimal::")
 }
 
-/// Whether a type holds a time without the name of its zone, which Python appends in brackets.
+/// Returns whether a type stores a time without the zone name that Python appends in brackets.
 #[inline]
 pub(super) fn is_instant(target: &str) -> bool {
     target == "SystemTime"
@@ -38,12 +38,12 @@ pub(super) fn from_text(text: &str, target: &str) -> Result<Option<String>> {
     let length = || nanoseconds(text).ok_or_else(|| unfit("seconds with at most nine decimals"));
     let split = |nanos: i128| format!("[{},{}]", nanos.div_euclid(NANOS), nanos.rem_euclid(NANOS));
     Ok(Some(match target {
-        // The pair is what chrono's `TimeDelta` asks for.
+        // chrono's `TimeDelta` deserializes from this pair.
         "core::time::Duration" | "(i64, i32)" => split(length()?),
         "SystemTime" => {
             split(instant(text).ok_or_else(|| unfit("a time with an offset and no zone"))?)
         }
-        // It would take the 5 of "1.5" for nanoseconds.
+        // This type would read the 5 in "1.5" as five nanoseconds.
         _ if target.starts_with("time::") && target.ends_with("Duration") => {
             let nanos = length()?;
             format!("[{},{}]", nanos / NANOS, nanos % NANOS)
@@ -98,18 +98,19 @@ fn fits_decimal(text: &str) -> bool {
     let digits = text.split(['e', 'E']).next().unwrap_or(text);
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let mantissa = format!("{whole}{fraction}").parse::<i128>();
-    fraction.len() <= DECIMAL_DIGITS && mantissa.is_ok_and(|it| it.unsigned_abs() >> 96 == 0)
+    fraction.len() <= DECIMAL_DIGITS
+        && mantissa.is_ok_and(|mantissa| mantissa.unsigned_abs() >> 96 == 0)
 }
 
-/// A whole number as num-bigint has it: digits of 32 bits, the lowest first, perhaps behind a sign.
-pub(super) fn from_whole(spelling: &str, target: &str) -> Option<String> {
+/// Converts an integer to num-bigint's format: 32-bit limbs, least significant first, after a sign for `BigInt`.
+pub(super) fn from_whole(literal: &str, target: &str) -> Option<String> {
     let is_signed = target.starts_with("(num_bigint::");
-    let is_negative = spelling.starts_with('-');
+    let is_negative = literal.starts_with('-');
     if !is_signed && (is_negative || !target.starts_with("num_bigint::")) {
         return None;
     }
     let mut limbs: Vec<u32> = Vec::new();
-    for digit in spelling.bytes().filter(u8::is_ascii_digit) {
+    for digit in literal.bytes().filter(u8::is_ascii_digit) {
         let mut carry = u64::from(digit - b'0');
         for limb in &mut limbs {
             carry += u64::from(*limb) * 10;
@@ -125,11 +126,11 @@ pub(super) fn from_whole(spelling: &str, target: &str) -> Option<String> {
 }
 
 fn natural(digits: &str) -> Option<i128> {
-    let is_plain = digits.bytes().all(|it| it.is_ascii_digit());
+    let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
     Some(digits.parse::<u64>().ok().filter(|_| is_plain)?.into())
 }
 
-/// Of seconds such as `-1.5`.
+/// Converts decimal seconds such as `-1.5` to nanoseconds.
 fn nanoseconds(text: &str) -> Option<i128> {
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
@@ -137,12 +138,12 @@ fn nanoseconds(text: &str) -> Option<i128> {
     Some(sign * (natural(whole)? * NANOS + natural(fraction)? * scale))
 }
 
-/// Nanoseconds since 1970, of a time such as `2026-12-27T10:00:00.5+01:00`.
+/// Converts a time such as `2026-12-27T10:00:00.5+01:00` to nanoseconds since the Unix epoch.
 pub(crate) fn instant(text: &str) -> Option<i128> {
     let (date, time) = text.split_once('T')?;
     let (time, offset) = time.split_at(time.find(['Z', '+', '-'])?);
     let part =
-        |text: &str, at: usize, most| natural(text.get(at..at + 2)?).filter(|it| *it <= most);
+        |text: &str, at: usize, max| natural(text.get(at..at + 2)?).filter(|number| *number <= max);
     let minutes = |text| Some(part(text, 0, 23)? * 60 + part(text, 3, 59)?);
     let offset = match offset.split_at(1) {
         ("Z", "") => 0,
@@ -162,7 +163,7 @@ pub(crate) fn instant(text: &str) -> Option<i128> {
     };
     let first = days(year, month);
     let length = days(year + month / 12, month % 12 + 1) - first;
-    let seconds = nanoseconds(time.get(6..)?).filter(|it| (0..60 * NANOS).contains(it))?;
+    let seconds = nanoseconds(time.get(6..)?).filter(|nanos| (0..60 * NANOS).contains(nanos))?;
     let minutes = (first + day - 1 - days(1970, 1)) * 24 * 60 + minutes(time)? - offset;
     let is_day = date.len() == 10 && month > 0 && (1..=length).contains(&day);
     is_day.then_some(minutes * 60 * NANOS + seconds)

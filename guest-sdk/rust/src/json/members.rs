@@ -1,6 +1,6 @@
-//! The parts of lists, objects and variants, as serde asks for them.
+//! Implements serde's access traits for list items, object members and enum variants.
 //!
-//! The methods without a seed are told the type of a part, which [`Reader::typed`] needs.
+//! The methods without a seed are overridden because they know the element's type, which [`Reader::typed`] needs.
 
 use serde::de::{
     self, Deserialize, DeserializeSeed, Deserializer, Error as _, Unexpected, Visitor,
@@ -8,11 +8,11 @@ use serde::de::{
 
 use super::{Dialect, ESCAPE, Error, Reader, Result, Scanner};
 
-/// The name of a struct and those of its fields, if an object is read into one.
+/// The name and the field names of the target struct, or `None` if the target is not a struct.
 pub(super) type Declared = Option<(&'static str, &'static [&'static str])>;
 
 impl<'de> Reader<'de, '_> {
-    /// Goes on to the next part, unless this bracket is next.
+    /// Advances to the next element. Returns `false` at the closing `bracket`.
     #[inline]
     fn has_part(&mut self, is_first: &mut bool, bracket: u8) -> Result<bool> {
         if self.scanner.peek() == bracket {
@@ -36,7 +36,7 @@ impl<'de> Reader<'de, '_> {
             return Err(Error::new("key must be a string"));
         }
         self.key_at = self.scanner.at;
-        if self.dialect == Dialect::Marked && self.scanner.sees("\"~#:") {
+        if self.dialect == Dialect::Marked && self.scanner.is_next_text("\"~#:") {
             return self.escaped_key(seed);
         }
         seed.deserialize(self)
@@ -46,19 +46,19 @@ impl<'de> Reader<'de, '_> {
     #[inline(never)]
     fn escaped_key<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
         let key = self.scanner.string()?;
-        let mut other = self.beside(&key[ESCAPE.len()..]);
+        let mut other = self.nested_reader(&key[ESCAPE.len()..]);
         let read = seed.deserialize(&mut *other);
         self.join(other, read)
     }
 
-    /// Looks at a member whose value a struct has not read.
+    /// Records a member that a struct has ignored as an unknown field, unless the member is declared or is a tag.
     #[cold]
     #[inline(never)]
     fn unread(&mut self, key: usize, value: usize, name: &str, fields: &[&str]) {
         let text = |at| Scanner::new(self.scanner.text, at).string().ok();
         let key = text(key).unwrap_or_default();
         // A struct with `#[serde(tag)]` writes its name, and does not read it.
-        if !fields.contains(&&*key) && text(value).is_none_or(|it| it != name) {
+        if !fields.contains(&&*key) && text(value).is_none_or(|tag| tag != name) {
             self.findings.unknown(name, &key, value);
         }
     }
@@ -99,7 +99,7 @@ impl<'de> de::SeqAccess<'de> for Items<'_, 'de, '_> {
 pub(super) struct Members<'r, 'de, 't> {
     reader: &'r mut Reader<'de, 't>,
     declared: Declared,
-    /// They stand in a list, each as `[key, value]`.
+    /// Whether the members are encoded as a list of `[key, value]` pairs.
     are_pairs: bool,
     is_first: bool,
     key_at: usize,
@@ -203,7 +203,7 @@ impl<'de> de::MapAccess<'de> for Members<'_, 'de, '_> {
 
 pub(super) struct Variant<'r, 'de, 't> {
     reader: &'r mut Reader<'de, 't>,
-    /// What stands between the name and the content, if there is a content.
+    /// The separator between the variant's name and content, or `None` for a variant without content.
     between: Option<u8>,
 }
 

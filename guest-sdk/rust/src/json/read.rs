@@ -1,4 +1,4 @@
-//! The deserializer. It takes what `serde_json` takes, and the tags; but it drops no field and rounds no whole number.
+//! The JSON deserializer. Unlike `serde_json`, it reads type tags and rejects unknown fields and rounded integers.
 
 use std::any::type_name;
 use std::ops::Range;
@@ -9,10 +9,10 @@ use serde::de::{self, IntoDeserializer, Visitor};
 
 use super::members::{Declared, Items, Members, Variant};
 use super::probe::{self, Findings};
-use super::token::{Asker, Token, Want};
+use super::token::{Token, TypeRequest, ValueKind};
 use super::{Error, KEEPS_TAGS, RAW_NUMBER, RAW_VALUE, Result, Scanner, Spans, foreign};
 
-/// Lists and objects in each other that a command may have. A state has no limit, for it holds commands deeper down.
+/// The maximum nesting depth of a command. A state has no limit, because it may store a command at any depth.
 const MAX_COMMAND_DEPTH: usize = 127;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,41 +23,42 @@ pub(crate) enum Dialect {
     Marked,
 }
 
-/// Reads a text that lives for `'t`, and lends parts of a source that lives for `'de`. At first they are the same.
+/// Deserializes text with lifetime `'t`. Borrowed strings come from the original source, with lifetime `'de`. The text
+/// differs from the source only in a reader of substituted input.
 pub(crate) struct Reader<'de, 't> {
     pub(super) scanner: Scanner<'t>,
     pub(super) dialect: Dialect,
     source: &'de str,
-    /// Where pieces of the text begin, and where they stand in the source.
+    /// For each piece of the text, its offset in the text and its offset in the source.
     pub(super) origins: &'t [(usize, usize)],
-    /// How many more lists and objects may be opened.
-    pub(super) room: usize,
-    /// Where the last of each of these began.
+    /// The remaining nesting depth.
+    pub(super) remaining_depth: usize,
+    /// The offsets of the most recent key, ignored value and variant name, or `usize::MAX` if there was none.
     pub(super) key_at: usize,
     pub(super) ignored_at: usize,
     pub(super) variant_at: usize,
-    /// The list of pairs that is next stands in `~#map`.
+    /// Whether the next list of pairs is wrapped in a `~#map` tag, whose closing brace must be consumed too.
     pub(super) ends_tag: bool,
-    /// serde has put a part of the present value into a buffer, from which its type reads it unseen.
+    /// Whether serde has buffered part of the current value, which hides data loss from this reader.
     buffered: bool,
-    /// Keys that spell a number or a truth are given as that.
-    pub(super) spells_keys: bool,
+    /// Whether keys that look like numbers or booleans are passed to serde as those types.
+    pub(super) parses_keys: bool,
     pub(super) is_probe: bool,
     pub(crate) drops_unknown_fields: bool,
     pub(super) findings: Findings,
     pub(super) spans: Option<Box<Spans>>,
-    /// Whether another machine has written the text. It is seldom needed, and may have to ask the host.
+    /// Returns whether another fsm wrote the text. Evaluated lazily, because it may require a host call.
     pub(super) is_from_machine: &'de dyn Fn() -> bool,
     skips_unknown_fields: bool,
 }
 
 impl<'de> Reader<'de, 'de> {
     pub(crate) fn new(text: &'de str, dialect: Dialect) -> Self {
-        let room = match dialect {
+        let remaining_depth = match dialect {
             Dialect::Command => MAX_COMMAND_DEPTH,
             _ => usize::MAX,
         };
-        Self::of(text, text, &[(0, 0)], dialect, room)
+        Self::of(text, text, &[(0, 0)], dialect, remaining_depth)
     }
 
     /// Reads the result of another machine, which may have gained fields.
@@ -71,13 +72,13 @@ impl<'de> Reader<'de, 'de> {
 
     /// Omits the costly search for fields that a buffered type ignores.
     pub(crate) fn without_probes(mut self) -> Self {
-        self.findings.spent = usize::MAX;
+        self.findings.probed_bytes = usize::MAX;
         self
     }
 
-    /// Refuses a state that is deeper than a command may be.
+    /// Applies the depth limit of commands to a state.
     pub(crate) fn shallow(mut self) -> Self {
-        self.room = MAX_COMMAND_DEPTH;
+        self.remaining_depth = MAX_COMMAND_DEPTH;
         self
     }
 }
@@ -89,20 +90,20 @@ impl<'de, 't> Reader<'de, 't> {
         source: &'de str,
         origins: &'t [(usize, usize)],
         dialect: Dialect,
-        room: usize,
+        remaining_depth: usize,
     ) -> Self {
         Self {
             scanner: Scanner::new(text, 0),
             dialect,
             source,
             origins,
-            room,
+            remaining_depth,
             key_at: usize::MAX,
             ignored_at: usize::MAX,
             variant_at: usize::MAX,
             ends_tag: false,
             buffered: false,
-            spells_keys: false,
+            parses_keys: false,
             is_probe: false,
             drops_unknown_fields: false,
             findings: Findings::default(),
@@ -112,7 +113,7 @@ impl<'de, 't> Reader<'de, 't> {
         }
     }
 
-    /// Reads all of the text.
+    /// Deserializes a value that must occupy the whole text.
     #[inline]
     pub(crate) fn all<T: Deserialize<'de>>(&mut self) -> Result<T> {
         let value = self.typed()?;
@@ -129,19 +130,20 @@ impl<'de, 't> Reader<'de, 't> {
             return Err(Error::new("more follows the value"));
         }
         // This also applies to a rollback: the host cannot list a hidden field among the losses.
-        self.findings.verdict(self.scanner.text, self.dialect)
+        self.findings
+            .check_unknown_fields(self.scanner.text, self.dialect)
     }
 
-    /// A reader of a text that stands for a part of this one.
-    pub(super) fn beside<'s>(&self, text: &'s str) -> Box<Reader<'de, 's>> {
-        let mut reader = Reader::of(text, self.source, &[], self.dialect, self.room);
-        (reader.is_probe, reader.spells_keys) = (self.is_probe, self.spells_keys);
+    /// Creates a nested reader for text that substitutes for part of this reader's input.
+    pub(super) fn nested_reader<'s>(&self, text: &'s str) -> Box<Reader<'de, 's>> {
+        let mut reader = Reader::of(text, self.source, &[], self.dialect, self.remaining_depth);
+        (reader.is_probe, reader.parses_keys) = (self.is_probe, self.parses_keys);
         reader.is_from_machine = self.is_from_machine;
         reader.drops_unknown_fields = self.drops_unknown_fields;
         Box::new(reader)
     }
 
-    /// Ends what [`Self::beside`] began.
+    /// Finishes a nested reader created by [`Self::nested_reader`], and merges its state into this reader.
     #[allow(clippy::boxed_local, reason = "the box keeps a reader off the stack")]
     pub(super) fn join<T>(
         &mut self,
@@ -151,27 +153,27 @@ impl<'de, 't> Reader<'de, 't> {
         self.buffered |= other.buffered;
         self.findings.has_buffered |= other.has_buffered();
         let read = read.and_then(|value| other.finish().map(|()| value));
-        read.map_err(Error::unplaced)
+        read.map_err(Error::without_location)
     }
 
     #[inline]
-    fn lend(&self, range: &Range<usize>) -> Option<&'de str> {
+    fn borrow_source(&self, range: &Range<usize>) -> Option<&'de str> {
         let (here, there) = match self.origins {
             [only] => *only,
-            many => *many[..many.partition_point(|it| it.0 <= range.start)].last()?,
+            many => *many[..many.partition_point(|origin| origin.0 <= range.start)].last()?,
         };
         let start = range.start - here + there;
         self.source.get(start..start + range.len())
     }
 
-    /// Reads a value whose type is known, so that it can be read again to see what the type does with it.
+    /// Deserializes a `T`. If serde buffers the value, the value is read again to check for data loss.
     #[inline]
     pub(super) fn typed<T: Deserialize<'de>>(&mut self) -> Result<T> {
-        let (start, room) = (self.scanner.at, self.room);
+        let (start, remaining_depth) = (self.scanner.at, self.remaining_depth);
         let outer = std::mem::replace(&mut self.buffered, false);
         let mut read = T::deserialize(&mut *self);
         if self.buffered || read.is_err() {
-            self.review(start, room, &mut read);
+            self.review(start, remaining_depth, &mut read);
         }
         self.buffered = outer;
         read
@@ -179,23 +181,29 @@ impl<'de, 't> Reader<'de, 't> {
 
     #[cold]
     #[inline(never)]
-    fn review<T: Deserialize<'de>>(&mut self, start: usize, room: usize, read: &mut Result<T>) {
-        let spelled_keys = self.spells_keys;
-        if read.as_ref().is_err_and(|it| !it.is_loss()) && !self.is_probe {
+    fn review<T: Deserialize<'de>>(
+        &mut self,
+        start: usize,
+        remaining_depth: usize,
+        read: &mut Result<T>,
+    ) {
+        let parsed_keys = self.parses_keys;
+        if read.as_ref().is_err_and(|error| !error.is_loss()) && !self.is_probe {
             let mut again = Scanner::new(self.scanner.text, start);
-            if self.buffered && !spelled_keys {
-                // A buffer gives a key as the text that it got, also to a type of numbers.
-                (self.scanner, self.room, self.spells_keys) = (again, room, true);
+            if self.buffered && !parsed_keys {
+                // serde's buffer does not convert string keys to numbers, so retry with the keys parsed.
+                (self.scanner, self.remaining_depth, self.parses_keys) =
+                    (again, remaining_depth, true);
                 if let Ok(value) = T::deserialize(&mut *self) {
                     *read = Ok(value);
                 }
             } else if self.dialect == Dialect::Marked
                 && type_name::<T>().contains("__DeserializeWith")
                 && again.word("{\"~#some\":null}")
-                && let Ok(value) = T::deserialize(&mut *self.beside("null"))
+                && let Ok(value) = T::deserialize(&mut *self.nested_reader("null"))
             {
                 // The usual function for a double option adds the outer `Some` itself.
-                (self.scanner, self.room, *read) = (again, room, Ok(value));
+                (self.scanner, self.remaining_depth, *read) = (again, remaining_depth, Ok(value));
             }
         }
         if read.is_ok() && !self.is_probe {
@@ -207,29 +215,32 @@ impl<'de, 't> Reader<'de, 't> {
         if let Err(error) = read {
             error.place(start);
         }
-        self.spells_keys = spelled_keys;
+        self.parses_keys = parsed_keys;
     }
 
-    /// Takes the first bracket of a list or an object.
+    /// Consumes the opening bracket of a list or an object, and checks the depth limit.
     #[inline]
     pub(super) fn open(&mut self) -> Result<()> {
         self.scanner.at += 1;
-        let room = self.room.checked_sub(1);
-        self.room = room.ok_or_else(|| Error::new("recursion limit exceeded"))?;
+        let remaining_depth = self.remaining_depth.checked_sub(1);
+        self.remaining_depth =
+            remaining_depth.ok_or_else(|| Error::new("recursion limit exceeded"))?;
         Ok(())
     }
 
-    /// Takes the last bracket, unless the value was not read.
+    /// Consumes the closing bracket, unless `read` is an error.
     #[inline]
     pub(super) fn close<T>(&mut self, bracket: u8, read: Result<T>) -> Result<T> {
         let value = read?;
-        self.room += 1;
+        self.remaining_depth += 1;
         self.scanner.expect(bracket).map(|()| value)
     }
 
     fn end_tag<T>(&mut self, brackets: &[u8], read: Result<T>) -> Result<T> {
         let value = read?;
-        let ended = brackets.iter().try_for_each(|it| self.scanner.expect(*it));
+        let ended = brackets
+            .iter()
+            .try_for_each(|bracket| self.scanner.expect(*bracket));
         ended.map(|()| value)
     }
 
@@ -258,49 +269,49 @@ impl<'de, 't> Reader<'de, 't> {
     }
 
     #[inline]
-    fn sees_object(&mut self) -> bool {
+    fn is_next_object(&mut self) -> bool {
         self.scanner.peek() == b'{' && self.tag().is_none()
     }
 
     #[inline]
     fn plain<V: Visitor<'de>>(&self, range: Range<usize>, visitor: V) -> Result<V::Value> {
-        match self.lend(&range) {
+        match self.borrow_source(&range) {
             Some(text) => visitor.visit_borrowed_str(text),
             None => visitor.visit_str(&self.scanner.text[range]),
         }
     }
 
-    /// Reads a value in any form. The methods of the trait take the most usual ones themselves.
+    /// Deserializes any value. This is the slow path behind the fast paths of the `Deserializer` methods.
     #[inline(never)]
     fn any<V: Visitor<'de>>(
         &mut self,
-        want: Want,
+        want: ValueKind,
         fields: Declared,
         visitor: V,
     ) -> Result<V::Value> {
-        let asker = Asker {
+        let request = TypeRequest {
             want,
             target: match fields {
-                // Its visitor makes a `Duration`.
+                // The visitor of `SystemTime` produces a `Duration`, so its type name would be misleading.
                 Some((name @ "SystemTime", _)) => name,
                 _ => type_name::<V::Value>(),
             },
             expected: &visitor,
         };
-        match self.token(&asker)? {
+        match self.token(&request)? {
             Token::Null => visitor.visit_unit(),
-            Token::Bool(truth) => visitor.visit_bool(truth),
+            Token::Bool(boolean) => visitor.visit_bool(boolean),
             Token::U64(number) => visitor.visit_u64(number),
             Token::I64(number) => visitor.visit_i64(number),
             Token::U128(number) => visitor.visit_u128(number),
             Token::I128(number) => visitor.visit_i128(number),
             Token::F32(number) => visitor.visit_f32(number),
             Token::F64(number) => visitor.visit_f64(number),
-            Token::Plain(range) if want == Want::Bytes => match self.lend(&range) {
+            Token::Plain(range) if want == ValueKind::Bytes => match self.borrow_source(&range) {
                 Some(text) => visitor.visit_borrowed_bytes(text.as_bytes()),
                 None => visitor.visit_bytes(self.scanner.text[range].as_bytes()),
             },
-            Token::Text(text) if want == Want::Bytes => visitor.visit_bytes(text.as_bytes()),
+            Token::Text(text) if want == ValueKind::Bytes => visitor.visit_bytes(text.as_bytes()),
             Token::Plain(range) => self.plain(range, visitor),
             Token::Text(text) => visitor.visit_str(&text),
             Token::List => self.list(visitor),
@@ -333,49 +344,49 @@ impl<'de, 't> Reader<'de, 't> {
             }
             Token::Digits(digits) => {
                 let json = format!("{{\"{RAW_NUMBER}\":\"{digits}\"}}");
-                self.instead(&json, want, fields, visitor)
+                self.substitute(&json, want, fields, visitor)
             }
-            Token::Instead(json) => self.instead(&json, want, fields, visitor),
+            Token::Substitute(json) => self.substitute(&json, want, fields, visitor),
             Token::Poison => visitor.visit_newtype_struct(self),
         }
     }
 
     #[cold]
-    fn instead<V: Visitor<'de>>(
+    fn substitute<V: Visitor<'de>>(
         &mut self,
         json: &str,
-        want: Want,
+        want: ValueKind,
         fields: Declared,
         visitor: V,
     ) -> Result<V::Value> {
-        let mut other = self.beside(json);
-        if want == Want::Tags {
+        let mut other = self.nested_reader(json);
+        if want == ValueKind::Tags {
             other.dialect = Dialect::Marked;
         }
         let read = other.any(want, fields, visitor);
         self.join(other, read)
     }
 
-    /// For `serde_json`'s `RawValue`.
+    /// Passes the unparsed JSON of the next value to `serde_json`'s `RawValue`.
     #[cold]
     fn raw<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        struct Lent<'de>(&'de str);
-        impl<'de> IntoDeserializer<'de, Error> for Lent<'de> {
+        struct BorrowedJson<'de>(&'de str);
+        impl<'de> IntoDeserializer<'de, Error> for BorrowedJson<'de> {
             type Deserializer = BorrowedStrDeserializer<'de, Error>;
             fn into_deserializer(self) -> Self::Deserializer {
                 BorrowedStrDeserializer::new(self.0)
             }
         }
-        let spelling = self.scanner.value()?;
-        match self.lend(&(self.scanner.at - spelling.len()..self.scanner.at)) {
-            Some(lent) => {
-                visitor.visit_map(MapDeserializer::new([(RAW_VALUE, Lent(lent))].into_iter()))
-            }
-            None => visitor.visit_map(MapDeserializer::new([(RAW_VALUE, spelling)].into_iter())),
+        let literal = self.scanner.value()?;
+        match self.borrow_source(&(self.scanner.at - literal.len()..self.scanner.at)) {
+            Some(borrowed) => visitor.visit_map(MapDeserializer::new(
+                [(RAW_VALUE, BorrowedJson(borrowed))].into_iter(),
+            )),
+            None => visitor.visit_map(MapDeserializer::new([(RAW_VALUE, literal)].into_iter())),
         }
     }
 
-    /// A variant that another language has written: a class of its name, or a class that holds it.
+    /// Reads an enum from another language's class instance, which either is named after a variant or wraps a variant.
     #[cold]
     fn tagged_variant<V: Visitor<'de>>(
         &mut self,
@@ -383,7 +394,7 @@ impl<'de, 't> Reader<'de, 't> {
         visitor: V,
     ) -> Result<V::Value> {
         let Some(("~#class" | "~#as", bare)) = self.tag() else {
-            return self.any(Want::Unit, None, visitor);
+            return self.any(ValueKind::Unit, None, visitor);
         };
         self.scanner = bare;
         let mut name = bare;
@@ -399,27 +410,28 @@ impl<'de, 't> Reader<'de, 't> {
     }
 }
 
-/// Whether this is the type of serde's buffer, which it does not export.
+/// Returns whether `T` is serde's private buffer type.
 #[inline]
 fn is_buffer<T>() -> bool {
     type_name::<T>().starts_with("serde_core::private::content::Content")
 }
 
-/// A `BTreeSet` needs no sorting, and its order is part of the names of existing timers.
+/// Returns whether `T` is a `HashSet`, whose items must be sorted to identify a timer. A `BTreeSet` is excluded,
+/// because existing timers are identified by its own order.
 #[inline]
 fn is_hash_set<T>() -> bool {
     type_name::<T>().starts_with("std::collections::hash::set::HashSet<")
 }
 
-macro_rules! wanting {
+macro_rules! deserialize_kinds {
     ($($method:ident $want:ident),+) => {
         $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            self.any(Want::$want, None, visitor)
+            self.any(ValueKind::$want, None, visitor)
         })+
     };
 }
 
-macro_rules! like {
+macro_rules! forward_methods {
     ($other:ident: $($method:ident($($Unused:ty),*))+) => {
         $(#[inline]
         fn $method<V: Visitor<'de>>(self, $(_: $Unused,)* visitor: V) -> Result<V::Value> {
@@ -431,13 +443,13 @@ macro_rules! like {
 impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
     type Error = Error;
 
-    wanting!(deserialize_unit Unit, deserialize_f32 F32, deserialize_f64 F64);
-    like!(deserialize_u64: deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u128());
-    like!(deserialize_u64: deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128());
-    like!(deserialize_str: deserialize_char() deserialize_string());
-    like!(deserialize_bytes: deserialize_byte_buf());
-    like!(deserialize_unit: deserialize_unit_struct(&'static str));
-    like!(deserialize_seq: deserialize_tuple(usize) deserialize_tuple_struct(&'static str, usize));
+    deserialize_kinds!(deserialize_unit Unit, deserialize_f32 F32, deserialize_f64 F64);
+    forward_methods!(deserialize_u64: deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u128());
+    forward_methods!(deserialize_u64: deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128());
+    forward_methods!(deserialize_str: deserialize_char() deserialize_string());
+    forward_methods!(deserialize_bytes: deserialize_byte_buf());
+    forward_methods!(deserialize_unit: deserialize_unit_struct(&'static str));
+    forward_methods!(deserialize_seq: deserialize_tuple(usize) deserialize_tuple_struct(&'static str, usize));
 
     #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -447,7 +459,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         match self.scanner.peek() {
             b'[' => return self.list(visitor),
             b'{' if self.tag().is_none() => return self.object(None, visitor),
-            b'"' if !self.spells_keys && !foreign::misreads_text(type_name::<V::Value>()) => {
+            b'"' if !self.parses_keys && !foreign::misreads_text(type_name::<V::Value>()) => {
                 if let Some(range) = self.scanner.plain() {
                     return self.plain(range, visitor);
                 }
@@ -458,7 +470,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
                 }
             }
         }
-        self.any(Want::Any, None, visitor)
+        self.any(ValueKind::Any, None, visitor)
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -466,7 +478,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         if self.dialect == Dialect::Command && ahead.peek() == b'"' && !(self.is_from_machine)() {
             foreign::check_raw_text(&ahead.string()?, type_name::<V::Value>())?;
         }
-        self.any(Want::Bytes, None, visitor)
+        self.any(ValueKind::Bytes, None, visitor)
     }
 
     #[inline]
@@ -474,7 +486,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         match self.scanner.peek() {
             b't' if self.scanner.word("true") => visitor.visit_bool(true),
             b'f' if self.scanner.word("false") => visitor.visit_bool(false),
-            _ => self.any(Want::Bool, None, visitor),
+            _ => self.any(ValueKind::Bool, None, visitor),
         }
     }
 
@@ -482,7 +494,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.scanner.natural() {
             Some(number) => visitor.visit_u64(number),
-            None => self.any(Want::Whole, None, visitor),
+            None => self.any(ValueKind::Whole, None, visitor),
         }
     }
 
@@ -493,7 +505,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         {
             return self.plain(range, visitor);
         }
-        self.any(Want::Text, None, visitor)
+        self.any(ValueKind::Text, None, visitor)
     }
 
     #[inline]
@@ -501,14 +513,22 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         if self.scanner.at != self.key_at {
             self.variant_at = self.scanner.at;
         }
-        if !self.spells_keys
+        if !self.parses_keys
             && let Some(range) = self.scanner.plain()
         {
             return self.plain(range, visitor);
         }
-        // The keys of a flattened map come this way, and those of a probe.
+        // serde also reads the keys of flattened maps and of probes as identifiers.
         let is_key = self.scanner.at == self.key_at;
-        self.any(if is_key { Want::Any } else { Want::Text }, None, visitor)
+        self.any(
+            if is_key {
+                ValueKind::Any
+            } else {
+                ValueKind::Text
+            },
+            None,
+            visitor,
+        )
     }
 
     #[inline]
@@ -516,7 +536,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         match self.scanner.peek() {
             b'n' if self.scanner.word("null") => visitor.visit_none(),
             b'{' if matches!(self.tag(), Some(("~#some" | "~#undefined", _))) => {
-                self.any(Want::Any, None, visitor)
+                self.any(ValueKind::Any, None, visitor)
             }
             _ => visitor.visit_some(self),
         }
@@ -529,7 +549,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         visitor: V,
     ) -> Result<V::Value> {
         match name {
-            KEEPS_TAGS => self.any(Want::Tags, None, visitor),
+            KEEPS_TAGS => self.any(ValueKind::Tags, None, visitor),
             RAW_VALUE => self.raw(visitor),
             _ => visitor.visit_newtype_struct(self),
         }
@@ -540,15 +560,15 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         match self.scanner.peek() {
             b'[' if is_hash_set::<V::Value>() && self.spans.is_some() => self.recorded_set(visitor),
             b'[' => self.list(visitor),
-            _ => self.any(Want::List, None, visitor),
+            _ => self.any(ValueKind::List, None, visitor),
         }
     }
 
     #[inline]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        match self.sees_object() {
+        match self.is_next_object() {
             true => self.object(None, visitor),
-            false => self.any(Want::Map, None, visitor),
+            false => self.any(ValueKind::Map, None, visitor),
         }
     }
 
@@ -559,9 +579,9 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        match self.sees_object() {
+        match self.is_next_object() {
             true => self.object(Some((name, fields)), visitor),
-            false => self.any(Want::Struct, Some((name, fields)), visitor),
+            false => self.any(ValueKind::Struct, Some((name, fields)), visitor),
         }
     }
 
@@ -579,7 +599,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
                 let read = visitor.visit_enum(Variant::new(self, Some(b':')));
                 self.close(b'}', read)
             }
-            _ => self.any(Want::Unit, None, visitor),
+            _ => self.any(ValueKind::Unit, None, visitor),
         }
     }
 

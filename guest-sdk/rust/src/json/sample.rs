@@ -1,19 +1,21 @@
-//! A value without the parts of its long lists and maps that look like others, so that it can be read many times.
+//! Reduces a JSON value to a small sample that `probe` can read repeatedly.
+//!
+//! Long lists and maps keep only one element of each shape.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::{Dialect, Result, Scanner, number};
 
-/// With more parts than these a list is no tuple, and an object hardly a struct.
+/// Lists and objects with more elements than these limits are assumed to be collections, not tuples or structs.
 const MAX_TUPLE: usize = 32;
 const MAX_STRUCT: usize = 64;
 
 pub(super) struct Sample<'t> {
     text: &'t str,
-    /// The values that are left, outer ones first.
+    /// The values to probe, outermost first.
     pub(super) nodes: Vec<Node>,
-    /// The rest, in order.
+    /// The byte ranges omitted from the sample, in ascending order.
     gaps: Vec<Range<usize>>,
 }
 
@@ -22,18 +24,18 @@ pub(super) struct Node {
     pub(super) parts: Vec<Part>,
 }
 
-/// An item or a member.
+/// A list item or an object member.
 pub(super) struct Part {
-    /// Where it begins, with its key.
+    /// The offset of the element, including its key.
     pub(super) start: usize,
     pub(super) value: Range<usize>,
 }
 
-/// A text that was put together.
+/// The text of a modified sample.
 #[derive(Default)]
 pub(super) struct Patched {
     pub(super) text: String,
-    /// Where pieces begin, and where they were taken.
+    /// For each copied piece, its offset in `text` and its offset in the original input.
     pub(super) origins: Vec<(usize, usize)>,
 }
 
@@ -57,15 +59,20 @@ impl<'t> Sample<'t> {
                     is_new
                 });
             }
-            let tells = |value: &Range<usize>| may_lose(&text[value.clone()]);
-            waiting.extend(parts.iter().map(|it| it.value.clone()).filter(tells));
+            let needs_probe = |value: &Range<usize>| may_lose(&text[value.clone()]);
+            waiting.extend(
+                parts
+                    .iter()
+                    .map(|part| part.value.clone())
+                    .filter(needs_probe),
+            );
             nodes.push(Node { value, parts });
         }
         gaps.sort_by_key(|gap| gap.start);
         Ok(Self { text, nodes, gaps })
     }
 
-    /// Makes the sample with `new` and then the part `again` in the place of `old`.
+    /// Writes the sample to `out`, replacing the range `old` with `new` followed by a copy of the range `again`.
     pub(super) fn patch(
         &self,
         old: Range<usize>,
@@ -119,13 +126,15 @@ fn parts(mut scanner: Scanner<'_>) -> Result<Vec<Part>> {
     Ok(parts)
 }
 
-/// Whether it has parts, or is a number that is too long for an f32.
+/// Returns whether reading the value could lose data: it is a list, an object, or an integer too long for an `f32`.
 fn may_lose(value: &str) -> bool {
     value.starts_with(['[', '{']) || value.len() > 7 && is_whole(value)
 }
 
 pub(super) fn is_whole(value: &str) -> bool {
-    value.bytes().all(|it| it.is_ascii_digit() || it == b'-')
+    value
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || byte == b'-')
 }
 
 pub(super) fn mix(hash: u64, text: &str) -> u64 {
@@ -133,7 +142,7 @@ pub(super) fn mix(hash: u64, text: &str) -> u64 {
     step(text.bytes().fold(hash, step), 0xff)
 }
 
-/// A hash of the keys in a value, and of the floats that its whole numbers are too long for.
+/// Hashes a value's structure: its keys, and which float types are too narrow for its integers.
 pub(super) fn shape(value: &str, dialect: Dialect) -> u64 {
     let (mut scanner, mut hash) = (Scanner::new(value, 0), 0);
     while let Some(byte) = value.as_bytes().get(scanner.at) {

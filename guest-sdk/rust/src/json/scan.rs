@@ -1,4 +1,4 @@
-//! The syntax of JSON: a place in a text, and what stands there. Nothing here is recursive.
+//! A non-recursive scanner for JSON syntax.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,11 +11,11 @@ pub(crate) struct Scanner<'t> {
     pub(crate) at: usize,
 }
 
-/// A string of JSON.
+/// A scanned JSON string.
 pub(super) enum Quoted {
-    /// It has no escapes, and stands here.
+    /// The byte range of a string without escapes.
     Plain(Range<usize>),
-    /// Its bytes. Half a surrogate pair has three, and makes them no UTF-8.
+    /// The unescaped bytes. An unpaired surrogate becomes three bytes that are not valid UTF-8.
     Escaped(Vec<u8>),
 }
 
@@ -29,7 +29,7 @@ impl<'t> Scanner<'t> {
         self.text.as_bytes().get(self.at).copied().unwrap_or(0)
     }
 
-    /// Passes blanks, and answers the next byte, or zero.
+    /// Skips whitespace and returns the next byte, or zero at the end of the input.
     #[inline]
     pub(crate) fn peek(&mut self) -> u8 {
         loop {
@@ -65,14 +65,14 @@ impl<'t> Scanner<'t> {
     }
 
     #[inline]
-    pub(super) fn sees(&mut self, word: &str) -> bool {
+    pub(super) fn is_next_text(&mut self, word: &str) -> bool {
         self.peek();
         self.text.as_bytes()[self.at..].starts_with(word.as_bytes())
     }
 
     #[inline]
     pub(super) fn word(&mut self, word: &str) -> bool {
-        let is_next = self.sees(word);
+        let is_next = self.is_next_text(word);
         self.at += if is_next { word.len() } else { 0 };
         is_next
     }
@@ -82,7 +82,7 @@ impl<'t> Scanner<'t> {
         self.at == self.text.len()
     }
 
-    /// Takes a whole number of up to 19 digits without a sign, if that is next.
+    /// Consumes the next value if it is an unsigned integer of up to 19 digits.
     #[inline]
     pub(super) fn natural(&mut self) -> Option<u64> {
         let first = self.peek();
@@ -91,15 +91,15 @@ impl<'t> Scanner<'t> {
             number = number.wrapping_mul(10).wrapping_add(digit.into());
             rest.at += 1;
         }
-        let most = if first == b'0' { 1 } else { 19 };
-        let fits = (1..=most).contains(&(rest.at - self.at));
+        let max = if first == b'0' { 1 } else { 19 };
+        let fits = (1..=max).contains(&(rest.at - self.at));
         (fits && !matches!(rest.byte(), b'.' | b'e' | b'E')).then(|| {
             self.at = rest.at;
             number
         })
     }
 
-    /// The spelling of a number, and whether it is that of a whole one.
+    /// Consumes a number. Returns its text and whether it is an integer.
     pub(super) fn number(&mut self) -> Result<(&'t str, bool)> {
         self.peek();
         let start = self.at;
@@ -118,8 +118,8 @@ impl<'t> Scanner<'t> {
             self.at += usize::from(matches!(self.byte(), b'+' | b'-'));
             self.digits()?;
         }
-        let spelling = &self.text[start..self.at];
-        Ok((spelling, self.at == whole && spelling != "-0"))
+        let literal = &self.text[start..self.at];
+        Ok((literal, self.at == whole && literal != "-0"))
     }
 
     #[inline]
@@ -132,9 +132,9 @@ impl<'t> Scanner<'t> {
         Ok(())
     }
 
-    /// Goes on to the next quote, backslash or control character, eight bytes at a time.
+    /// Advances to the next quote, backslash or control character, testing eight bytes at a time.
     #[inline]
-    fn pass_letters(&mut self) {
+    fn skip_unescaped(&mut self) {
         const ONES: u64 = u64::MAX / 255;
         let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
         let (bytes, mut at) = (self.text.as_bytes(), self.at);
@@ -154,14 +154,14 @@ impl<'t> Scanner<'t> {
         }
     }
 
-    /// Takes a string without escapes, if that is next.
+    /// Consumes the next value if it is a string without escapes, and returns the range between the quotes.
     pub(super) fn plain(&mut self) -> Option<Range<usize>> {
         let mut rest = *self;
         if !rest.take(b'"') {
             return None;
         }
         let start = rest.at;
-        rest.pass_letters();
+        rest.skip_unescaped();
         (rest.byte() == b'"').then(|| {
             self.at = rest.at + 1;
             start..rest.at
@@ -176,7 +176,7 @@ impl<'t> Scanner<'t> {
         let mut bytes = Vec::new();
         loop {
             let start = self.at;
-            self.pass_letters();
+            self.skip_unescaped();
             bytes.extend_from_slice(&self.text.as_bytes()[start..self.at]);
             match self.byte() {
                 b'"' => break,
@@ -190,7 +190,10 @@ impl<'t> Scanner<'t> {
 
     fn escape(&mut self, bytes: &mut Vec<u8>) -> Result<()> {
         let letter = self.text.as_bytes().get(self.at + 1);
-        if let Some(found) = b"\"\\/bfnrt".iter().position(|it| Some(it) == letter) {
+        if let Some(found) = b"\"\\/bfnrt"
+            .iter()
+            .position(|escape| Some(escape) == letter)
+        {
             bytes.push(b"\"\\/\x08\x0c\n\r\t"[found]);
             self.at += 2;
             return Ok(());
@@ -208,7 +211,7 @@ impl<'t> Scanner<'t> {
         Ok(())
     }
 
-    /// Takes an escape such as `\u00e4`.
+    /// Consumes an escape such as `\u00e4`, and returns the UTF-16 code unit.
     fn unit(&mut self) -> Option<u32> {
         let digits = self.text.get(self.at..self.at + 6)?.strip_prefix("\\u")?;
         let add = |code, digit: char| Some(code * 16 + digit.to_digit(16)?);
@@ -220,11 +223,13 @@ impl<'t> Scanner<'t> {
     pub(super) fn string(&mut self) -> Result<Cow<'t, str>> {
         match self.quoted()? {
             Quoted::Plain(range) => Ok(self.text[range].into()),
-            Quoted::Escaped(bytes) => Ok(String::from_utf8(bytes).map_err(|_| no_utf8())?.into()),
+            Quoted::Escaped(bytes) => {
+                Ok(String::from_utf8(bytes).map_err(|_| invalid_utf8())?.into())
+            }
         }
     }
 
-    /// Takes the next value, and answers its spelling.
+    /// Consumes the next value and returns its JSON text.
     pub(crate) fn value(&mut self) -> Result<&'t str> {
         self.peek();
         let start = self.at;
@@ -232,7 +237,7 @@ impl<'t> Scanner<'t> {
         Ok(&self.text[start..self.at])
     }
 
-    /// Goes through a value, but not beyond `offset`, and answers the lists and objects that it is in there.
+    /// Scans one value, stopping at `offset`. Returns the position within each list or object that is still open.
     fn walk(&mut self, offset: usize) -> Result<Vec<Place>> {
         let mut places = Vec::new();
         loop {
@@ -279,15 +284,15 @@ impl<'t> Scanner<'t> {
 
 enum Place {
     Item(usize),
-    /// Where its key begins.
+    /// An object member whose key starts at this offset.
     Member(usize),
 }
 
-pub(super) fn no_utf8() -> Error {
+pub(super) fn invalid_utf8() -> Error {
     Error::new("the text is not UTF-8: take a `Vec<u8>` or a `coracle_guest::Value`")
 }
 
-/// The way to the value that begins at `offset`, such as `.jobs[3].owner`.
+/// Returns the path of the value at `offset`, such as `.jobs[3].owner`.
 pub(crate) fn path(text: &str, offset: usize) -> String {
     let places = Scanner::new(text, 0).walk(offset).unwrap_or_default();
     let name = |place| match place {
@@ -297,7 +302,7 @@ pub(crate) fn path(text: &str, offset: usize) -> String {
     places.into_iter().map(name).collect()
 }
 
-/// The way to an offset, as the key of each member and `None` for each item.
+/// Returns the path to `offset` as the key of each member, with `None` for each list item.
 pub(super) fn keys(text: &str, offset: usize) -> Vec<Option<String>> {
     let places = Scanner::new(text, 0).walk(offset).unwrap_or_default();
     let key = |place| match place {
@@ -312,9 +317,13 @@ pub(super) fn keys(text: &str, offset: usize) -> Vec<Option<String>> {
     places.into_iter().map(key).collect()
 }
 
-/// A member's part of a path.
+/// Formats a member name as a path segment.
 pub(crate) fn step(name: &str) -> String {
-    match !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || it == '_') {
+    match !name.is_empty()
+        && name
+            .chars()
+            .all(|character| character.is_alphanumeric() || character == '_')
+    {
         true => format!(".{name}"),
         false => format!("[{name:?}]"),
     }

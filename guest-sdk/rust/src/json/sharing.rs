@@ -1,4 +1,4 @@
-//! Finds an object that can change and is reached in two ways. serde would write it twice, and read two objects.
+//! Detects mutable objects shared through `Rc` or `Arc`, which serde would restore as independent copies.
 
 use std::any::type_name;
 use std::collections::BTreeSet;
@@ -7,19 +7,20 @@ use super::{Error, Result};
 
 #[derive(Default)]
 pub(super) struct Sharing {
-    /// The addresses of objects that are being written, and of written ones that can change.
+    /// The addresses of the objects being serialized, and of the mutable objects already serialized.
     seen: BTreeSet<usize>,
-    /// How many values that can change behind a shared pointer have been met.
+    /// The number of values with interior mutability seen so far.
     cells: usize,
 }
 
 /// An object that is being written.
-pub(super) struct Entered {
+pub(super) struct ActiveObject {
     address: usize,
     cells: usize,
 }
 
-/// What an `Rc` or an `Arc` of this name holds. The compiler works this out, so other types pay nothing.
+/// Returns the rest of a type name after `Rc<` or `Arc<`. The compiler folds this call, so it costs nothing at run
+/// time.
 #[inline(always)]
 fn pointee(name: &str) -> Option<&str> {
     let rc = name.strip_prefix("alloc::rc::Rc<");
@@ -33,7 +34,7 @@ fn is_cell(name: &str) -> bool {
         || name.starts_with("std::sync::")
 }
 
-/// The name of a type without the `&` that the items of collections come with.
+/// Returns a type's name without the `&` that collections add when they serialize their items.
 #[inline(always)]
 fn name_of<T: ?Sized>() -> &'static str {
     let name = type_name::<T>();
@@ -41,7 +42,7 @@ fn name_of<T: ?Sized>() -> &'static str {
 }
 
 impl Sharing {
-    /// Whether a value of this type has to be entered.
+    /// Returns whether `T` is a shared pointer, for which the caller must call `enter`. Also counts mutable cells.
     #[inline(always)]
     pub(super) fn is_pointer<T: ?Sized>(&mut self) -> bool {
         if is_cell(name_of::<T>()) {
@@ -50,7 +51,7 @@ impl Sharing {
         pointee(name_of::<T>()).is_some()
     }
 
-    pub(super) fn enter<T: ?Sized>(&mut self, value: &T) -> Result<Option<Entered>> {
+    pub(super) fn enter<T: ?Sized>(&mut self, value: &T) -> Result<Option<ActiveObject>> {
         let Some(address) = address(value) else {
             return Ok(None);
         };
@@ -61,18 +62,18 @@ impl Sharing {
         }
         let cells = self.cells;
         self.cells += usize::from(pointee(name_of::<T>()).is_some_and(is_cell));
-        Ok(Some(Entered { address, cells }))
+        Ok(Some(ActiveObject { address, cells }))
     }
 
-    pub(super) fn leave(&mut self, entered: Option<Entered>) {
-        // Copies of what cannot change are as good as the object.
-        if let Some(entered) = entered.filter(|it| it.cells == self.cells) {
+    pub(super) fn leave(&mut self, entered: Option<ActiveObject>) {
+        // An immutable object may be shared, because copies behave the same as the original.
+        if let Some(entered) = entered.filter(|entered| entered.cells == self.cells) {
             self.seen.remove(&entered.address);
         }
     }
 }
 
-/// Where an `Rc` or an `Arc` of a sized type points, or one that this refers to.
+/// Returns the address that an `Rc` or `Arc` of a sized type points to. `T` may also be a reference to such a pointer.
 #[allow(
     unsafe_code,
     reason = "serde hands over a `&T` with no trait that shows an address"

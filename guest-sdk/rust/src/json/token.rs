@@ -1,20 +1,20 @@
-//! The next value of a text, with its tag taken off. This is the part of the reader that no type is compiled into.
+//! Reads the next JSON value as a token and removes its type tag. This part of the deserializer is not generic.
 
 use std::ops::Range;
 
 use data_encoding::BASE64;
 use serde::de::{Error as _, Expected, Unexpected};
 
-use super::scan::{Quoted, no_utf8};
+use super::scan::{Quoted, invalid_utf8};
 use super::{Dialect, ESCAPE, Error, NAN_BITS, Reader, Result, Scanner, TAG};
 use super::{foreign, number, probe};
 use crate::Tag;
 
-/// What a type asks for.
+/// The kind of value that a `Deserialize` implementation requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Want {
+pub(super) enum ValueKind {
     Any,
-    /// Anything, with its tags.
+    /// Any value, with its type tags preserved.
     Tags,
     Unit,
     Bool,
@@ -37,47 +37,47 @@ pub(super) enum Token {
     I128(i128),
     F32(f32),
     F64(f64),
-    /// For `serde_json` with the feature `arbitrary_precision`.
+    /// An unparsed number, for `serde_json` with the `arbitrary_precision` feature.
     Digits(String),
     Plain(Range<usize>),
     Text(String),
-    /// These four are yet to be taken.
+    /// The start of a list. As with `Object`, `Pairs` and `Tag`, the opening bracket has not been consumed yet.
     List,
     Object,
     Pairs,
     Tag,
-    /// The value follows, and then these brackets of its tag.
+    /// The start of a type tag was consumed. The value follows, and then these closing brackets.
     Within(&'static [u8]),
-    /// What an option holds follows, and then the end of its tag.
+    /// The start of a `~#some` tag was consumed. The option's content follows, and then the closing brace.
     Some,
-    /// This JSON stands for the value.
-    Instead(String),
-    /// What no type takes, in a probe.
+    /// JSON to deserialize in place of the consumed value.
+    Substitute(String),
+    /// The deliberately invalid value that a probe inserts.
     Poison,
 }
 
-/// Who asks for a value.
-pub(super) struct Asker<'a> {
-    pub(super) want: Want,
+/// Describes the type that a value is being deserialized into.
+pub(super) struct TypeRequest<'a> {
+    pub(super) want: ValueKind,
     /// The name of the type.
     pub(super) target: &'static str,
     pub(super) expected: &'a dyn Expected,
 }
 
-/// The name of the tag that is next, and the place of its bare form.
+/// If the next value is a type tag, returns the tag's name and a scanner positioned at its content.
 pub(super) fn tag_at<'t>(mut scanner: Scanner<'t>) -> Option<(&'t str, Scanner<'t>)> {
-    if !scanner.take(b'{') || !scanner.sees(TAG) {
+    if !scanner.take(b'{') || !scanner.is_next_text(TAG) {
         return None;
     }
     let name = &scanner.text[scanner.plain()?];
     (!name.starts_with(ESCAPE) && scanner.take(b':')).then_some((name, scanner))
 }
 
-/// Whether a `serde_json::Value` or a buffer of serde has a value that stands for this tag.
+/// Returns whether a `serde_json::Value` or serde's buffer can represent the tagged value.
 pub(super) fn is_untyped(name: &str, mut bare: Scanner<'_>) -> bool {
     let is_finite = |text: &str| text.parse().is_ok_and(f64::is_finite);
     matches!(name, "~#int" | "~#undefined" | "~#as")
-        || name == "~#float" && bare.string().is_ok_and(|it| is_finite(&it))
+        || name == "~#float" && bare.string().is_ok_and(|text| is_finite(&text))
 }
 
 impl<'t> Reader<'_, 't> {
@@ -89,22 +89,22 @@ impl<'t> Reader<'_, 't> {
         }
     }
 
-    pub(super) fn token(&mut self, asker: &Asker<'_>) -> Result<Token> {
-        use Want::{Any, Bool, Bytes, F32, F64, List, Map, Struct, Tags, Text, Unit, Whole};
+    pub(super) fn token(&mut self, request: &TypeRequest<'_>) -> Result<Token> {
+        use ValueKind::{Any, Bool, Bytes, F32, F64, List, Map, Struct, Tags, Text, Unit, Whole};
         let start = self.scanner.at;
-        let token = self.any_token(asker)?;
+        let token = self.any_token(request)?;
         if let Some(spans) = &mut self.spans
-            && foreign::is_decimal(asker.target)
+            && foreign::is_decimal(request.target)
             // A value that fails at first may be read a second time.
             && spans.decimals.last().is_none_or(|last| last.end <= start)
         {
             spans.decimals.push(start..self.scanner.at);
         }
-        let (found, fitting): (_, &[Want]) = match &token {
-            _ if matches!(asker.want, Any | Tags) => return Ok(token),
-            Token::Within(_) | Token::Instead(_) | Token::Digits(_) => return Ok(token),
+        let (found, fitting): (_, &[ValueKind]) = match &token {
+            _ if matches!(request.want, Any | Tags) => return Ok(token),
+            Token::Within(_) | Token::Substitute(_) | Token::Digits(_) => return Ok(token),
             Token::Null => (Unexpected::Unit, &[Unit]),
-            Token::Bool(truth) => (Unexpected::Bool(*truth), &[Bool]),
+            Token::Bool(boolean) => (Unexpected::Bool(*boolean), &[Bool]),
             Token::U64(number) => (Unexpected::Unsigned(*number), &[Whole]),
             Token::I64(number) => (Unexpected::Signed(*number), &[Whole]),
             Token::U128(_) | Token::I128(_) => (Unexpected::Other("a large integer"), &[Whole]),
@@ -120,21 +120,21 @@ impl<'t> Reader<'_, 't> {
             Token::Some => (Unexpected::Option, &[]),
             Token::Poison => (Unexpected::NewtypeStruct, &[]),
         };
-        match fitting.contains(&asker.want) {
+        match fitting.contains(&request.want) {
             true => Ok(token),
-            false => Err(Error::invalid_type(found, asker.expected)),
+            false => Err(Error::invalid_type(found, request.expected)),
         }
     }
 
-    fn any_token(&mut self, asker: &Asker<'_>) -> Result<Token> {
+    fn any_token(&mut self, request: &TypeRequest<'_>) -> Result<Token> {
         let first = self.scanner.peek();
         let is_key = self.scanner.at == self.key_at;
         Ok(match first {
-            b'"' => return self.string(asker, is_key),
-            b'[' if asker.want == Want::Map => Token::Pairs,
+            b'"' => return self.string(request, is_key),
+            b'[' if request.want == ValueKind::Map => Token::Pairs,
             b'[' => Token::List,
             b'{' => match self.tag() {
-                Some((name, bare)) => return self.tagged(name, bare, asker),
+                Some((name, bare)) => return self.tagged(name, bare, request),
                 None => Token::Object,
             },
             b'n' if self.scanner.word("null") => Token::Null,
@@ -149,60 +149,62 @@ impl<'t> Reader<'_, 't> {
                 }
             }
             _ => {
-                let (spelling, whole) = self.scanner.number()?;
-                return self.number(spelling, whole, asker);
+                let (literal, whole) = self.scanner.number()?;
+                return self.number(literal, whole, request);
             }
         })
     }
 
-    fn number(&self, spelling: &str, whole: bool, asker: &Asker<'_>) -> Result<Token> {
+    fn number(&self, literal: &str, whole: bool, request: &TypeRequest<'_>) -> Result<Token> {
         let keeps_digits = std::mem::needs_drop::<serde_json::Number>();
-        match asker.want {
-            Want::Whole | Want::F32 | Want::F64 => {}
+        match request.want {
+            ValueKind::Whole | ValueKind::F32 | ValueKind::F64 => {}
             // The type would round the number to a float.
-            Want::Any if foreign::is_decimal(asker.target) && number::exceeds_double(spelling) => {
-                return Ok(Token::Instead(format!("\"{spelling}\"")));
+            ValueKind::Any
+                if foreign::is_decimal(request.target) && number::exceeds_double(literal) =>
+            {
+                return Ok(Token::Substitute(format!("\"{literal}\"")));
             }
-            Want::Any if keeps_digits && !(whole && spelling.parse::<i64>().is_ok()) => {
-                if spelling.parse::<u64>().is_err() {
-                    return Ok(Token::Digits(spelling.into()));
+            ValueKind::Any if keeps_digits && !(whole && literal.parse::<i64>().is_ok()) => {
+                if literal.parse::<u64>().is_err() {
+                    return Ok(Token::Digits(literal.into()));
                 }
             }
-            Want::Any => {}
-            Want::Tags if whole && spelling.parse::<i128>().is_err() => {
-                return Ok(Token::Instead(format!("{{\"~#int\":\"{spelling}\"}}")));
+            ValueKind::Any => {}
+            ValueKind::Tags if whole && literal.parse::<i128>().is_err() => {
+                return Ok(Token::Substitute(format!("{{\"~#int\":\"{literal}\"}}")));
             }
-            Want::Tags => {}
-            Want::Struct if whole && self.is_go_duration(asker) => {
-                return foreign::from_nanoseconds(spelling).map(Token::Instead);
+            ValueKind::Tags => {}
+            ValueKind::Struct if whole && self.is_go_duration(request) => {
+                return foreign::from_nanoseconds(literal).map(Token::Substitute);
             }
             _ => {
-                let limbs = whole.then(|| foreign::from_whole(spelling, asker.target));
+                let limbs = whole.then(|| foreign::from_whole(literal, request.target));
                 let found = || Unexpected::Other("a number");
-                let wrong = || Error::invalid_type(found(), asker.expected);
-                return limbs.flatten().map(Token::Instead).ok_or_else(wrong);
+                let wrong = || Error::invalid_type(found(), request.expected);
+                return limbs.flatten().map(Token::Substitute).ok_or_else(wrong);
             }
         }
-        let token = number::token(spelling, whole, asker.want, self.dialect)?;
+        let token = number::token(literal, whole, request.want, self.dialect)?;
         let is_wide = matches!(token, Token::I128(_) | Token::U128(_));
-        if is_wide && asker.want == Want::Any && asker.target.starts_with("serde") {
-            return Err(number::inexact(spelling, "its type"));
+        if is_wide && request.want == ValueKind::Any && request.target.starts_with("serde") {
+            return Err(number::inexact(literal, "its type"));
         }
         Ok(token)
     }
 
     /// Go marks the nanoseconds of a duration with a tab (docs/reference/contract-messages.md).
-    fn is_go_duration(&self, asker: &Asker<'_>) -> bool {
+    fn is_go_duration(&self, request: &TypeRequest<'_>) -> bool {
         let next = self.scanner.text.as_bytes().get(self.scanner.at);
-        asker.target == "core::time::Duration" && next == Some(&b'\t')
+        request.target == "core::time::Duration" && next == Some(&b'\t')
     }
 
-    fn string(&mut self, asker: &Asker<'_>, is_key: bool) -> Result<Token> {
+    fn string(&mut self, request: &TypeRequest<'_>, is_key: bool) -> Result<Token> {
         let token = match self.scanner.quoted()? {
             Quoted::Plain(range) => Token::Plain(range),
             Quoted::Escaped(bytes) => match String::from_utf8(bytes) {
                 Ok(text) => Token::Text(text),
-                Err(other) => return bytes_of_text(other.as_bytes(), asker.want),
+                Err(other) => return bytes_of_text(other.as_bytes(), request.want),
             },
         };
         let text = match &token {
@@ -210,65 +212,81 @@ impl<'t> Reader<'_, 't> {
             Token::Plain(range) => &self.scanner.text[range.clone()],
             _ => "",
         };
-        if is_key && let Some(token) = self.spelled_key(text, asker)? {
+        if is_key && let Some(token) = self.parse_key(text, request)? {
             return Ok(token);
         }
         if self.dialect == Dialect::Command
-            && foreign::is_instant(asker.target)
+            && foreign::is_instant(request.target)
             && let Some((time, _zone)) =
                 text.strip_suffix(']').and_then(|text| text.split_once('['))
         {
-            return Ok(Token::Instead(serde_json::Value::from(time).to_string()));
+            return Ok(Token::Substitute(serde_json::Value::from(time).to_string()));
         }
-        let is_foreign = match asker.want {
-            Want::List | Want::Struct => true,
+        let is_foreign = match request.want {
+            ValueKind::List | ValueKind::Struct => true,
             // Other SDKs write bytes in base64. From a client, `serde_bytes` takes the text itself, as in `serde_json`.
-            Want::Bytes => self.dialect != Dialect::Command || (self.is_from_machine)(),
-            Want::Any | Want::Text => foreign::misreads_text(asker.target),
-            // A `BigInt`, in its bare form.
-            Want::Whole if self.dialect != Dialect::Command => {
-                return Ok(self.spelled_number(text, asker)?.unwrap_or(token));
+            ValueKind::Bytes => self.dialect != Dialect::Command || (self.is_from_machine)(),
+            ValueKind::Any | ValueKind::Text => foreign::misreads_text(request.target),
+            // A `BigInt` without a type tag is a string of digits.
+            ValueKind::Whole if self.dialect != Dialect::Command => {
+                return Ok(self.parse_number(text, request)?.unwrap_or(token));
             }
-            Want::F32 | Want::F64 => return Ok(infinite(text, asker.want).unwrap_or(token)),
+            ValueKind::F32 | ValueKind::F64 => {
+                return Ok(infinite(text, request.want).unwrap_or(token));
+            }
             _ => false,
         };
-        let instead = is_foreign.then(|| foreign::from_text(text, asker.target));
-        Ok(instead.transpose()?.flatten().map_or(token, Token::Instead))
+        let substitute = is_foreign.then(|| foreign::from_text(text, request.target));
+        Ok(substitute
+            .transpose()?
+            .flatten()
+            .map_or(token, Token::Substitute))
     }
 
-    /// What the key spells, unless a text is wanted.
-    fn spelled_key(&self, text: &str, asker: &Asker<'_>) -> Result<Option<Token>> {
-        Ok(match asker.want {
-            Want::Any if !self.spells_keys => None,
-            Want::Tags | Want::Text => None,
+    /// Parses an object key as the boolean, number or compound value that it encodes, unless a string is requested.
+    fn parse_key(&self, text: &str, request: &TypeRequest<'_>) -> Result<Option<Token>> {
+        Ok(match request.want {
+            ValueKind::Any if !self.parses_keys => None,
+            ValueKind::Tags | ValueKind::Text => None,
             _ if text == "true" || text == "false" => Some(Token::Bool(text == "true")),
-            Want::List | Want::Map | Want::Struct if text.starts_with(['[', '{']) => {
-                Some(Token::Instead(text.into()))
+            ValueKind::List | ValueKind::Map | ValueKind::Struct
+                if text.starts_with(['[', '{']) =>
+            {
+                Some(Token::Substitute(text.into()))
             }
-            Want::Struct if self.is_go_duration(asker) => self.spelled_number(text, asker)?,
-            Want::Any | Want::Whole | Want::F32 | Want::F64 => self.spelled_number(text, asker)?,
+            ValueKind::Struct if self.is_go_duration(request) => {
+                self.parse_number(text, request)?
+            }
+            ValueKind::Any | ValueKind::Whole | ValueKind::F32 | ValueKind::F64 => {
+                self.parse_number(text, request)?
+            }
             _ => None,
         })
     }
 
-    fn spelled_number(&self, text: &str, asker: &Asker<'_>) -> Result<Option<Token>> {
+    fn parse_number(&self, text: &str, request: &TypeRequest<'_>) -> Result<Option<Token>> {
         match Scanner::new(text, 0).number() {
-            Ok((spelling, whole)) if spelling.len() == text.len() => {
-                self.number(spelling, whole, asker).map(Some)
+            Ok((literal, whole)) if literal.len() == text.len() => {
+                self.number(literal, whole, request).map(Some)
             }
             _ => Ok(None),
         }
     }
 
-    fn tagged(&mut self, name: &str, mut bare: Scanner<'t>, asker: &Asker<'_>) -> Result<Token> {
+    fn tagged(
+        &mut self,
+        name: &str,
+        mut bare: Scanner<'t>,
+        request: &TypeRequest<'_>,
+    ) -> Result<Token> {
         let tag = Tag::named(name);
-        if let Some(nan) = self.unusual_nan(name, bare, asker) {
+        if let Some(nan) = self.unusual_nan(name, bare, request) {
             return Ok(nan);
         }
-        if asker.want == Want::Tags && tag.is_some() {
+        if request.want == ValueKind::Tags && tag.is_some() {
             return Ok(Token::Tag);
         }
-        if asker.target.starts_with("serde_json::") && !is_untyped(name, bare) {
+        if request.target.starts_with("serde_json::") && !is_untyped(name, bare) {
             return Err(Error::loss(format!(
                 "a `serde_json::Value` cannot hold `{name}`: take a `coracle_guest::Value`"
             )));
@@ -276,7 +294,7 @@ impl<'t> Reader<'_, 't> {
         self.scanner = bare;
         let unfit = || Error::new(format!("`{name}` has no valid content"));
         let token = match (tag, name) {
-            (Some(Tag::Map), _) if asker.want != Want::List && bare.peek() == b'[' => {
+            (Some(Tag::Map), _) if request.want != ValueKind::List && bare.peek() == b'[' => {
                 self.ends_tag = true;
                 return Ok(Token::Pairs);
             }
@@ -286,21 +304,21 @@ impl<'t> Reader<'_, 't> {
                 return Ok(Token::Within(b"]}"));
             }
             (Some(Tag::Bytes), _) => {
-                Token::Instead(foreign::list(&foreign::base64(&self.scanner.string()?)?))
+                Token::Substitute(foreign::list(&foreign::base64(&self.scanner.string()?)?))
             }
             (Some(Tag::Text), _) => {
-                bytes_of_text(&foreign::base64(&self.scanner.string()?)?, asker.want)?
+                bytes_of_text(&foreign::base64(&self.scanner.string()?)?, request.want)?
             }
-            (Some(Tag::Int), _) if asker.want != Want::Text => {
+            (Some(Tag::Int), _) if request.want != ValueKind::Text => {
                 let digits = self.scanner.string()?;
-                self.spelled_number(&digits, asker)?.ok_or_else(unfit)?
+                self.parse_number(&digits, request)?.ok_or_else(unfit)?
             }
             (Some(_), _) => return Ok(Token::Within(b"}")),
             (None, "~#float") => {
                 let text = self.scanner.string()?;
-                match infinite(&text, asker.want) {
+                match infinite(&text, request.want) {
                     Some(token) => token,
-                    None => number::token(&text, false, asker.want, self.dialect)?,
+                    None => number::token(&text, false, request.want, self.dialect)?,
                 }
             }
             (None, "~#ref") => return Err(Error::new(crate::state::SHARING)),
@@ -310,7 +328,7 @@ impl<'t> Reader<'_, 't> {
         Ok(token)
     }
 
-    /// Takes what stands before the value of `~#class` or `~#as`.
+    /// Consumes the `["Name",` that starts the content of `~#class` or `~#as`, and returns the name.
     pub(super) fn class_name(&mut self) -> Result<String> {
         self.scanner.expect(b'[')?;
         let name = self.scanner.string()?;
@@ -322,9 +340,9 @@ impl<'t> Reader<'_, 't> {
         &mut self,
         name: &str,
         mut bare: Scanner<'_>,
-        asker: &Asker<'_>,
+        request: &TypeRequest<'_>,
     ) -> Option<Token> {
-        if name != "~#as" || !bare.take(b'[') || asker.target.starts_with("serde_json::") {
+        if name != "~#as" || !bare.take(b'[') || request.target.starts_with("serde_json::") {
             return None;
         }
         let bits = bare.text[bare.plain()?].strip_prefix(NAN_BITS)?;
@@ -336,26 +354,26 @@ impl<'t> Reader<'_, 't> {
     }
 }
 
-fn infinite(text: &str, want: Want) -> Option<Token> {
+fn infinite(text: &str, want: ValueKind) -> Option<Token> {
     let (single, double) = match text {
-        // The second is Zig's.
+        // Zig writes "nan".
         "NaN" | "nan" => (f32::NAN, f64::NAN),
         "Infinity" => (f32::INFINITY, f64::INFINITY),
         "-Infinity" => (f32::NEG_INFINITY, f64::NEG_INFINITY),
         _ => return None,
     };
-    Some(if want == Want::F32 {
+    Some(if want == ValueKind::F32 {
         Token::F32(single)
     } else {
         Token::F64(double)
     })
 }
 
-/// A text that is not UTF-8.
-fn bytes_of_text(bytes: &[u8], want: Want) -> Result<Token> {
-    Ok(Token::Instead(match want {
-        Want::Tags => format!("{{\"~#text\":\"{}\"}}", BASE64.encode(bytes)),
-        Want::List | Want::Bytes => foreign::list(bytes),
-        _ => return Err(no_utf8()),
+/// Converts a string that is not valid UTF-8, if the requested type can hold arbitrary bytes.
+fn bytes_of_text(bytes: &[u8], want: ValueKind) -> Result<Token> {
+    Ok(Token::Substitute(match want {
+        ValueKind::Tags => format!("{{\"~#text\":\"{}\"}}", BASE64.encode(bytes)),
+        ValueKind::List | ValueKind::Bytes => foreign::list(bytes),
+        _ => return Err(invalid_utf8()),
     }))
 }

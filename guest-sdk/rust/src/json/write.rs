@@ -1,4 +1,4 @@
-//! The serializer. Plain data gets the bytes that `serde_json` gives it, and the rest a tag, in one pass.
+//! The single-pass JSON serializer. Plain data is written exactly as by `serde_json`, and other values get a type tag.
 
 use std::io::Write;
 
@@ -12,27 +12,28 @@ use super::{
 };
 use crate::state::CHUNK_BYTES;
 
-/// The one `f32` whose fewest digits give its neighbour if they are read as an `f64` first, as in a buffer of serde.
+/// The only `f32` whose shortest decimal form changes value when parsed through an `f64`, as serde's buffer does.
 const ROUNDED_TWICE: f32 = 7.038531e-26;
 
-/// The first capacity for a state or a row.
+/// The initial buffer capacity for a state or a row.
 const USUAL_ROW_BYTES: usize = 192;
 
 pub(crate) struct Writer<'s> {
     out: Vec<u8>,
-    /// Where a state goes. An answer stays in `out`, and has no tags.
+    /// The destination of a state. `None` for a result, which stays in `out` and has no type tags.
     sink: Option<&'s mut dyn Write>,
-    /// At this length `out` goes to the sink.
+    /// The length above which `out` is flushed to the sink.
     limit: usize,
-    /// The place in `out` at which so many options have begun, and have written nothing yet.
+    /// An offset in `out`, and the number of nested `Some`s that start there and have produced no output yet.
     somes: (usize, usize),
-    /// The next text is JSON already.
+    /// Whether the next string is raw JSON, to be copied without quoting.
     is_raw: bool,
-    /// The fields of the open structs; and a line for each key of the open maps that may be flattened structs.
+    /// The field names of the open structs, for detecting duplicates. `keys` does the same, with one key per line, for
+    /// maps that may be flattened structs.
     fields: Vec<&'static str>,
     keys: Vec<u8>,
     sharing: Sharing,
-    /// The fields that were left out as tables, and whether the next value is one.
+    /// The names of the fields that were omitted because they are tables.
     pub(crate) tables: Vec<&'static str>,
     is_table: bool,
     pub(crate) needs_mark: bool,
@@ -65,14 +66,14 @@ impl<'s> Writer<'s> {
         }
     }
 
-    /// Writes a state without its mark, and answers what it has met.
+    /// Writes a state without the marker line. The returned writer reports tables, skipped fields and the use of tags.
     pub(crate) fn state<T: Serialize>(state: &T, sink: &'s mut dyn Write) -> Result<Self> {
         let mut writer = Self::new(Vec::with_capacity(USUAL_ROW_BYTES), Some(sink));
         writer.value(state)?;
         writer.flush().map(|()| writer)
     }
 
-    /// Appends the bare form of a value.
+    /// Appends a value to `out`, without type tags.
     #[inline]
     pub(crate) fn answer<T: Serialize>(value: &T, out: &mut Vec<u8>) -> Result<()> {
         let mut writer = Self::new(std::mem::take(out), None);
@@ -81,7 +82,7 @@ impl<'s> Writer<'s> {
         written
     }
 
-    /// Returns the bare form of a value, and the names of the fields that `skip_serializing_if` has omitted.
+    /// Returns a value's JSON without type tags, and the names of the fields that `skip_serializing_if` has omitted.
     pub(crate) fn with_skipped<T: Serialize>(value: &T) -> Result<(Vec<u8>, Vec<&'static str>)> {
         let mut writer = Self::new(Vec::new(), None);
         writer.skipped = Some(Vec::new());
@@ -110,7 +111,7 @@ impl<'s> Writer<'s> {
     }
 
     #[inline]
-    fn spell<T: Serialize + ?Sized>(&mut self, scalar: &T) -> Result<()> {
+    fn write_scalar<T: Serialize + ?Sized>(&mut self, scalar: &T) -> Result<()> {
         serde_json::to_writer(&mut self.out, scalar).map_err(Error::custom)
     }
 
@@ -125,7 +126,7 @@ impl<'s> Writer<'s> {
         value.serialize(self)
     }
 
-    /// Writes what `bare` writes, in a state with this tag.
+    /// Calls `bare`, and wraps its output in `tag` if a state is being written.
     fn tagged(&mut self, tag: &str, bare: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         if !self.is_state() {
             return bare(self);
@@ -135,9 +136,9 @@ impl<'s> Writer<'s> {
         bare(self).map(|()| self.put("}"))
     }
 
-    /// Writes what an option would take for its own `None`, behind a tag for each option that holds it.
+    /// Writes a null-like value. In a state, each enclosing `Some` adds a tag, so that the value is not read as `None`.
     #[inline]
-    fn nothing(&mut self, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+    fn write_null_like(&mut self, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let somes = match self.somes {
             (at, count) if at == self.out.len() && self.is_state() => count,
             _ => 0,
@@ -149,7 +150,7 @@ impl<'s> Writer<'s> {
         Ok(())
     }
 
-    /// `bits` are those of a NaN that is not the usual one.
+    /// Writes an infinity or a NaN. `bits` is the hexadecimal representation of a non-canonical NaN.
     #[cold]
     fn infinite(&mut self, number: f64, bits: Option<String>) -> Result<()> {
         if let Some(bits) = bits.filter(|_| self.is_state()) {
@@ -163,16 +164,16 @@ impl<'s> Writer<'s> {
             f64::NEG_INFINITY => "-Infinity",
             _ => "NaN",
         };
-        self.tagged("~#float", |writer| writer.spell(name))
+        self.tagged("~#float", |writer| writer.write_scalar(name))
     }
 
-    /// A tag that a `Value` has kept.
+    /// Writes a type tag that a `Value` has preserved.
     #[cold]
-    fn kept<T: Serialize + ?Sized>(&mut self, tag: &str, bare: &T) -> Result<()> {
+    fn write_preserved_tag<T: Serialize + ?Sized>(&mut self, tag: &str, bare: &T) -> Result<()> {
         let write = |writer: &mut Self| writer.tagged(tag, |writer| bare.serialize(writer));
         let start = self.out.len();
         match tag {
-            "~#some" | "~#undefined" => self.nothing(write)?,
+            "~#some" | "~#undefined" => self.write_null_like(write)?,
             _ => write(self)?,
         }
         if !self.is_state() && matches!(tag, "~#int" | "~#class" | "~#as") {
@@ -191,7 +192,7 @@ impl<'s> Writer<'s> {
         String::from_utf8(self.out.split_off(start)).unwrap_or_default()
     }
 
-    /// Writes a key as a value, and then makes a string of that if it is none. Answers where it begins.
+    /// Writes an object key, converting it to a string if necessary. Returns the key's offset in `out`.
     #[inline]
     fn key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<usize> {
         let (start, limit) = (
@@ -217,12 +218,12 @@ impl<'s> Writer<'s> {
         let json = self.take_back(start);
         self.needs_mark = true;
         match self.is_state() {
-            true => self.spell(&format!("{ESCAPE}{json}")),
+            true => self.write_scalar(&format!("{ESCAPE}{json}")),
             false if json.starts_with(TAG) => {
                 self.put(&json);
                 Ok(())
             }
-            false => self.spell(&json),
+            false => self.write_scalar(&json),
         }
     }
 
@@ -243,27 +244,27 @@ impl<'s> Writer<'s> {
         })
     }
 
-    /// Refuses a name that is twice among the keys from `start` on, and forgets them.
+    /// Checks the recorded keys from offset `start` for duplicates, then discards them.
     #[inline(never)]
     fn end_keys(&mut self, start: usize) -> Result<()> {
-        let mut keys: Vec<_> = self.keys[start..].split(|it| *it == b'\n').collect();
+        let mut keys: Vec<_> = self.keys[start..].split(|byte| *byte == b'\n').collect();
         keys.sort_unstable_by_key(|key| (key.len(), *key));
         if let Some(pair) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(twice(&name_in(pair[0])));
+            return Err(duplicate_field(&name_in(pair[0])));
         }
         self.keys.truncate(start);
         Ok(())
     }
 }
 
-/// The type tells it before the field's name is written, and the compiler can work it out.
+/// Returns whether `T` is a table. Using the type name decides this at compile time, before the field name is written.
 #[inline]
 fn is_table<T: ?Sized>() -> bool {
     let name = std::any::type_name::<T>();
     name.starts_with("coracle_guest::table::Table<") || name == "coracle_guest::table::DroppedTable"
 }
 
-/// The name that a key spells, for an error.
+/// Decodes a JSON key for an error message.
 fn name_in(json: &[u8]) -> String {
     let json = String::from_utf8_lossy(json);
     Scanner::new(&json, 0)
@@ -272,17 +273,17 @@ fn name_in(json: &[u8]) -> String {
 }
 
 #[cold]
-fn twice(name: &str) -> Error {
+fn duplicate_field(name: &str) -> Error {
     let message =
         "two fields have this name, by `flatten`, `rename` or `tag`: give one of them another";
     Error::new(message).in_member(name)
 }
 
-macro_rules! spelled {
+macro_rules! serialize_scalars {
     ($($method:ident $Scalar:ty),+) => {
         $(#[inline]
         fn $method(self, scalar: $Scalar) -> Result<()> {
-            self.spell(&scalar)
+            self.write_scalar(&scalar)
         })+
     };
 }
@@ -298,17 +299,17 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
     type SerializeStruct = Parts<'w, 's>;
     type SerializeStructVariant = Parts<'w, 's>;
 
-    spelled!(serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64, serialize_u128 u128);
-    spelled!(serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64, serialize_i128 i128);
-    spelled!(serialize_bool bool, serialize_char char);
+    serialize_scalars!(serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64, serialize_u128 u128);
+    serialize_scalars!(serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64, serialize_i128 i128);
+    serialize_scalars!(serialize_bool bool, serialize_char char);
 
     #[inline]
     fn serialize_f32(self, number: f32) -> Result<()> {
         if number.abs() == ROUNDED_TWICE {
-            return self.spell(&f64::from(number));
+            return self.write_scalar(&f64::from(number));
         }
         if number.is_finite() {
-            return self.spell(&number);
+            return self.write_scalar(&number);
         }
         let is_unusual = number.is_nan() && number.to_bits() != f32::NAN.to_bits();
         self.infinite(
@@ -320,7 +321,7 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
     #[inline]
     fn serialize_f64(self, number: f64) -> Result<()> {
         if number.is_finite() {
-            return self.spell(&number);
+            return self.write_scalar(&number);
         }
         let is_unusual = number.is_nan() && number.to_bits() != f64::NAN.to_bits();
         self.infinite(
@@ -341,7 +342,7 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
                 return serde_json::to_writer(sink, text).map_err(Error::custom);
             }
         }
-        self.spell(text)
+        self.write_scalar(text)
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result<()> {
@@ -350,7 +351,7 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
 
     #[inline]
     fn serialize_none(self) -> Result<()> {
-        self.nothing(|writer| {
+        self.write_null_like(|writer| {
             writer.put("null");
             Ok(())
         })
@@ -394,7 +395,7 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
         value: &T,
     ) -> Result<()> {
         if owner == KEEPS_TAGS {
-            return self.kept(name, value);
+            return self.write_preserved_tag(name, value);
         }
         self.out.push(b'{');
         self.key(name)?;
@@ -462,16 +463,16 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
     }
 }
 
-/// An open list or object.
+/// A list or object that is being serialized.
 pub(crate) struct Parts<'w, 's> {
     writer: &'w mut Writer<'s>,
     count: usize,
-    /// Where its own begin in the writer's `fields` or `keys`.
+    /// The index at which this object's names start in the writer's `fields` or `keys`.
     names: usize,
-    /// A bit for each field so far, so that most need not be compared with the others.
+    /// A Bloom filter of the field names so far, which avoids most comparisons in the check for duplicates.
     hashes: u32,
     is_variant: bool,
-    /// A map whose keys may come from several places, or a struct that only wraps JSON.
+    /// For a map, whether it may be a flattened struct with duplicate keys. For a struct, whether it wraps raw JSON.
     is_loose: bool,
 }
 
@@ -515,12 +516,12 @@ impl Parts<'_, '_> {
         if self.writer.is_state() {
             let bit = 1 << ((name.len() + usize::from(name.bytes().next().unwrap_or(0))) % 32);
             if self.hashes & bit != 0 && self.writer.fields[self.names..].contains(&name) {
-                return Err(twice(name));
+                return Err(duplicate_field(name));
             }
             self.hashes |= bit;
             self.writer.fields.push(name);
         }
-        // The usual name needs no escapes, and cannot be taken for a tag.
+        // Fast path: a lowercase name needs no escaping and cannot be mistaken for a type tag.
         if name.bytes().all(|byte| matches!(byte, b'_'..=b'z')) {
             self.writer.out.push(b'"');
             self.writer.put(name);

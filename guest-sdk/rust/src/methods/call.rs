@@ -1,4 +1,4 @@
-//! The arguments and the result of one call.
+//! Decodes the arguments of a method call and encodes its result.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -6,19 +6,21 @@ use std::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{HOOKS, Refusal, Shape, Signature, listed, ordered_shape, shortened, trace};
+use super::{
+    LIFECYCLE_METHODS, Refusal, Shape, Signature, listed, ordered_shape, trace, truncate_name,
+};
 use crate::json::{self, Arguments, Writer};
 
-/// Why a call has no result.
+/// The reason that a call failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// The method has not run.
+    /// The method name or the arguments are invalid, so the method did not run.
     BadCall(String),
-    /// It has.
+    /// The method ran, and the call was refused.
     Refused(Refusal),
 }
 
-/// The arguments of a call, as far as they are not read yet.
+/// An incremental parser for the arguments of a call.
 pub struct Call<'a> {
     signature: &'static Signature,
     pub(super) arguments: Arguments<'a>,
@@ -42,60 +44,69 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The parameter whose value is next.
+    /// Returns the name of the next argument, or `None` after the last argument.
     ///
     /// # Errors
-    /// The method has none of that name, or the arguments are no JSON object.
+    /// Fails if the method has no such parameter, or the arguments are not a JSON object.
     pub fn next_name(&mut self) -> Result<Option<&'static str>, Failure> {
-        let names = self.signature.params.iter().map(|it| it.name);
-        while let Some(name) = self.arguments.name().map_err(|it| self.unread(it))? {
-            if let Some(name) = names.clone().find(|it| *it == name) {
+        let names = self.signature.params.iter().map(|param| param.name);
+        while let Some(name) = self
+            .arguments
+            .name()
+            .map_err(|error| self.invalid_argument(error))?
+        {
+            if let Some(name) = names.clone().find(|param| *param == name) {
                 self.name = name;
                 return Ok(Some(name));
             }
-            // A hook names only the arguments that it wants.
-            if !HOOKS.contains(&self.signature.name) {
-                let (name, known) = (shortened(&name), listed(names));
+            // A lifecycle method may declare only the parameters that it needs.
+            if !LIFECYCLE_METHODS.contains(&self.signature.name) {
+                let (name, known) = (truncate_name(&name), listed(names));
                 return Err(self.bad(format_args!(" has no parameter {name:?}; it has {known}")));
             }
-            self.arguments.pass().map_err(|it| self.unread(it))?;
+            self.arguments
+                .pass()
+                .map_err(|error| self.invalid_argument(error))?;
         }
         Ok(None)
     }
 
-    /// Reads the value of that parameter.
+    /// Reads the value of the current argument into `place`.
     ///
     /// # Errors
-    /// It is of another type, or the second one.
+    /// Fails if the value has the wrong type, or the argument is a duplicate.
     #[inline]
     pub fn read<T: Deserialize<'a>>(&mut self, place: &mut Option<T>) -> Result<(), Failure> {
-        let value = self.arguments.value().map_err(|it| self.unread(it))?;
+        let value = self
+            .arguments
+            .value()
+            .map_err(|error| self.invalid_argument(error))?;
         match place.replace(value) {
             None => Ok(()),
             Some(_) => Err(self.bad(format_args!(" has got `{}` twice", self.name))),
         }
     }
 
-    /// The value of an argument that is left out and has no default.
+    /// Returns `None` as the value of an omitted argument that has no default.
     ///
     /// # Errors
-    /// It is no `Option`.
+    /// Fails if `T` is not an `Option`.
     pub fn absent<T: Deserialize<'a>>(&self, name: &str) -> Result<T, Failure> {
         trace::absent().ok_or_else(|| self.bad(format_args!(" needs the argument `{name}`")))
     }
 
-    /// Whether a parameter of this type needs no argument.
+    /// Returns whether an argument of type `T` may be omitted.
     pub fn is_option<T: Deserialize<'a>>() -> bool {
         trace::absent::<T>().is_some()
     }
 
-    /// Appends the result of a method.
+    /// Appends the result of a method to `out`.
     ///
     /// # Errors
-    /// It has refused.
+    /// Fails if the method refused the call.
     ///
     /// # Panics
-    /// The result's own `Serialize` fails.
+    /// Panics if the result's `Serialize` implementation fails.
     #[inline]
     pub fn answer<T: Serialize>(
         result: Result<T, Refusal>,
@@ -107,8 +118,8 @@ impl<'a> Call<'a> {
     }
 
     #[cold]
-    fn unread(&self, error: json::Error) -> Failure {
-        self.bad(format_args!(": {}", self.arguments.placed(error)))
+    fn invalid_argument(&self, error: json::Error) -> Failure {
+        self.bad(format_args!(": {}", self.arguments.with_path(error)))
     }
 
     #[cold]
@@ -117,7 +128,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// An identifier without `r#`, and without the underscore that marks it as unused.
+/// Strips `r#`, or the underscore that marks an unused parameter, from an identifier.
 pub const fn wire_name(identifier: &'static str) -> &'static str {
     match identifier.as_bytes() {
         [b'r', b'#', ..] => identifier.split_at(2).1,
@@ -126,15 +137,16 @@ pub const fn wire_name(identifier: &'static str) -> &'static str {
     }
 }
 
-/// The return type of a method. Its own functions go before those of a trait, which tells a `Result` from other types.
+/// Dispatches on a method's return type. A `Result` uses the inherent methods, which take precedence, and other types
+/// fall back to `Infallible`.
 #[derive(Debug)]
 pub struct Returns<T>(pub PhantomData<T>);
 
 impl<T, E> Returns<Result<T, E>> {
-    /// What the method has returned, with the error as a refusal.
+    /// Converts the error of a method's return value to a refusal.
     ///
     /// # Errors
-    /// It has refused.
+    /// Fails if the method returned an error.
     #[inline]
     pub fn settle(self, returned: Result<T, E>) -> Result<T, Refusal>
     where
@@ -143,24 +155,24 @@ impl<T, E> Returns<Result<T, E>> {
         returned.map_err(Into::into)
     }
 
-    /// The type of a success.
+    /// Returns a marker for the `Ok` type.
     pub fn success(self) -> Typed<T> {
         Typed(PhantomData)
     }
 }
 
-/// For the return types that are no `Result`.
+/// The fallback for return types other than `Result`.
 pub trait Infallible<T>: Sized {
-    /// What the method has returned.
+    /// Wraps a method's return value in `Ok`.
     ///
     /// # Errors
-    /// None.
+    /// Never fails.
     #[inline]
     fn settle(self, returned: T) -> Result<T, Refusal> {
         Ok(returned)
     }
 
-    /// The type itself.
+    /// Returns a marker for the return type.
     fn success(self) -> Typed<T> {
         Typed(PhantomData)
     }
@@ -168,20 +180,20 @@ pub trait Infallible<T>: Sized {
 
 impl<T> Infallible<T> for Returns<T> {}
 
-/// The type of a result or of an event.
+/// A marker for the type of a result or an event.
 #[derive(Debug)]
 pub struct Typed<T>(pub PhantomData<T>);
 
 impl<'de, T: Deserialize<'de>> Typed<T> {
-    /// Its JSON Schema.
+    /// Returns the JSON Schema of `T`.
     pub fn shape(self) -> Shape {
         ordered_shape::<T>()
     }
 }
 
-/// For the types without `Deserialize`, which tell nothing of themselves without a value.
+/// The fallback for types without `Deserialize`, whose structure cannot be discovered without a value.
 pub trait Untyped: Sized {
-    /// Anything.
+    /// Returns the schema that accepts any value.
     fn shape(self) -> Shape {
         json!({})
     }

@@ -1,4 +1,4 @@
-//! What a method may know and do beside its state.
+//! The context through which a method emits events, sets timers and sends messages.
 
 use std::cell::{RefCell, RefMut};
 use std::fmt::Display;
@@ -12,11 +12,12 @@ use super::{Methods, sized, timer};
 use crate::Environment;
 use crate::json::Writer;
 
-/// The most bytes that a topic may have.
+/// The maximum length of a topic.
 const MAX_TOPIC_BYTES: usize = 256;
 
-/// The most bytes in the name of a link, and in the call of a message or of its callback.
+/// The maximum length of a link name.
 const MAX_LINK_NAME_BYTES: usize = 64;
+/// The maximum size of a message's call, and of its callback.
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
 pub(super) const EMIT: u8 = 0;
@@ -24,31 +25,31 @@ pub(super) const SET: u8 = 1;
 pub(super) const CANCEL: u8 = 2;
 pub(super) const SEND: u8 = 3;
 
-/// Which answers the sender of a message takes.
+/// The callback modes, which select the answers that the sender of a message receives.
 pub(super) const NO_ANSWER: u8 = 0;
 const IF_BOUNCED: u8 = 1;
 pub(super) const EVERY_ANSWER: u8 = 2;
 
-/// Makes a call of a method's name and its arguments in JSON.
-type Spell = fn(&str, &[u8]) -> Result<Vec<u8>, String>;
+/// Encodes a call from a method name and JSON arguments.
+type CallEncoder = fn(&str, &[u8]) -> Result<Vec<u8>, String>;
 
-/// The last parameter of a method that emits events, sets timers, sends, or needs something of the [`Environment`].
+/// Lets a method emit events, set timers, send messages and use the [`Environment`]. Declare it as the last parameter.
 ///
-/// A timer is named by its method and its arguments. These are a tuple or an array in the order of the parameters, such as
-/// `[ticket]` or `(&lock, token)`; `()` for none; or a struct or map with their names.
+/// A timer is identified by its method and arguments. Pass the arguments as a tuple or array in parameter order, such
+/// as `[ticket]` or `(&lock, token)`, or by name in a struct or map. Pass `()` if there are no arguments.
 #[derive(Debug)]
 pub struct Context {
     environment: Environment,
-    /// None in a query.
+    /// The effects of the current command, or `None` in a query.
     pub(super) effects: Option<RefCell<Effects>>,
     /// The position of the command in its frame.
     pub(super) position: u32,
     pub(super) due: Option<u64>,
     timer: fn(&str, &[u8], bool) -> Result<timer::Names, String>,
-    callback: Spell,
+    callback: CallEncoder,
 }
 
-/// The effects of one command, as the host reads them.
+/// The events, timer changes and messages of one command, encoded for the host.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     pub(super) count: u32,
@@ -80,7 +81,7 @@ impl Context {
         &mut self.environment
     }
 
-    /// Who gives the command or query: the name of its access token, or `fsm:` and that of a sender. None for a timer.
+    /// Returns the name of the caller's access token, `fsm:NAME` for a message from another fsm, or `None` for a timer.
     pub fn caller(&self) -> Option<String> {
         #[cfg(target_family = "wasm")]
         {
@@ -91,15 +92,16 @@ impl Context {
         self.environment.caller()
     }
 
-    /// If a timer calls: the time that it was set for, in nanoseconds since the Unix epoch.
+    /// Returns the scheduled time of the calling timer in nanoseconds since the Unix epoch, or `None` for other
+    /// callers.
     pub fn due(&self) -> Option<u64> {
         self.due
     }
 
-    /// Tells those who watch the topic, and wakes those who wait for it, if the command succeeds.
+    /// Emits an event if the command succeeds. The event reaches the topic's watchers and wakes calls that wait for it.
     ///
     /// # Panics
-    /// In a query, or if the topic is not 1 to 256 bytes without control characters.
+    /// Panics in a query, or if the topic is empty, exceeds 256 bytes or contains control characters.
     #[track_caller]
     pub fn emit(&self, topic: impl Display, data: impl Serialize) {
         let out = &mut *self.effect(EMIT);
@@ -109,20 +111,22 @@ impl Context {
         sized(out, |out| Writer::answer(&data, out)).expect("an event's Serialize does not fail");
     }
 
-    /// Sets or moves a timer, which calls the method after the delay.
+    /// Sets a timer that calls `method` after `delay`. An existing timer with the same method and arguments is
+    /// rescheduled.
     ///
     /// # Panics
-    /// In a query, or if no command or timer method has this name and takes these arguments.
+    /// Panics in a query, or if no command or timer method has this name and accepts these arguments.
     #[track_caller]
     pub fn after(&self, delay: impl Delay, method: &str, arguments: impl Serialize) {
         let time = self.time().saturating_add(delay.nanoseconds());
         self.schedule(time, method, &arguments);
     }
 
-    /// As [`after`](Self::after), at a time in nanoseconds since the Unix epoch.
+    /// Sets or reschedules a timer that calls `method` at `time`, in nanoseconds since the Unix epoch.
     ///
     /// # Panics
-    /// As `after`, or if the time is evidently in a larger unit, such as seconds.
+    /// Panics in the same cases as [`after`](Self::after), or if `time` appears to be in a larger unit, such as
+    /// seconds.
     #[track_caller]
     pub fn at(&self, time: u64, method: &str, arguments: impl Serialize) {
         check_unit(time, self.time());
@@ -132,7 +136,7 @@ impl Context {
     #[track_caller]
     fn schedule(&self, time: u64, method: &str, arguments: &impl Serialize) {
         let names = self.names(method, arguments, false);
-        // The other names come first, because a host that compares values would cancel the new timer too.
+        // Cancel equivalent encodings first. A host that compares timers by value would otherwise cancel the new timer.
         self.cancel_timers(names.others);
         self.set_timer(time, &names.command);
     }
@@ -140,15 +144,15 @@ impl Context {
     #[track_caller]
     pub(crate) fn set_timer(&self, time: u64, command: &[u8]) {
         let out = &mut *self.effect(SET);
-        // To the host, a due time of 0 means that no timer calls.
+        // The host uses a due time of 0 to mean that the caller is not a timer.
         out.extend_from_slice(&time.max(1).to_le_bytes());
         sized(out, |out| out.extend_from_slice(command));
     }
 
-    /// Removes the timer with this method and these arguments, if there is one.
+    /// Cancels the timer with this method and these arguments, if it exists.
     ///
     /// # Panics
-    /// As [`after`](Self::after).
+    /// Panics in the same cases as [`after`](Self::after).
     #[track_caller]
     pub fn cancel(&self, method: &str, arguments: impl Serialize) {
         let names = self.names(method, &arguments, true);
@@ -162,15 +166,16 @@ impl Context {
         }
     }
 
-    /// Calls a method of the fsm or hook that a link leads to, if the command succeeds. The arguments are a struct, a map or
-    /// `json!({..})` with their names, or `()`.
+    /// Sends a message over `link` to another fsm or a webhook, if the command succeeds. Pass the arguments by name in
+    /// a struct, a map or `json!({..})`, or pass `()`.
     ///
     /// # Panics
-    /// In a query, or if a name is malformed, the arguments have no names, or the call has more than 256 KiB.
+    /// Panics in a query, if the link or method name is invalid, if the arguments are positional, or if the message
+    /// exceeds 256 KiB.
     #[track_caller]
     pub fn send(&self, link: &str, method: &str, arguments: impl Serialize) -> Sent<'_> {
         check_link(link);
-        let command = spell(timer::message, "a message", method, &arguments);
+        let command = encode_call(timer::message, "a message", method, &arguments);
         let out = &mut *self.effect(SEND);
         sized(out, |out| out.extend_from_slice(link.as_bytes()));
         append_call(out, &command);
@@ -184,7 +189,7 @@ impl Context {
     #[track_caller]
     fn names(&self, method: &str, arguments: &impl Serialize, to_cancel: bool) -> timer::Names {
         let names = |method: &str, json: &[u8]| (self.timer)(method, json, to_cancel);
-        spell(names, "a timer", method, arguments)
+        encode_call(names, "a timer", method, arguments)
     }
 
     #[track_caller]
@@ -215,29 +220,30 @@ impl Deref for Context {
     }
 }
 
-/// A message that was just sent. Its answer is dropped, unless a method is named here to take it.
+/// A message that was just queued. Its answer is discarded unless `then` or `bounced` registers a callback.
 #[derive(Debug)]
 pub struct Sent<'a> {
     context: &'a Context,
-    /// Where its effect ends.
+    /// The offset at which the message ends in the encoded effects.
     end: usize,
 }
 
 impl Sent<'_> {
-    /// Has a timer method take the answer, in its parameter `answer`. The other arguments are given as for a timer.
+    /// Registers a timer method as the callback for every outcome. The callback receives the answer in its parameter
+    /// `answer`. Pass its other arguments as for a timer.
     ///
     /// # Panics
-    /// No timer method has this name, and takes an [`Answer`](crate::messages::Answer) and these arguments. Or an event,
-    /// timer or message has come since the send.
+    /// Panics if no timer method has this name and accepts an [`Answer`](crate::messages::Answer) and these arguments,
+    /// or if another event, timer or message was added after the call to `send`.
     #[track_caller]
     pub fn then(self, method: &str, arguments: impl Serialize) {
         self.call_back(EVERY_ANSWER, method, &arguments);
     }
 
-    /// Has a timer method take an answer that is not ok. The arguments are as for [`then`](Self::then).
+    /// Registers a timer method as the callback for outcomes other than `Ok`.
     ///
     /// # Panics
-    /// As `then`.
+    /// Panics in the same cases as [`then`](Self::then).
     #[track_caller]
     pub fn bounced(self, method: &str, arguments: impl Serialize) {
         self.call_back(IF_BOUNCED, method, &arguments);
@@ -245,7 +251,7 @@ impl Sent<'_> {
 
     #[track_caller]
     fn call_back(self, when: u8, method: &str, arguments: &impl Serialize) {
-        let command = spell(self.context.callback, "an answer", method, arguments);
+        let command = encode_call(self.context.callback, "an answer", method, arguments);
         let out = &mut self.context.effects().bytes;
         assert!(
             out.len() == self.end,
@@ -257,7 +263,7 @@ impl Sent<'_> {
 }
 
 #[track_caller]
-fn spell<T>(
+fn encode_call<T>(
     how: impl Fn(&str, &[u8]) -> Result<T, String>,
     who: &str,
     method: &str,
@@ -271,7 +277,7 @@ fn spell<T>(
     }
 }
 
-/// Rejects a number that is within a tenth of the current time in a larger unit. Its timer would fire at once.
+/// Panics if `time`, read in a larger unit, is within 10% of the current time. Such a timer would fire immediately.
 #[track_caller]
 fn check_unit(time: u64, now: u64) {
     for (unit, length) in [
@@ -298,11 +304,11 @@ fn append_call(out: &mut Vec<u8>, call: &[u8]) {
 
 #[track_caller]
 fn check_link(link: &str) {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-.".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     assert!(
         (1..=MAX_LINK_NAME_BYTES).contains(&link.len()) && link.bytes().all(is_allowed),
         "{:?} is no name of a link: want 1 to {MAX_LINK_NAME_BYTES} of a-z A-Z 0-9 _ - .",
-        super::shortened(link),
+        super::truncate_name(link),
     );
 }
 
@@ -311,13 +317,13 @@ pub(super) fn check_topic(topic: &[u8]) {
     assert!(
         (1..=MAX_TOPIC_BYTES).contains(&topic.len()) && !topic.iter().any(u8::is_ascii_control),
         "{:?} is no topic: want printable text of 1 to {MAX_TOPIC_BYTES} bytes",
-        super::shortened(&String::from_utf8_lossy(topic)),
+        super::truncate_name(&String::from_utf8_lossy(topic)),
     );
 }
 
-/// A [`Duration`], or a number of seconds. Less than none is none.
+/// A [`Duration`] or a number of seconds. A negative delay is treated as zero.
 pub trait Delay {
-    /// Its length, or as much of it as fits.
+    /// Returns the delay in nanoseconds, saturating at `u64::MAX`.
     fn nanoseconds(self) -> u64;
 }
 

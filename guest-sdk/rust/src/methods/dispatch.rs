@@ -1,6 +1,7 @@
-//! Takes commands and queries to their methods.
+//! Dispatches commands and queries to methods.
 //!
-//! Outcomes: `u32 m`, then m times (`u8` status, `u32 len`, bytes, and after a success `u32 k` and k effects).
+//! The outcomes are encoded as `u32 m`, then m times (`u8` status, `u32 len`, bytes). A successful outcome is followed
+//! by `u32 k` and k effects.
 
 use super::context::check_topic;
 use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
@@ -13,17 +14,17 @@ pub(super) const OK: u8 = 0;
 pub(super) const REFUSED: u8 = 1;
 pub(super) const NOT_YET: u8 = 2;
 pub(super) const BAD_CALL: u8 = 3;
-/// Added to a status: the host puts the memory back, so no command may follow in this call.
+/// A status flag that makes the host roll back the plugin's memory. No further command may run in the same call.
 pub(super) const UNDO: u8 = 128;
 
-/// A query has no status, so these begin its error.
+/// A query has no status byte, so these prefixes identify the kind of error.
 pub(super) const QUERY_WAITS: &str = "\x02not yet: ";
 pub(super) const BAD_QUERY: &str = "\x03bad call: ";
 
-/// Room for an outcome with a small event.
+/// The capacity reserved for each outcome, which is enough for a small event.
 const USUAL_OUTCOME_BYTES: usize = 64;
 
-/// Applies the commands of a frame up to the first that has to be undone, and answers their outcomes.
+/// Applies a frame's commands, stopping after the first that must be rolled back. Returns the encoded outcomes.
 pub(crate) fn apply_frame<M: Methods>(
     machine: &mut M,
     context: &mut Context,
@@ -38,7 +39,7 @@ pub(crate) fn apply_frame<M: Methods>(
         out.push(OK);
         let status = sized(&mut out, |out| apply(machine, context, command, out));
         out[start] = status;
-        if let Some(effects) = context.effects.as_mut().map(|it| it.get_mut()) {
+        if let Some(effects) = context.effects.as_mut().map(|effects| effects.get_mut()) {
             if status == OK {
                 out.extend_from_slice(&effects.count.to_le_bytes());
                 out.extend_from_slice(&effects.bytes);
@@ -55,7 +56,7 @@ pub(crate) fn apply_frame<M: Methods>(
     Ok(out)
 }
 
-/// Appends the reply and answers the status.
+/// Applies one command, appends its reply to `out`, and returns its status.
 #[inline]
 fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &mut Vec<u8>) -> u8 {
     if let Some(tables) = M::TABLES
@@ -89,7 +90,7 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
         let ran = (method.run)(Target::Change(machine, context), &mut call, out);
         let finished = finish(machine, ran.is_ok());
         if finished.is_err() {
-            // The method has not known of this refusal, so it has not checked first.
+            // A table refused the call after the method ran, so the promise of `checks_first` does not hold.
             undo = UNDO;
             out.truncate(start);
         }
@@ -111,7 +112,7 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
     status
 }
 
-/// Answers one query.
+/// Runs one query.
 pub(crate) fn query<M: Methods>(
     machine: &M,
     context: &Context,

@@ -1,12 +1,14 @@
-//! The types of well-known crates that are written as text. The SDK depends on none of these, so it knows them by name.
+//! Recognizes types from well-known crates that serialize as strings.
+//!
+//! The SDK does not depend on these crates, so it matches the type names.
 
 use std::any::type_name;
 
-/// What a schema and a made-up value need to know of such a type.
-pub(crate) struct Known {
-    /// The `format` for which generated clients have a type.
+/// The schema format and a sample value of a well-known type.
+pub(crate) struct KnownType {
+    /// The JSON Schema `format`, which generated clients map to a native type.
     pub(super) format: Option<&'static str>,
-    /// A text that it takes.
+    /// A string that the type accepts.
     pub(crate) sample: &'static str,
 }
 
@@ -14,8 +16,8 @@ const UUID: &str = "123e4567-e89b-42d3-a456-426614174000";
 const INSTANT: &str = "2030-01-31T00:00:00Z";
 const DAY: &str = "2030-01-31";
 
-/// Texts to offer a type that is not known and checks its value.
-pub(crate) const GUESSES: [&str; 9] = [
+/// Sample strings to try on an unknown type that validates its input.
+pub(crate) const SAMPLE_STRINGS: [&str; 9] = [
     "1",
     "ann",
     UUID,
@@ -27,11 +29,11 @@ pub(crate) const GUESSES: [&str; 9] = [
     "127.0.0.1:1",
 ];
 
-pub(super) fn known<T>() -> Option<Known> {
+pub(super) fn known<T>() -> Option<KnownType> {
     known_by_name(type_name::<T>())
 }
 
-/// Whether a full type name is that of a type of this name in this crate.
+/// Returns whether `full_name` is the path of a type in the crate `package` that has one of the given names.
 pub(crate) fn is_named(full_name: &str, package: &str, names: &[&str]) -> bool {
     let path = full_name.split('<').next().unwrap_or_default();
     let mut segments = path.rsplit("::");
@@ -39,7 +41,7 @@ pub(crate) fn is_named(full_name: &str, package: &str, names: &[&str]) -> bool {
         && segments.any(|module| module == package)
 }
 
-pub(crate) fn known_by_name(full_name: &str) -> Option<Known> {
+pub(crate) fn known_by_name(full_name: &str) -> Option<KnownType> {
     let name = full_name.split('<').next()?.rsplit("::").next()?;
     let is_in = |package| is_named(full_name, package, &[name]);
     let (format, sample) = match name {
@@ -55,5 +57,5 @@ pub(crate) fn known_by_name(full_name: &str) -> Option<Known> {
         "NaiveTime" if is_in("chrono") => (None, "00:00:00"),
         _ => return None,
     };
-    Some(Known { format, sample })
+    Some(KnownType { format, sample })
 }

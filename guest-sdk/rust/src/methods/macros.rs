@@ -1,6 +1,6 @@
-//! The macro for a machine with methods.
+//! The `methods!` macro.
 
-/// Makes a component of a type with named methods. Its state is as in [`machine!`](crate::machine!).
+/// Defines a plugin from a type with named methods. The state is created and saved as in [`machine!`](crate::machine!).
 ///
 /// ```
 /// use coracle_guest::{Ending, MethodHost, Refusal, Wait, methods};
@@ -43,18 +43,21 @@
 /// assert_eq!(host.apply("pour"), Ending::Ok("1".into()));
 /// ```
 ///
-/// - Clients call a `#[command]` or a `#[query]`; timers call a `#[command]` or a `#[timer]`. Functions without a mark are
-///   no methods. Generic ones need an `impl` outside the macro.
-/// - A parameter may be left out if it is an `Option` or has `= default`. `context: &Context` may stand last.
-/// - A method returns a value, or a `Result` whose error turns into a [`Refusal`](crate::Refusal), which undoes the
-///   command. `checks_first` promises that nothing is changed by then, and saves the cost of that.
-/// - The schema has the types as their `Deserialize` reads them. A result without that trait is "any".
-/// - The host calls the timer methods `on_start()` and `on_members(index, voters, learners, witnesses)`.
-/// - `events` is optional, and names topics or their beginnings with the types of their events.
+/// - Clients can call a `#[command]` or a `#[query]`. Timers can call a `#[command]` or a `#[timer]`. Other functions
+///   are ordinary helpers. Put generic helpers in an `impl` block outside the macro.
+/// - An argument may be omitted if its parameter is an `Option` or has `= default`. The last parameter may be `context:
+///   &Context`.
+/// - A method returns a value, or a `Result` whose error converts into a [`Refusal`](crate::Refusal). A refusal rolls
+///   back the command. `checks_first` promises that the method changes nothing before it refuses, which avoids the cost
+///   of the rollback.
+/// - The schema is derived from each type's `Deserialize` implementation. A result without that trait has the type
+///   "any".
+/// - The host calls the timer methods `on_start()` and `on_members(index, voters, learners, witnesses)`, if they exist.
+/// - The optional `events` block declares the event type of each topic or topic prefix.
 /// - A field of the struct may be a [`Table`](crate::Table).
 #[macro_export]
 macro_rules! methods {
-    // Attributes are listed by name, for sorting them by recursion would limit the number of fields.
+    // Attributes are matched by name, because recursive parsing would limit the number of fields.
     (
         $(#[$about:meta])* $visibility:vis struct $machine:ident {
             $(
@@ -169,11 +172,11 @@ macro_rules! methods {
     };
 }
 
-/// Makes of one function of [`methods!`] its `item` in the `impl`, or its `entry` in the table.
+/// Expands one function of [`methods!`] to either its `item` in the `impl` block or its `entry` in the dispatch table.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! method {
-    // Sorts the attributes into the mark, the doc comment and those that stay.
+    // Separates the attributes into the method kind, the doc comment, and the attributes to pass through.
     (@marks $to:ident [] $doc:tt $kept:tt [[command $(($flag:ident))?] $($more:tt)*] $($rest:tt)*) => {
         $crate::method! { @marks $to [Command Change $($flag)?] $doc $kept [$($more)*] $($rest)* }
     };
@@ -190,7 +193,7 @@ macro_rules! method {
         $crate::method! { @marks $to $mark $doc [$($kept)* #$other] [$($more)*] $($rest)* }
     };
 
-    // A function without a mark.
+    // A helper function, which has no `command`, `query` or `timer` attribute.
     (@marks item [] $doc:tt [$($kept:tt)*] [] $parameters:tt { $visibility:vis $name:ident [$($Result:ty)?] $body:block }) => {
         $($kept)* $visibility fn $name $parameters $(-> $Result)? $body
     };
@@ -206,7 +209,7 @@ macro_rules! method {
         compile_error! { "a method begins with `&mut self`, and a query with `&self`" }
     };
 
-    // Lists the parameters as clients see them, and as Rust does.
+    // Builds two parameter lists: one for the schema, and one for the Rust function.
     (@parameters $named:tt $written:tt () $to:ident $($rest:tt)*) => {
         $crate::method! { @$to $named [] $written $($rest)* }
     };

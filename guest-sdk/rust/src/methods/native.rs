@@ -1,4 +1,4 @@
-//! Calls of a machine in native unit tests: how a client spells them, and how a node reads their outcomes.
+//! Encodes calls as a client does and decodes outcomes as a node does, for native unit tests.
 
 use serde::Serialize;
 
@@ -9,7 +9,7 @@ use crate::json::{Dialect, Reader, Writer};
 use crate::test_host::{frame, take_u32};
 use crate::{Environment, Value, testing};
 
-/// How one call has ended.
+/// The decoded outcome of one call.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     status: u8,
@@ -37,7 +37,7 @@ pub(crate) enum Effect {
     },
 }
 
-/// The call that takes a message's answer.
+/// The call that receives a message's answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Callback {
     pub(crate) command: String,
@@ -53,11 +53,11 @@ impl Outcome {
         }
     }
 
-    /// Reads the answer to a frame of one command, from either kind of machine.
+    /// Decodes the output for a single-command frame, from a machine with or without methods.
     pub(crate) fn read(outcomes: &[u8]) -> Self {
         let (status, mut rest) = (outcomes[4], &outcomes[5..]);
         let mut outcome = Self::new(status, take(&mut rest));
-        // The number of effects says no more than their end.
+        // Skip the effect count, because the effects extend to the end of the output.
         rest = rest.get(4..).unwrap_or_default();
         while let Some(&kind) = rest.split_off_first() {
             outcome.effects.push(match kind {
@@ -111,7 +111,7 @@ impl Outcome {
 
 impl From<Result<Vec<u8>, Vec<u8>>> for Outcome {
     fn from(answer: Result<Vec<u8>, Vec<u8>>) -> Self {
-        answer.map_or_else(|why| Self::new(REFUSED, why), |it| Self::new(OK, it))
+        answer.map_or_else(|why| Self::new(REFUSED, why), |reply| Self::new(OK, reply))
     }
 }
 
@@ -127,7 +127,7 @@ fn text(bytes: Vec<u8>) -> String {
 }
 
 pub(crate) fn signatures<M: Methods>() -> Vec<&'static Signature> {
-    all::<M>().map(|it| &it.signature).collect()
+    all::<M>().map(|method| &method.signature).collect()
 }
 
 pub(crate) fn apply<M: Methods>(
@@ -153,16 +153,23 @@ pub(crate) fn query<M: Methods>(machine: &M, environment: Environment, request: 
     answer.map_err(String::into_bytes).into()
 }
 
-/// The kind of a method, which must be one of these, and its call with the arguments by name.
-pub(crate) fn spell(
+/// Finds a method among `kinds`, and returns its kind and the encoded call with named arguments.
+pub(crate) fn encode_call(
     signatures: &[&'static Signature],
     kinds: [Kind; 2],
     name: &str,
     arguments: &impl Serialize,
 ) -> Result<(Kind, String), testing::Failure> {
-    let reached = || signatures.iter().filter(|it| kinds.contains(&it.kind));
-    let Some(Signature { kind, params, .. }) = reached().find(|it| it.name == name).copied() else {
-        let known = listed(reached().map(|it| it.name));
+    let candidates = || {
+        signatures
+            .iter()
+            .filter(|signature| kinds.contains(&signature.kind))
+    };
+    let Some(Signature { kind, params, .. }) = candidates()
+        .find(|signature| signature.name == name)
+        .copied()
+    else {
+        let known = listed(candidates().map(|signature| signature.name));
         let why = format!("there is no method {name:?} to be called so; there are {known}");
         return Err(testing::Failure::BadCall(why));
     };
@@ -170,10 +177,10 @@ pub(crate) fn spell(
     let named = match Reader::new(&given, Dialect::Command).all() {
         Ok(Value::Null) => "{}".to_owned(),
         Ok(Value::List(items)) if items.len() <= params.len() => {
-            let names = params.iter().map(|it| it.name.to_owned());
+            let names = params.iter().map(|param| param.name.to_owned());
             json(&Value::Object(names.zip(items).collect()))
         }
-        // The machine says what is wrong with anything but an object.
+        // Pass other values through, so that the machine reports invalid arguments itself.
         _ => given.clone(),
     };
     Ok((*kind, format!("{name} {named}")))

@@ -1,20 +1,20 @@
-//! Why a method does not succeed.
+//! The errors with which a method refuses a call.
 
 use std::fmt::Display;
 
-/// The error of a method. Any text, any error and [`Wait`] turn into it, so that `?` just works.
+/// The error type of a method. Strings, errors and [`Wait`] convert into this type, so the `?` operator works.
 ///
-/// The command is undone: its changes, its timers, its events and its messages.
+/// A refusal rolls back the command's state changes, timers, events and messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The client gets this reason.
+    /// The call is refused, and the client receives this reason.
     Reason(String),
-    /// The client tries again after an event on this topic.
+    /// The client should retry after an event on this topic.
     NotYet(String),
 }
 
-/// "Not yet": the command may succeed after an event on this topic.
+/// A temporary refusal: the call may succeed after an event on this topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wait<T>(pub T);
 

@@ -1,4 +1,4 @@
-//! What the host is told of a machine's methods.
+//! Builds the schema, which describes a machine's methods, events and tables to the host.
 
 use serde_json::json;
 
@@ -6,12 +6,12 @@ use super::shape::FIELD_ORDER;
 use super::{Kind, Methods, Parameter, Shape, Signature, all};
 use crate::table::convert;
 
-/// The schema of a machine, as JSON.
+/// Returns the schema of a machine as JSON.
 ///
 /// # Panics
-/// A table is declared wrongly.
+/// Panics if a table declaration is invalid.
 pub fn schema<M: Methods>() -> String {
-    let mut methods: Vec<_> = all::<M>().map(|it| method(&it.signature)).collect();
+    let mut methods: Vec<_> = all::<M>().map(|entry| method(&entry.signature)).collect();
     let event = |(topic, shape)| json!({"topic": topic, "type": shape});
     let events: Shape = M::events().into_iter().map(event).collect();
     let mut schema = json!({"events": events, "timers_by_value": true});
@@ -59,7 +59,9 @@ fn method(signature: &Signature) -> Shape {
     let mut method =
         json!({"name": signature.name, "kind": kind, "params": params, "result": result});
     let lines = signature.doc.iter();
-    let lines: Vec<_> = lines.map(|it| it.strip_prefix(' ').unwrap_or(it)).collect();
+    let lines: Vec<_> = lines
+        .map(|line| line.strip_prefix(' ').unwrap_or(line))
+        .collect();
     if !lines.is_empty() {
         method["doc"] = lines.join("\n").trim().into();
     }

@@ -1,13 +1,15 @@
-//! The JSON Schema of a type, put together from what its `Deserialize` asks for. What stays unknown is `{}`, anything.
+//! Derives a type's JSON Schema (its *shape*) from the requests that its `Deserialize` implementation makes.
+//!
+//! A part that cannot be discovered gets the schema `{}`, which accepts any value.
 
 use serde::Deserialize;
 use serde_json::{Map, json};
 
 use super::Shape;
-use super::known::{GUESSES, is_named, known_by_name};
-use super::trace::{Asked, Field, Step, Tracer};
+use super::known::{SAMPLE_STRINGS, is_named, known_by_name};
+use super::trace::{Field, Requested, Step, Tracer};
 
-/// Parts of one type that are described, and how deep they may lie: a schema has a limit, and so has the host's parser.
+/// Limits on the number and depth of a type's described parts. The host limits a schema's size and nesting.
 const MAX_PARTS: usize = 2_000;
 const MAX_DEPTH: usize = 24;
 
@@ -18,7 +20,7 @@ pub(super) const FIELD_ORDER: &str = "x-field-order";
 pub(crate) const OPAQUE: &str = "x-opaque";
 /// Names a type that may accept fewer values than its shape, so that changing the type validates all rows.
 pub(crate) const RUST_TYPE: &str = "x-rust";
-/// The types that their shapes identify.
+/// The types that need no `RUST_TYPE` annotation, because their shapes describe them fully.
 const PLAIN_TYPES: [&str; 12] = [
     "()",
     "bool",
@@ -42,7 +44,7 @@ enum Purpose {
     Tables,
 }
 
-/// The JSON Schema of a type.
+/// Returns the JSON Schema of `T`.
 pub fn shape<'de, T: Deserialize<'de>>() -> Shape {
     shape_of::<T>(Purpose::Plain)
 }
@@ -62,7 +64,7 @@ pub(crate) fn list(shape: &Shape) -> &[Shape] {
     shape.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The alternatives of a union, or else the type itself.
+/// Returns the alternatives of a union, or the shape itself if it is not a union.
 pub(crate) fn choices(shape: &Shape) -> Vec<&Shape> {
     match list(&shape["anyOf"]) {
         [] => vec![shape],
@@ -70,7 +72,7 @@ pub(crate) fn choices(shape: &Shape) -> Vec<&Shape> {
     }
 }
 
-/// The type of a record's field, or of a map's values.
+/// Returns the type of a record's field, or of a map's values.
 pub(crate) fn member<'s>(shape: &'s Shape, name: &str) -> Option<&'s Shape> {
     match shape.get("properties") {
         Some(fields) => fields.get(name),
@@ -78,7 +80,7 @@ pub(crate) fn member<'s>(shape: &'s Shape, name: &str) -> Option<&'s Shape> {
     }
 }
 
-/// Whether a [`table_shape`] describes a type with one of these names in this crate.
+/// Returns whether a [`table_shape`] describes a type in the crate `package` that has one of the given names.
 pub(crate) fn is_type(shape: &Shape, package: &str, names: &[&str]) -> bool {
     is_named(
         shape[RUST_TYPE].as_str().unwrap_or_default(),
@@ -99,20 +101,20 @@ fn shape_of<'de, T: Deserialize<'de>>(purpose: Purpose) -> Shape {
 }
 
 struct Walk {
-    run: fn(Tracer<'_>) -> Option<Asked>,
+    run: fn(Tracer<'_>) -> Option<Requested>,
     path: Vec<Step>,
-    /// The named types that the path leads through, to notice recursion.
+    /// The named types along the current path, for detecting recursion.
     open: Vec<&'static str>,
     parts: usize,
     purpose: Purpose,
 }
 
 impl Walk {
-    fn ask(&mut self, step: Step) -> Option<Asked> {
+    fn trace_step(&mut self, step: Step) -> Option<Requested> {
         self.path.push(step);
-        let asked = (self.run)(Tracer(&self.path));
+        let requested = (self.run)(Tracer(&self.path));
         self.path.pop();
-        asked
+        requested
     }
 
     fn within<T>(&mut self, step: Step, look: impl FnOnce(&mut Self) -> T) -> T {
@@ -129,17 +131,17 @@ impl Walk {
     fn here(&mut self) -> Shape {
         self.parts += 1;
         match (self.run)(Tracer(&self.path)) {
-            Some(asked) if self.parts <= MAX_PARTS && self.path.len() <= MAX_DEPTH => {
-                self.describe(asked)
+            Some(requested) if self.parts <= MAX_PARTS && self.path.len() <= MAX_DEPTH => {
+                self.describe(requested)
             }
-            _ => self.describe(Asked::Unknown),
+            _ => self.describe(Requested::Unknown),
         }
     }
 
-    fn leaf(&mut self, name: &str, content: Asked) -> Shape {
+    fn leaf(&mut self, name: &str, content: Requested) -> Shape {
         let is_known = known_by_name(name).is_some() || is_named(name, "serde_json", &["Value"]);
         let mut shape = match content {
-            Asked::Unknown if is_known => json!({}),
+            Requested::Unknown if is_known => json!({}),
             content => self.describe(content),
         };
         if self.purpose == Purpose::Tables && !PLAIN_TYPES.contains(&name) {
@@ -148,54 +150,54 @@ impl Walk {
         shape
     }
 
-    fn describe(&mut self, asked: Asked) -> Shape {
-        match asked {
-            Asked::Unknown | Asked::Missing(_) if self.purpose == Purpose::Tables => {
+    fn describe(&mut self, requested: Requested) -> Shape {
+        match requested {
+            Requested::Unknown | Requested::Missing(_) if self.purpose == Purpose::Tables => {
                 json!({OPAQUE: true})
             }
-            Asked::Unknown | Asked::Missing(_) | Asked::Anything => json!({}),
-            Asked::Leaf(name, content) => self.leaf(name, *content),
-            Asked::Plain(kind) => json!({"type": kind}),
-            Asked::Known(format, true) => json!({"type": "string", "format": format}),
-            Asked::Known(format, false) => json!({"format": format}),
-            Asked::Integer(least, most) => {
+            Requested::Unknown | Requested::Missing(_) | Requested::Anything => json!({}),
+            Requested::Leaf(name, content) => self.leaf(name, *content),
+            Requested::Plain(kind) => json!({"type": kind}),
+            Requested::Known(format, true) => json!({"type": "string", "format": format}),
+            Requested::Known(format, false) => json!({"format": format}),
+            Requested::Integer(min, max) => {
                 let mut shape = json!({"type": "integer"});
-                for (name, bound) in [("minimum", least), ("maximum", most)] {
+                for (name, bound) in [("minimum", min), ("maximum", max)] {
                     if let Some(bound) = bound {
                         shape[name] = bound.into();
                     }
                 }
                 shape
             }
-            Asked::Option => match self.part(0) {
+            Requested::Option => match self.part(0) {
                 any if any == json!({}) => any,
                 some => json!({"anyOf": [some, {"type": "null"}]}),
             },
-            Asked::Newtype => self.part(0),
-            Asked::Set if self.purpose == Purpose::Clients => {
+            Requested::Newtype => self.part(0),
+            Requested::Set if self.purpose == Purpose::Clients => {
                 let mut shape = self.list();
                 shape["x-set"] = true.into();
                 shape
             }
-            Asked::List | Asked::Set => self.list(),
-            Asked::Map => self.map(),
-            Asked::Tuple(length) => {
+            Requested::List | Requested::Set => self.list(),
+            Requested::Map => self.map(),
+            Requested::Tuple(length) => {
                 let items: Shape = (0..length).map(|index| self.part(index)).collect();
                 json!({"type": "array", "prefixItems": items})
             }
-            Asked::Record(fields) => self.record(fields),
-            Asked::Enum(variants) => self.variants(variants),
-            Asked::Named { identity, .. } if self.open.contains(&identity) => json!({}),
-            Asked::Named {
+            Requested::Record(fields) => self.record(fields),
+            Requested::Enum(variants) => self.variants(variants),
+            Requested::Named { identity, .. } if self.open.contains(&identity) => json!({}),
+            Requested::Named {
                 identity,
                 title,
                 content,
             } => {
                 self.open.push(identity);
-                let is_enum = matches!(*content, Asked::Enum(_));
+                let is_enum = matches!(*content, Requested::Enum(_));
                 let mut shape = self.describe(*content);
                 self.open.pop();
-                // The records of an enum's variants are named after their places.
+                // An enum with data has no title, because its variants' records are named after where they are used.
                 if let Some(title) = title.filter(|_| !is_enum || shape.get("enum").is_some()) {
                     shape["title"] = title.into();
                 }
@@ -235,18 +237,22 @@ impl Walk {
         shape
     }
 
-    /// A type misses one field at a time, and only once it has taken those before.
+    /// Finds the required fields of a record. serde reports only the first missing field, so this supplies sample
+    /// values for one more field at a time.
     fn required(&mut self) -> Vec<&'static str> {
         let mut given: Vec<Field> = Vec::new();
-        let mut guesses = GUESSES[..0].iter();
+        let mut guesses = SAMPLE_STRINGS[..0].iter();
         loop {
-            match (self.ask(Step::Fields(given.clone())), given.last_mut()) {
-                (Some(Asked::Missing(name)), _) => {
+            match (
+                self.trace_step(Step::Fields(given.clone())),
+                given.last_mut(),
+            ) {
+                (Some(Requested::Missing(name)), _) => {
                     if given.iter().any(|(known, _)| *known == name) {
                         break;
                     }
-                    given.push((name, GUESSES[0]));
-                    guesses = GUESSES[1..].iter();
+                    given.push((name, SAMPLE_STRINGS[0]));
+                    guesses = SAMPLE_STRINGS[1..].iter();
                 }
                 (_, last) => match last.zip(guesses.next()) {
                     Some(((_, text), guess)) => *text = guess,
@@ -260,8 +266,8 @@ impl Walk {
     fn variants(&mut self, variants: &'static [&'static str]) -> Shape {
         let (mut names, mut shapes) = (Vec::new(), Vec::new());
         for (index, &name) in variants.iter().enumerate() {
-            match self.ask(Step::Part(index)) {
-                Some(Asked::Plain(_)) => names.push(name),
+            match self.trace_step(Step::Part(index)) {
+                Some(Requested::Plain(_)) => names.push(name),
                 _ => {
                     let properties = json!({name: self.part(index)});
                     let shape =

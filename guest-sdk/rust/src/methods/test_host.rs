@@ -1,4 +1,4 @@
-//! A host for native unit tests of a machine with methods. It keeps timers and events, and undoes refusals.
+//! A host for native unit tests of a machine with methods. It records timers and events, and rolls back refusals.
 
 use std::collections::BTreeMap;
 
@@ -11,35 +11,35 @@ use crate::testing::Failure;
 use crate::testing::timer_keys::equal_timers;
 use crate::{Environment, Error, state};
 
-/// Timers that one `wait` fires. One may set itself again at once, for ever.
+/// The maximum number of timers that one `wait` fires, in case a timer keeps rescheduling itself without a delay.
 const MAX_FIRED: usize = 1_000_000;
 
-/// How a command has ended.
+/// The outcome of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
-    /// With this result, as JSON.
+    /// The command succeeded with this JSON result.
     Ok(String),
-    /// With this reason.
+    /// The command was refused for this reason.
     Refused(String),
-    /// It may succeed after an event on this topic.
+    /// The command may succeed after an event on this topic.
     NotYet(String),
-    /// There is no such method, or the arguments do not fit.
+    /// The method does not exist, or the arguments are invalid.
     BadCall(String),
 }
 
-/// A machine of [`methods!`](crate::methods!) with its environment. Time begins at the Unix epoch, and passes only in
+/// Runs a [`methods!`](crate::methods!) machine in a unit test. Time starts at the Unix epoch and advances only in
 /// [`wait`](Self::wait).
 ///
-/// A refusal is undone by a snapshot, so fields that are not saved begin anew then. A
-/// [`Harness`](crate::testing::Harness) does the same with typed arguments and results, and undoes panics too.
-/// Only that keeps messages.
+/// A refusal is rolled back by restoring a snapshot, which resets any fields that are not saved.
+/// [`Harness`](crate::testing::Harness) additionally provides typed arguments and results, rolls back panics, and
+/// records messages.
 #[derive(Debug)]
 pub struct MethodHost<M> {
     machine: M,
     store: Store,
-    /// That of commands.
+    /// The context passed to commands.
     context: Context,
-    /// When each is due, and how many were set before it.
+    /// The due time and sequence number of each timer, keyed by its command.
     timers: BTreeMap<String, (u64, u64)>,
     timers_set: u64,
     events: Vec<(String, String)>,
@@ -57,18 +57,18 @@ impl<M: Methods> MethodHost<M> {
         Self::with(Environment::test())
     }
 
-    /// Creates the machine in this environment, and calls its `on_start`.
+    /// Creates the machine in the given environment, and calls its `on_start`.
     ///
     /// # Panics
-    /// A table is declared wrongly.
+    /// Panics if a table declaration is invalid.
     pub fn with(environment: Environment) -> Self {
         Self::begin(M::default(), environment).expect("the machine begins")
     }
 
-    /// Creates the machine from a snapshot, which has no timers and no rows of tables, and calls its `on_start`.
+    /// Creates the machine from a snapshot, and calls its `on_start`. A snapshot contains no timers or table rows.
     ///
     /// # Errors
-    /// The snapshot does not fit.
+    /// Fails if the machine cannot read the snapshot.
     pub fn restore(mut snapshot: &[u8]) -> Result<Self, Error> {
         let machine = M::load(&mut snapshot)?;
         state::end(&mut snapshot)?;
@@ -99,7 +99,7 @@ impl<M: Methods> MethodHost<M> {
         self.run(command, self.context.time(), None)
     }
 
-    /// Applies a command that `caller` gives.
+    /// Applies a command on behalf of `caller`.
     pub fn apply_as(&mut self, caller: &str, command: &str) -> Ending {
         self.context.environment_mut().set_caller(Some(caller));
         let ending = self.apply(command);
@@ -113,16 +113,16 @@ impl<M: Methods> MethodHost<M> {
         self.run(command, now, Some(now))
     }
 
-    /// Answers a query with JSON.
+    /// Runs a query and returns its JSON result.
     ///
     /// # Errors
-    /// It is refused, or does not fit.
+    /// Fails if the query is refused or invalid.
     pub fn query(&mut self, request: &str) -> Result<String, String> {
         self.store.enter();
         let effects = self.context.effects.take();
         let answer = query(&self.machine, &self.context, request.as_bytes());
         self.context.effects = effects;
-        answer.map(|it| text(&it)).map_err(|error| {
+        answer.map(|result| text(&result)).map_err(|error| {
             if let Some(topic) = error.strip_prefix(super::dispatch::QUERY_WAITS) {
                 return Failure::NotYet(topic.to_owned()).to_string();
             }
@@ -131,14 +131,14 @@ impl<M: Methods> MethodHost<M> {
         })
     }
 
-    /// Lets time pass, and fires the timers in their order. Answers how each has ended.
+    /// Advances the clock, fires the due timers in order, and returns their outcomes.
     ///
     /// # Panics
-    /// More than a million are fired.
+    /// Panics if more than a million timers fire.
     pub fn wait(&mut self, delay: impl Delay) -> Vec<Ending> {
         let end = self.context.time().saturating_add(delay.nanoseconds());
         let mut endings = Vec::new();
-        while let Some((command, &(due, _))) = self.timers.iter().min_by_key(|it| it.1)
+        while let Some((command, &(due, _))) = self.timers.iter().min_by_key(|timer| timer.1)
             && due <= end
         {
             assert!(endings.len() < MAX_FIRED, "`{command}` comes without end");
@@ -150,12 +150,12 @@ impl<M: Methods> MethodHost<M> {
         endings
     }
 
-    /// Takes the events so far: each topic, and the data as JSON.
+    /// Removes and returns the recorded events, as pairs of topic and JSON data.
     pub fn take_events(&mut self) -> Vec<(String, String)> {
         std::mem::take(&mut self.events)
     }
 
-    /// The commands of the timers that are set, each with its time.
+    /// Returns the command and due time of each pending timer.
     pub fn timers(&self) -> Vec<(&str, u64)> {
         let all = self.timers.iter();
         all.map(|(command, (due, _))| (&**command, *due)).collect()
@@ -164,13 +164,13 @@ impl<M: Methods> MethodHost<M> {
     /// Takes a snapshot.
     ///
     /// # Errors
-    /// The state cannot be saved.
+    /// Fails if the state cannot be saved.
     pub fn snapshot(&self) -> Result<Vec<u8>, Error> {
         let mut sink = Vec::new();
         self.machine.save(&mut sink).map(|()| sink)
     }
 
-    /// The state machine.
+    /// Returns the state machine.
     pub fn machine(&self) -> &M {
         &self.machine
     }
@@ -191,11 +191,15 @@ impl<M: Methods> MethodHost<M> {
         let mut outcome = Outcome::read(&outcomes);
         if outcome.is_undone() {
             self.store.undo();
-            let loaded = M::load(&mut &before[..]).and_then(|it| opened(it, Opening::Undo));
+            let loaded =
+                M::load(&mut &before[..]).and_then(|machine| opened(machine, Opening::Undo));
             self.machine = loaded.expect("the state can be restored");
         }
         self.store.keep();
-        outcome.effects.drain(..).for_each(|it| self.keep(it));
+        outcome
+            .effects
+            .drain(..)
+            .for_each(|effect| self.keep(effect));
         match outcome.result() {
             Ok(result) => Ending::Ok(result),
             Err(Failure::Refused(reason)) => Ending::Refused(reason),

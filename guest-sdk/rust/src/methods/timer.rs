@@ -1,13 +1,15 @@
-//! The command of a timer or a message. Its bytes are a timer's name, so the SDKs of all languages write the same.
+//! Encodes the commands of timers, messages and callbacks.
+//!
+//! The encoded command is a timer's name, so the SDKs of all languages must produce the same bytes.
 
-use super::{Call, Failure, Kind, Method, Methods, Target, find, shortened, timer_names};
+use super::{Call, Failure, Kind, Method, Methods, Target, find, timer_names, truncate_name};
 use crate::Value;
 use crate::json::{Dialect, Reader, Spans, Writer};
 
-/// The parameter of a callback that the host fills.
+/// The callback parameter whose value the host supplies.
 const ANSWER: &str = "answer";
 
-/// Stands for that while the other arguments are checked.
+/// A placeholder answer, used to validate a callback's other arguments.
 const SAMPLE_ANSWER: &str = r#"{"outcome":"ok","status":0}"#;
 
 /// The name of a timer, and other names under which the same timer may have been set.
@@ -16,15 +18,15 @@ pub(super) struct Names {
     pub(super) others: Vec<Vec<u8>>,
 }
 
-/// `NAME {"a":1}`, of arguments in JSON: an object, a list in the order of the parameters, or `null`.
+/// Encodes a timer's command as `NAME {"a":1}`. `arguments` is a JSON object, a list in parameter order, or `null`.
 pub(super) fn names<M: Methods>(
     name: &str,
     arguments: &[u8],
     to_cancel: bool,
 ) -> Result<Names, String> {
     let method = find::<M>(name.as_bytes(), &[Kind::Command, Kind::Timer])?;
-    let params = method.signature.params.iter().map(|it| it.name);
-    let command = spelled(name, named(name, params, arguments)?)?;
+    let params = method.signature.params.iter().map(|param| param.name);
+    let command = encode_command(name, named(name, params, arguments)?)?;
     let verbatim = String::from_utf8_lossy(&command[name.len()..]);
     let spans = check(method, &verbatim)?;
     if spans.sets.is_empty() && spans.decimals.is_empty() {
@@ -49,37 +51,37 @@ pub(super) fn names<M: Methods>(
     })
 }
 
-/// The call of the method that takes a message's answer, without that argument.
+/// Encodes a call to a callback, without the `answer` argument.
 pub(super) fn callback<M: Methods>(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
     let method = find::<M>(name.as_bytes(), &[Kind::Timer])?;
-    let params = method.signature.params.iter().map(|it| it.name);
-    if !params.clone().any(|it| it == ANSWER) {
+    let params = method.signature.params.iter().map(|param| param.name);
+    if !params.clone().any(|param| param == ANSWER) {
         return Err(format!("{name} needs a parameter `answer: Answer`"));
     }
-    let named = named(name, params.filter(|it| *it != ANSWER), arguments)?;
+    let named = named(name, params.filter(|param| *param != ANSWER), arguments)?;
     if named.get(ANSWER).is_some() {
         return Err(format!("the host gives {name} its `answer`: leave it out"));
     }
-    let command = spelled(name, named)?;
+    let command = encode_command(name, named)?;
     let arguments = String::from_utf8_lossy(&command[name.len() + 1..]);
     check(method, &with_answer(&arguments, SAMPLE_ANSWER))?;
     Ok(command)
 }
 
-/// The call of a method of another machine, whose parameters are not known.
+/// Encodes a call to another machine. The receiver's parameters are unknown, so the arguments must be named.
 pub(super) fn message(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
-    if name.is_empty() || !name.bytes().all(|it| it.is_ascii_graphic()) {
-        return Err(format!("{:?} is no name of a method", shortened(name)));
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!("{:?} is no name of a method", truncate_name(name)));
     }
     if !arguments.starts_with(b"{") && arguments != b"null" {
         return Err(format!(
             "{name} needs its arguments by name: give a struct, a map or `json!({{..}})`"
         ));
     }
-    spelled(name, named(name, std::iter::empty(), arguments)?)
+    encode_command(name, named(name, std::iter::empty(), arguments)?)
 }
 
-/// The arguments of a callback with an answer before them, as the host writes them.
+/// Prepends an answer to a callback's arguments, as the host does.
 pub(crate) fn with_answer(arguments: &str, answer: &str) -> String {
     let comma = if arguments == "{}" { "" } else { "," };
     [r#"{ "answer":"#, answer, comma, &arguments[1..]].concat()
@@ -93,22 +95,26 @@ fn named(
     let count = params.clone().count();
     let arguments = String::from_utf8_lossy(arguments);
     let value = Reader::new(&arguments, Dialect::Command).all();
-    Ok(Value::Object(match value.map_err(|it| it.to_string())? {
-        Value::Null => Vec::new(),
-        Value::Object(members) => members,
-        Value::List(items) if items.len() <= count => params.map(Into::into).zip(items).collect(),
-        _ => {
-            return Err(format!(
-                "{name} has {count} parameters and gets {arguments:.80}: give a tuple or an array with one item for each"
-            ));
-        }
-    }))
+    Ok(Value::Object(
+        match value.map_err(|error| error.to_string())? {
+            Value::Null => Vec::new(),
+            Value::Object(members) => members,
+            Value::List(items) if items.len() <= count => {
+                params.map(Into::into).zip(items).collect()
+            }
+            _ => {
+                return Err(format!(
+                    "{name} has {count} parameters and gets {arguments:.80}: give a tuple or an array with one item for each"
+                ));
+            }
+        },
+    ))
 }
 
-fn spelled(name: &str, mut named: Value) -> Result<Vec<u8>, String> {
+fn encode_command(name: &str, mut named: Value) -> Result<Vec<u8>, String> {
     make_canonical(&mut named);
     let mut command = [name.as_bytes(), b" "].concat();
-    Writer::answer(&named, &mut command).map_err(|it| it.to_string())?;
+    Writer::answer(&named, &mut command).map_err(|error| error.to_string())?;
     Ok(command)
 }
 
@@ -121,7 +127,7 @@ fn check<M>(method: &'static Method<M>, arguments: &str) -> Result<Box<Spans>, S
     }
 }
 
-/// Sorts keys, and makes integers of whole floats.
+/// Sorts object keys, and converts floats without a fractional part to integers.
 fn make_canonical(value: &mut Value) {
     match value {
         Value::Float(number) if number.fract() == 0.0 && number.abs() < i128::MAX as f64 => {
@@ -130,7 +136,9 @@ fn make_canonical(value: &mut Value) {
         Value::List(items) => items.iter_mut().for_each(make_canonical),
         Value::Object(members) => {
             members.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-            members.iter_mut().for_each(|it| make_canonical(&mut it.1));
+            members
+                .iter_mut()
+                .for_each(|member| make_canonical(&mut member.1));
         }
         _ => {}
     }

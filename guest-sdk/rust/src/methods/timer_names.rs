@@ -2,7 +2,8 @@
 
 use crate::json::{Scanner, Spans};
 
-/// A timer's method receives a decimal with its trailing zeros, so `cancel` tries each number of places up to this.
+/// The maximum number of decimal places that `cancel` tries. Timer names preserve trailing zeros, so `1.5` and `1.50`
+/// name different timers.
 const MAX_DECIMAL_PLACES: usize = 6;
 
 /// Sorts the items of each set. That changes no length, and inner sets come first, so the later spans stay valid.
@@ -24,7 +25,7 @@ pub(super) fn with_sorted_sets(arguments: &str, spans: &Spans) -> String {
     text
 }
 
-/// The arguments with each number of trailing zeros in their decimals.
+/// Returns variants of the arguments, with the decimals padded to each number of places up to the maximum.
 pub(super) fn with_other_places(arguments: &str, spans: &Spans) -> impl Iterator<Item = String> {
     (0..=MAX_DECIMAL_PLACES).map(move |places| {
         let mut text = arguments.to_owned();

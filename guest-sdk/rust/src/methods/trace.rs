@@ -1,5 +1,7 @@
-//! Asks a type what it reads. A deserializer follows a path into the type and fails there, with what was asked for as its
-//! error. So hardly any value has to be made up, which the type might not take.
+//! Discovers the structure of a type by tracing its `Deserialize` implementation.
+//!
+//! A deserializer follows a path into the type, then fails with an error that describes what the type requested there.
+//! This approach needs few sample values, which the type might reject.
 
 use std::any::type_name;
 use std::fmt;
@@ -8,10 +10,10 @@ use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 use serde::{Deserialize, forward_to_deserialize_any};
 
-use super::known::{GUESSES, known};
+use super::known::{SAMPLE_STRINGS, known};
 use crate::json::{KEEPS_TAGS, RAW_VALUE};
 
-/// Levels of a made-up value. The first variant of an enum may hold the enum.
+/// The maximum depth of a sample value. The first variant of an enum may contain the enum itself.
 const MAX_SAMPLE_DEPTH: u8 = 12;
 
 type Names = &'static [&'static str];
@@ -19,23 +21,23 @@ type Names = &'static [&'static str];
 pub(super) type Field = (&'static str, &'static str);
 
 pub(super) enum Step {
-    /// Into the field, item or variant of this number.
+    /// Descends into the field, item or variant with this index.
     Part(usize),
-    /// Into the key of a map.
+    /// Descends into the key of a map.
     Key,
-    /// Gives a record only these fields, to learn which one it misses. Each comes with the text to make it up from.
+    /// Supplies only these fields to a record, to find a missing field. Each name is paired with a sample string.
     Fields(Vec<Field>),
 }
 
-/// What the type at the end of a path reads.
+/// The kind of value that the type at the end of a path requests.
 #[derive(Debug)]
-pub(super) enum Asked {
+pub(super) enum Requested {
     Unknown,
     /// A type that needs no validation, although a schema cannot describe it.
     Anything,
     Missing(&'static str),
     Plain(&'static str),
-    /// A type of a well-known crate with this `format`, which asks for a string, or else for anything.
+    /// A well-known type's `format`, and whether the type requests a string as opposed to any value.
     Known(&'static str, bool),
     Integer(Option<i64>, Option<i64>),
     Option,
@@ -46,7 +48,7 @@ pub(super) enum Asked {
     Tuple(usize),
     Record(Names),
     Enum(Names),
-    /// A value without parts, and the name of the type that is made of it.
+    /// The name of a scalar type, and the value that it requests.
     Leaf(&'static str, Box<Self>),
     Named {
         identity: &'static str,
@@ -55,7 +57,7 @@ pub(super) enum Asked {
     },
 }
 
-impl Asked {
+impl Requested {
     fn leaf<T>(self) -> Result<T, Self> {
         Err(Self::Leaf(type_name::<T>(), Box::new(self)))
     }
@@ -82,15 +84,15 @@ fn is_set<T>() -> bool {
     names.iter().any(|name| path.ends_with(name))
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for Requested {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the end of a path into a type")
     }
 }
 
-impl std::error::Error for Asked {}
+impl std::error::Error for Requested {}
 
-impl de::Error for Asked {
+impl de::Error for Requested {
     fn custom<T: fmt::Display>(_: T) -> Self {
         Self::Unknown
     }
@@ -100,95 +102,108 @@ impl de::Error for Asked {
     }
 }
 
-macro_rules! ending {
-    ($($($method:ident)+ => $asked:expr;)+) => {
-        $($(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
-            $asked.leaf()
+macro_rules! leaf_methods {
+    ($($($method:ident)+ => $requested:expr;)+) => {
+        $($(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Requested> {
+            $requested.leaf()
         })+)+
     };
 }
 
-/// The rest of a path.
+/// A deserializer that follows the remaining steps of a path.
 #[derive(Clone, Copy)]
 pub(super) struct Tracer<'p>(pub(super) &'p [Step]);
 
 impl Tracer<'_> {
-    /// The next step, or the end.
-    fn part(self, asked: Asked) -> Result<(usize, Self), Asked> {
+    /// Returns the next step's index and the remaining path. At the end of the path, fails with the given description.
+    fn part(self, requested: Requested) -> Result<(usize, Self), Requested> {
         match self.0 {
             [Step::Part(index), rest @ ..] => Ok((*index, Self(rest))),
-            _ => Err(asked),
+            _ => Err(requested),
         }
     }
 
-    fn items<'de, V: Visitor<'de>>(self, asked: Asked, visitor: V) -> Result<V::Value, Asked> {
-        let (before, inner) = self.part(asked)?;
+    fn items<'de, V: Visitor<'de>>(
+        self,
+        requested: Requested,
+        visitor: V,
+    ) -> Result<V::Value, Requested> {
+        let (before, inner) = self.part(requested)?;
         visitor.visit_seq(Items { before, inner })
     }
 
     fn record<'de, V: Visitor<'de>>(
         self,
-        asked: Asked,
+        requested: Requested,
         fields: Names,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
+    ) -> Result<V::Value, Requested> {
         if let [Step::Fields(fields)] = self.0 {
-            // It ends here in any case, or the record around it would say what it misses itself.
-            let read = visitor.visit_map(Fields::made_up(fields));
-            return read.and(Err(Asked::Unknown));
+            // Always fail here. Otherwise, the enclosing record would report its own missing fields.
+            let read = visitor.visit_map(Fields::with_samples(fields));
+            return read.and(Err(Requested::Unknown));
         }
-        let (index, inner) = self.part(asked)?;
-        let field = [(*fields.get(index).ok_or(Asked::Unknown)?, GUESSES[0])];
+        let (index, inner) = self.part(requested)?;
+        let field = [(
+            *fields.get(index).ok_or(Requested::Unknown)?,
+            SAMPLE_STRINGS[0],
+        )];
         visitor.visit_map(Fields {
             inner: Some(inner),
-            ..Fields::made_up(&field)
+            ..Fields::with_samples(&field)
         })
     }
 }
 
 impl<'de> Deserializer<'de> for Tracer<'_> {
-    type Error = Asked;
+    type Error = Requested;
 
-    ending! {
-        deserialize_identifier => Asked::Unknown;
-        deserialize_ignored_any deserialize_bytes deserialize_byte_buf => Asked::Anything;
-        deserialize_unit => Asked::Plain("null");
-        deserialize_bool => Asked::Plain("boolean");
-        deserialize_f32 deserialize_f64 => Asked::Plain("number");
-        deserialize_char => Asked::Plain("string");
-        deserialize_u8 => Asked::Integer(Some(0), Some(u8::MAX.into()));
-        deserialize_u16 => Asked::Integer(Some(0), Some(u16::MAX.into()));
-        deserialize_u32 => Asked::Integer(Some(0), Some(u32::MAX.into()));
-        deserialize_u64 deserialize_u128 => Asked::Integer(Some(0), None);
-        deserialize_i8 => Asked::Integer(Some(i8::MIN.into()), Some(i8::MAX.into()));
-        deserialize_i16 => Asked::Integer(Some(i16::MIN.into()), Some(i16::MAX.into()));
-        deserialize_i32 => Asked::Integer(Some(i32::MIN.into()), Some(i32::MAX.into()));
-        deserialize_i64 deserialize_i128 => Asked::Integer(None, None);
+    leaf_methods! {
+        deserialize_identifier => Requested::Unknown;
+        deserialize_ignored_any deserialize_bytes deserialize_byte_buf => Requested::Anything;
+        deserialize_unit => Requested::Plain("null");
+        deserialize_bool => Requested::Plain("boolean");
+        deserialize_f32 deserialize_f64 => Requested::Plain("number");
+        deserialize_char => Requested::Plain("string");
+        deserialize_u8 => Requested::Integer(Some(0), Some(u8::MAX.into()));
+        deserialize_u16 => Requested::Integer(Some(0), Some(u16::MAX.into()));
+        deserialize_u32 => Requested::Integer(Some(0), Some(u32::MAX.into()));
+        deserialize_u64 deserialize_u128 => Requested::Integer(Some(0), None);
+        deserialize_i8 => Requested::Integer(Some(i8::MIN.into()), Some(i8::MAX.into()));
+        deserialize_i16 => Requested::Integer(Some(i16::MIN.into()), Some(i16::MAX.into()));
+        deserialize_i32 => Requested::Integer(Some(i32::MIN.into()), Some(i32::MAX.into()));
+        deserialize_i64 deserialize_i128 => Requested::Integer(None, None);
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
-        // What the crate `time` reads in this way is not RFC 3339.
-        let format = format_of::<V::Value>().filter(|it| *it != "date-time");
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Requested> {
+        // The `time` crate uses `deserialize_any` only for formats other than RFC 3339.
+        let format = format_of::<V::Value>().filter(|name| *name != "date-time");
         format
-            .map_or(Asked::Unknown, |format| Asked::Known(format, false))
+            .map_or(Requested::Unknown, |format| Requested::Known(format, false))
             .leaf()
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
+    fn deserialize_str<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Requested> {
         format_of::<V::Value>()
-            .map_or(Asked::Plain("string"), |format| Asked::Known(format, true))
+            .map_or(Requested::Plain("string"), |format| {
+                Requested::Known(format, true)
+            })
             .leaf()
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
-        visitor.visit_some(self.part(Asked::Option)?.1)
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
+        visitor.visit_some(self.part(Requested::Option)?.1)
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, v: V) -> Result<V::Value, Asked> {
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        v: V,
+    ) -> Result<V::Value, Requested> {
         self.deserialize_unit(v)
     }
 
@@ -196,22 +211,26 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         self,
         name: &str,
         v: V,
-    ) -> Result<V::Value, Asked> {
+    ) -> Result<V::Value, Requested> {
         if name == KEEPS_TAGS || name == RAW_VALUE {
-            return Err(Asked::Anything);
+            return Err(Requested::Anything);
         }
-        v.visit_newtype_struct(self.part(Asked::Newtype.of::<V::Value>(None))?.1)
+        v.visit_newtype_struct(self.part(Requested::Newtype.of::<V::Value>(None))?.1)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
         match is_set::<V::Value>() {
-            true => self.items(Asked::Set, visitor),
-            false => self.items(Asked::List, visitor),
+            true => self.items(Requested::Set, visitor),
+            false => self.items(Requested::List, visitor),
         }
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Asked> {
-        self.items(Asked::Tuple(length), v)
+    fn deserialize_tuple<V: Visitor<'de>>(
+        self,
+        length: usize,
+        v: V,
+    ) -> Result<V::Value, Requested> {
+        self.items(Requested::Tuple(length), v)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -219,14 +238,14 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         _: &str,
         length: usize,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
-        self.items(Asked::Tuple(length).of::<V::Value>(None), visitor)
+    ) -> Result<V::Value, Requested> {
+        self.items(Requested::Tuple(length).of::<V::Value>(None), visitor)
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
         match self.0 {
             [Step::Key, rest @ ..] => visitor.visit_map(Key(Tracer(rest))),
-            _ => visitor.visit_map(self.part(Asked::Map)?.1),
+            _ => visitor.visit_map(self.part(Requested::Map)?.1),
         }
     }
 
@@ -235,9 +254,9 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         name: &'static str,
         fields: Names,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
-        let asked = Asked::Record(fields).of::<V::Value>(Some(name));
-        self.record(asked, fields, visitor)
+    ) -> Result<V::Value, Requested> {
+        let requested = Requested::Record(fields).of::<V::Value>(Some(name));
+        self.record(requested, fields, visitor)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -245,21 +264,28 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         name: &'static str,
         variants: Names,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
-        let (index, inner) = self.part(Asked::Enum(variants).of::<V::Value>(Some(name)))?;
-        visitor.visit_enum(Variant(variants.get(index).ok_or(Asked::Unknown)?, inner))
+    ) -> Result<V::Value, Requested> {
+        let (index, inner) = self.part(Requested::Enum(variants).of::<V::Value>(Some(name)))?;
+        visitor.visit_enum(Variant(
+            variants.get(index).ok_or(Requested::Unknown)?,
+            inner,
+        ))
     }
 }
 
-/// A map. A struct with a flattened field reads one too, but asks for keys alone.
+/// Traces a map's values. A struct with a flattened field also requests a map, but reads keys separately, and so is
+/// reported as unknown.
 impl<'de> de::MapAccess<'de> for Tracer<'_> {
-    type Error = Asked;
+    type Error = Requested;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>, Asked> {
-        Err(Asked::Unknown)
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        _: S,
+    ) -> Result<Option<S::Value>, Requested> {
+        Err(Requested::Unknown)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Asked> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Requested> {
         seed.deserialize(*self)
     }
 
@@ -267,89 +293,95 @@ impl<'de> de::MapAccess<'de> for Tracer<'_> {
         &mut self,
         _: K,
         seed: S,
-    ) -> Result<Option<(K::Value, S::Value)>, Asked> {
-        seed.deserialize(*self).and(Err(Asked::Unknown))
+    ) -> Result<Option<(K::Value, S::Value)>, Requested> {
+        seed.deserialize(*self).and(Err(Requested::Unknown))
     }
 }
 
-/// A map whose key the path leads into.
+/// Traces the key type of a map.
 struct Key<'p>(Tracer<'p>);
 
 impl<'de> de::MapAccess<'de> for Key<'_> {
-    type Error = Asked;
+    type Error = Requested;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, s: S) -> Result<Option<S::Value>, Asked> {
-        s.deserialize(self.0).and(Err(Asked::Unknown))
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        s: S,
+    ) -> Result<Option<S::Value>, Requested> {
+        s.deserialize(self.0).and(Err(Requested::Unknown))
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, Asked> {
-        Err(Asked::Unknown)
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, Requested> {
+        Err(Requested::Unknown)
     }
 }
 
 impl<'de> de::VariantAccess<'de> for Tracer<'_> {
-    type Error = Asked;
+    type Error = Requested;
 
-    fn unit_variant(self) -> Result<(), Asked> {
-        Err(Asked::Plain("null"))
+    fn unit_variant(self) -> Result<(), Requested> {
+        Err(Requested::Plain("null"))
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Asked> {
-        seed.deserialize(self.part(Asked::Newtype)?.1)
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Requested> {
+        seed.deserialize(self.part(Requested::Newtype)?.1)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Asked> {
-        self.items(Asked::Tuple(length), v)
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Requested> {
+        self.items(Requested::Tuple(length), v)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, v: V) -> Result<V::Value, Asked> {
-        self.record(Asked::Record(fields), fields, v)
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, v: V) -> Result<V::Value, Requested> {
+        self.record(Requested::Record(fields), fields, v)
     }
 }
 
-/// Made-up items, and then the one that the path leads into.
+/// A sequence that yields `before` sample items, and then traces the next item.
 struct Items<'p> {
     before: usize,
     inner: Tracer<'p>,
 }
 
 impl<'de> de::SeqAccess<'de> for Items<'_> {
-    type Error = Asked;
+    type Error = Requested;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,
-    ) -> Result<Option<S::Value>, Asked> {
+    ) -> Result<Option<S::Value>, Requested> {
         let Some(before) = self.before.checked_sub(1) else {
-            return seed.deserialize(self.inner).and(Err(Asked::Unknown));
+            return seed.deserialize(self.inner).and(Err(Requested::Unknown));
         };
         self.before = before;
-        sample(seed, GUESSES[0]).map(Some)
+        sample(seed, SAMPLE_STRINGS[0]).map(Some)
     }
 }
 
-/// The field that the path leads into, or made-up ones.
+/// A record that traces one field if `inner` is set, and yields sample fields otherwise.
 struct Fields<'p> {
     left: &'p [Field],
-    /// The text to make up a value from, for the field whose name was read last.
+    /// The sample string for the field whose name was read last.
     text: &'static str,
     inner: Option<Tracer<'p>>,
 }
 
 impl<'p> Fields<'p> {
-    fn made_up(left: &'p [Field]) -> Self {
+    fn with_samples(left: &'p [Field]) -> Self {
         Self {
             left,
-            text: GUESSES[0],
+            text: SAMPLE_STRINGS[0],
             inner: None,
         }
     }
 }
 
 impl<'de> de::MapAccess<'de> for Fields<'_> {
-    type Error = Asked;
+    type Error = Requested;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, s: S) -> Result<Option<S::Value>, Asked> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        s: S,
+    ) -> Result<Option<S::Value>, Requested> {
         let Some(&(name, text)) = self.left.split_off_first() else {
             return Ok(None);
         };
@@ -357,7 +389,7 @@ impl<'de> de::MapAccess<'de> for Fields<'_> {
         s.deserialize(StrDeserializer::new(name)).map(Some)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Asked> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Requested> {
         match self.inner {
             Some(inner) => seed.deserialize(inner),
             None => sample(seed, self.text),
@@ -368,82 +400,97 @@ impl<'de> de::MapAccess<'de> for Fields<'_> {
 /// The name of a variant, and its content.
 struct Variant<C>(&'static str, C);
 
-impl<'de, C: de::VariantAccess<'de, Error = Asked>> de::EnumAccess<'de> for Variant<C> {
-    type Error = Asked;
+impl<'de, C: de::VariantAccess<'de, Error = Requested>> de::EnumAccess<'de> for Variant<C> {
+    type Error = Requested;
     type Variant = C;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, C), Asked> {
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, C), Requested> {
         Ok((seed.deserialize(StrDeserializer::new(self.0))?, self.1))
     }
 }
 
-fn sample<'de, S: DeserializeSeed<'de>>(seed: S, text: &'static str) -> Result<S::Value, Asked> {
+fn sample<'de, S: DeserializeSeed<'de>>(
+    seed: S,
+    text: &'static str,
+) -> Result<S::Value, Requested> {
     let sample = seed.deserialize(Sample(MAX_SAMPLE_DEPTH, text));
-    sample.map_err(|_| Asked::Unknown)
+    sample.map_err(|_| Requested::Unknown)
 }
 
-/// Makes up a small value, of at most so many levels, with this for its texts.
+/// A deserializer that produces a small sample value. Holds the remaining depth and the text to use for strings.
 #[derive(Clone, Copy)]
 struct Sample(u8, &'static str);
 
 impl Sample {
-    fn deeper(self) -> Result<Self, Asked> {
-        let levels = self.0.checked_sub(1).ok_or(Asked::Unknown)?;
+    fn deeper(self) -> Result<Self, Requested> {
+        let levels = self.0.checked_sub(1).ok_or(Requested::Unknown)?;
         Ok(Self(levels, self.1))
     }
 
-    fn items<'de, V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, Asked> {
+    fn items<'de, V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, Requested> {
         visitor.visit_seq(Samples(count, self.deeper()?))
     }
 }
 
-macro_rules! giving {
+macro_rules! visit_constants {
     ($($($method:ident)+ => $visit:ident $value:tt;)+) => {
-        $($(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+        $($(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
             visitor.$visit $value
         })+)+
     };
 }
 
 impl<'de> Deserializer<'de> for Sample {
-    type Error = Asked;
+    type Error = Requested;
 
     forward_to_deserialize_any!(u8 u16 u32 u64 u128 i8 i16 i32 i64 i128 f32 f64 identifier ignored_any);
 
-    giving! {
+    visit_constants! {
         deserialize_bool => visit_bool(false);
         deserialize_char => visit_borrowed_str("1");
         deserialize_bytes deserialize_byte_buf => visit_borrowed_bytes(b"");
         deserialize_unit => visit_unit();
         deserialize_option => visit_none();
         deserialize_seq => visit_seq(Samples(0, Self(0, "")));
-        deserialize_map => visit_map(Fields::made_up(&[]));
+        deserialize_map => visit_map(Fields::with_samples(&[]));
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
         match known::<V::Value>() {
             Some(known) => visitor.visit_borrowed_str(known.sample),
             None => visitor.visit_u64(1),
         }
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
-        visitor.visit_borrowed_str(known::<V::Value>().map_or(self.1, |it| it.sample))
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
+        visitor.visit_borrowed_str(known::<V::Value>().map_or(self.1, |known| known.sample))
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Requested> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, v: V) -> Result<V::Value, Asked> {
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        v: V,
+    ) -> Result<V::Value, Requested> {
         v.visit_unit()
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, v: V) -> Result<V::Value, Asked> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        v: V,
+    ) -> Result<V::Value, Requested> {
         v.visit_newtype_struct(self.deeper()?)
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Asked> {
+    fn deserialize_tuple<V: Visitor<'de>>(
+        self,
+        length: usize,
+        v: V,
+    ) -> Result<V::Value, Requested> {
         self.items(length, v)
     }
 
@@ -452,7 +499,7 @@ impl<'de> Deserializer<'de> for Sample {
         _: &str,
         length: usize,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
+    ) -> Result<V::Value, Requested> {
         self.items(length, visitor)
     }
 
@@ -461,7 +508,7 @@ impl<'de> Deserializer<'de> for Sample {
         _: &str,
         fields: Names,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
+    ) -> Result<V::Value, Requested> {
         self.items(fields.len(), visitor)
     }
 
@@ -470,42 +517,42 @@ impl<'de> Deserializer<'de> for Sample {
         _: &str,
         variants: Names,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
-        let first = variants.first().ok_or(Asked::Unknown)?;
+    ) -> Result<V::Value, Requested> {
+        let first = variants.first().ok_or(Requested::Unknown)?;
         visitor.visit_enum(Variant(first, self.deeper()?))
     }
 }
 
 impl<'de> de::VariantAccess<'de> for Sample {
-    type Error = Asked;
+    type Error = Requested;
 
-    fn unit_variant(self) -> Result<(), Asked> {
+    fn unit_variant(self) -> Result<(), Requested> {
         Ok(())
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Asked> {
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Requested> {
         seed.deserialize(self)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Asked> {
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Requested> {
         self.items(length, v)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, v: V) -> Result<V::Value, Asked> {
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, v: V) -> Result<V::Value, Requested> {
         self.items(fields.len(), v)
     }
 }
 
-/// So many made-up items.
+/// A sequence of a given number of sample items.
 struct Samples(usize, Sample);
 
 impl<'de> de::SeqAccess<'de> for Samples {
-    type Error = Asked;
+    type Error = Requested;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,
-    ) -> Result<Option<S::Value>, Asked> {
+    ) -> Result<Option<S::Value>, Requested> {
         let Some(left) = self.0.checked_sub(1) else {
             return Ok(None);
         };
@@ -514,15 +561,15 @@ impl<'de> de::SeqAccess<'de> for Samples {
     }
 }
 
-/// What stands for a value that is left out: `None` of an `Option`, and nothing of other types.
+/// Returns the value of an omitted argument: `Some(None)` if `T` is an `Option`, and `None` otherwise.
 pub(super) fn absent<'de, T: Deserialize<'de>>() -> Option<T> {
     struct Absent;
 
     impl<'de> Deserializer<'de> for Absent {
-        type Error = Asked;
+        type Error = Requested;
 
-        ending!(deserialize_any => Asked::Unknown;);
-        giving!(deserialize_option => visit_none(););
+        leaf_methods!(deserialize_any => Requested::Unknown;);
+        visit_constants!(deserialize_option => visit_none(););
         forward_to_deserialize_any! {
             bool u8 u16 u32 u64 u128 i8 i16 i32 i64 i128 f32 f64 char str string bytes byte_buf unit unit_struct
             newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any

@@ -1,5 +1,7 @@
-//! Reads a state back that has just been written, for the faults that neither a serializer nor a deserializer sees alone:
-//! a field that is left out and comes back as something else, and a variant that comes back as another.
+//! Verifies that a saved state reads back unchanged.
+//!
+//! Only a round trip can detect an omitted field that is restored with a different value, or an untagged enum that is
+//! restored as a different variant.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -9,7 +11,7 @@ use std::io::{self, Write};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::mark;
-use crate::json::{Dialect, Reader, letters, step};
+use crate::json::{Dialect, Reader, normalize_name, step};
 use crate::{Error, Value};
 
 /// A node does not read a larger state back: three copies could exceed the memory limit and prevent every export.
@@ -22,20 +24,21 @@ const MAX_CHECKED_BYTES: usize = if cfg!(target_family = "wasm") {
 const UNCHECKED: &str = "the state exceeds 1 MiB, so the SDK has not checked that fields with `skip_serializing_if` \
      and untagged enums are restored unchanged: test an upgrade in a unit test, or move the data into a table";
 
-/// For [`machine!`](crate::machine!): `(&Shown::new(state)).debug()` is the state's `Debug`, if it has one.
+/// Detects whether a state implements `Debug`, for [`machine!`](crate::machine!). `(&Shown::new(state)).debug()`
+/// resolves to `WithDebug` if it does, and to `WithoutDebug` otherwise.
 #[derive(Debug)]
 pub struct Shown<'a, T>(&'a T);
 
 impl<'a, T> Shown<'a, T> {
-    /// Of this state.
+    /// Wraps a state.
     pub fn new(state: &'a T) -> Self {
         Self(state)
     }
 }
 
-/// See [`Shown`].
+/// Provides `debug` on a [`Shown`] whose state implements `Debug`.
 pub trait WithDebug<'a> {
-    /// The value.
+    /// Returns the state as a `Debug` trait object.
     fn debug(&self) -> Option<&'a dyn Debug>;
 }
 
@@ -45,9 +48,9 @@ impl<'a, T: Debug> WithDebug<'a> for Shown<'a, T> {
     }
 }
 
-/// See [`Shown`].
+/// Provides `debug` on a [`Shown`] whose state does not implement `Debug`.
 pub trait WithoutDebug {
-    /// Nothing.
+    /// Returns `None`.
     fn debug(&self) -> Option<&'static dyn Debug> {
         None
     }
@@ -55,10 +58,10 @@ pub trait WithoutDebug {
 
 impl<T> WithoutDebug for &Shown<'_, T> {}
 
-/// [`save_checked`](super::save_checked) for a type that may have no `Debug`.
+/// Implements [`save_checked`](super::save_checked) without requiring `Debug`.
 ///
 /// # Errors
-/// As there.
+/// Fails if the state cannot be written, or would be restored with different values.
 pub fn save<T: Serialize + DeserializeOwned>(
     state: &T,
     debug: fn(&T) -> Option<&dyn Debug>,
@@ -79,7 +82,7 @@ pub fn save<T: Serialize + DeserializeOwned>(
     let Ok(saved) = String::from_utf8(tee.copy) else {
         return Ok(());
     };
-    // What this build cannot read, a mended one may. The host says that it cannot be restored.
+    // Ignore read errors: a corrected build may be able to read the state, and the host reports failed restores.
     let mut reader = mark::reader(&saved)?.0.shallow();
     match reader.all::<T>() {
         Ok(back) if has_skipped || reader.has_buffered() => {
@@ -169,15 +172,15 @@ impl Write for Tee<'_> {
     }
 }
 
-/// The path of a difference other than in order, which a `HashMap` or a `HashSet` does not keep.
+/// Returns the path of the first difference. Order is ignored, because `HashMap` and `HashSet` do not preserve it.
 fn difference(before: &Value, after: &Value) -> Option<String> {
     if digest(before) == digest(after) {
         return None;
     }
     let deeper = match (before, after) {
         (Value::Object(old), Value::Object(new)) => {
-            let old: BTreeMap<_, _> = old.iter().map(|it| (&it.0, &it.1)).collect();
-            let new: BTreeMap<_, _> = new.iter().map(|it| (&it.0, &it.1)).collect();
+            let old: BTreeMap<_, _> = old.iter().map(|member| (&member.0, &member.1)).collect();
+            let new: BTreeMap<_, _> = new.iter().map(|member| (&member.0, &member.1)).collect();
             old.keys()
                 .chain(new.keys())
                 .find_map(|name| match (old.get(name), new.get(name)) {
@@ -200,14 +203,15 @@ fn digest(value: &Value) -> u64 {
     }
     hash(match value {
         Value::List(items) => items.iter().map(digest).fold(1, u64::wrapping_add),
-        Value::Object(members) => {
-            (members.iter().map(|it| hash((&it.0, digest(&it.1))))).fold(2, u64::wrapping_add)
-        }
+        Value::Object(members) => (members
+            .iter()
+            .map(|member| hash((&member.0, digest(&member.1)))))
+        .fold(2, u64::wrapping_add),
         scalar => hash(format!("{scalar:?}")),
     })
 }
 
-/// Refuses if a field has one variant less often than before, and another more often.
+/// Compares the variant names in two `Debug` outputs. Fails if a saved field loses one variant and gains another.
 fn same_variants(before: &dyn Debug, after: &dyn Debug, saved: &str) -> Result<(), Error> {
     let (before, after) = (format!("{before:?}"), format!("{after:?}"));
     if before == after {
@@ -217,10 +221,11 @@ fn same_variants(before: &dyn Debug, after: &dyn Debug, saved: &str) -> Result<(
     count_variants(&before, 1, &mut counts);
     count_variants(&after, -1, &mut counts);
     for (path, counts) in counts {
-        let find = |sign| counts.iter().find(|it| it.1.signum() == sign);
+        let find = |sign| counts.iter().find(|entry| entry.1.signum() == sign);
         // A field with `#[serde(skip)]` may differ.
-        let is_saved =
-            |field: &String| letters(saved).contains(&format!("\"{}\":", letters(field)));
+        let is_saved = |field: &String| {
+            normalize_name(saved).contains(&format!("\"{}\":", normalize_name(field)))
+        };
         if let (Some((old, _)), Some((new, _))) = (find(1), find(-1))
             && path.iter().all(is_saved)
         {
@@ -233,23 +238,23 @@ fn same_variants(before: &dyn Debug, after: &dyn Debug, saved: &str) -> Result<(
     Ok(())
 }
 
-/// For each path of fields, how often a name stands there.
+/// The number of occurrences of each variant name, by field path.
 type Counts = BTreeMap<Vec<String>, BTreeMap<String, i64>>;
 
-/// Counts the capitalised words of a derived `Debug`.
+/// Adds `weight` to the count of each capitalised word in the output of a derived `Debug`.
 fn count_variants(mut debug: &str, weight: i64, counts: &mut Counts) {
     // For each open bracket, the field that is being shown.
     let mut open: Vec<Option<&str>> = Vec::new();
     while let Some(first) = debug.chars().next() {
-        let word = debug.find(|it: char| !it.is_alphanumeric() && it != '_');
+        let word = debug.find(|character: char| !character.is_alphanumeric() && character != '_');
         let (word, mut rest) = debug.split_at(word.unwrap_or(debug.len()).max(first.len_utf8()));
         match (first, open.last_mut()) {
             ('"' | '\'', _) => {
                 let mut is_escaped = false;
-                let end = rest.find(|it| {
+                let end = rest.find(|character| {
                     let was_escaped = is_escaped;
-                    is_escaped = !was_escaped && it == '\\';
-                    it == first && !was_escaped
+                    is_escaped = !was_escaped && character == '\\';
+                    character == first && !was_escaped
                 });
                 rest = end.map_or("", |end| &rest[end + 1..]);
             }
@@ -261,7 +266,11 @@ fn count_variants(mut debug: &str, weight: i64, counts: &mut Counts) {
                 *field = Some(word);
             }
             ('A'..='Z', _) if word != "Some" && word != "None" => {
-                let path = open.iter().flatten().map(|it| it.to_string()).collect();
+                let path = open
+                    .iter()
+                    .flatten()
+                    .map(|field| field.to_string())
+                    .collect();
                 *counts
                     .entry(path)
                     .or_default()

@@ -1,4 +1,4 @@
-//! The line that says of a state that it has tags. It stands before the state or behind it.
+//! Parses the marker line, which precedes or follows a state that contains type tags.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -6,10 +6,10 @@ use serde::de::IgnoredAny;
 use crate::Error;
 use crate::json::{Dialect, Reader, Scanner};
 
-const BEGINNING: &str = "{\"~#state\":";
+const PREFIX: &str = "{\"~#state\":";
 
-/// What follows a state that this SDK has written with tags.
-pub(super) const BEHIND: &[u8] = b"\n{\"~#state\":1}";
+/// The marker that this SDK appends to a state with type tags.
+pub(super) const TRAILER: &[u8] = b"\n{\"~#state\":1}";
 
 #[derive(Deserialize)]
 struct Mark {
@@ -19,12 +19,12 @@ struct Mark {
     shared: Vec<IgnoredAny>,
 }
 
-/// A reader of the state in this text.
+/// Returns a reader for the state in `text`, and the state's text without the marker.
 pub(super) fn reader(text: &str) -> Result<(Reader<'_, '_>, &str), Error> {
     let Some((mark, state)) = split(text.trim_ascii()) else {
         return Ok((Reader::new(text, Dialect::Plain), text));
     };
-    let version = Scanner::new(mark, BEGINNING.len()).value()?;
+    let version = Scanner::new(mark, PREFIX.len()).value()?;
     if version != "1" {
         return Err(Error::new(format!(
             "its form has version {version:.20}, and this SDK knows only 1: take a newer SDK"
@@ -41,14 +41,14 @@ pub(super) fn reader(text: &str) -> Result<(Reader<'_, '_>, &str), Error> {
     Ok((Reader::new(state, Dialect::Marked), state))
 }
 
-/// The mark and the state, if there are two values.
+/// Splits `text` into the marker and the state. Returns `None` if there is no marker.
 fn split(text: &str) -> Option<(&str, &str)> {
     fn mark(text: &str) -> Option<&str> {
         let mut scanner = Scanner::new(text, 0);
-        text.starts_with(BEGINNING).then(|| scanner.value().ok())?
+        text.starts_with(PREFIX).then(|| scanner.value().ok())?
     }
     if let Some(mark) = mark(text) {
-        return Some((mark, &text[mark.len()..])).filter(|it| !it.1.is_empty());
+        return Some((mark, &text[mark.len()..])).filter(|parts| !parts.1.is_empty());
     }
     let (state, last) = text.rsplit_once('\n')?;
     Some((mark(last).filter(|mark| mark.len() == last.len())?, state))

@@ -1,8 +1,7 @@
-//! The binary form that release db49383 wrote for a state that JSON cannot hold. It has JSON's shape and the names of the
-//! fields, and is only read.
+//! Read-only support for the binary format in which release db49383 saved states that JSON could not represent.
 //!
-//! A value is a tag, and what the tag says. Numbers and lengths are LEB128, signed ones zigzag. A struct is a map from
-//! names, and a variant is its name, or a map from its name to its content.
+//! Each value is a tag byte followed by a payload. Numbers and lengths use LEB128, with zigzag encoding if signed. A
+//! struct is a map keyed by field name. A variant is its name, or a map from its name to its content.
 
 mod read;
 
@@ -12,19 +11,19 @@ use serde::de::value::Error;
 
 const UNIT: u8 = 0;
 const NONE: u8 = 1;
-/// A value follows.
+/// The payload is a value.
 const SOME: u8 = 2;
 const FALSE: u8 = 3;
 const TRUE: u8 = 4;
-/// A number follows: for floats, their bits.
+/// The payload of the numeric tags is an integer. Floats are stored as their bits.
 const UNSIGNED: u8 = 5;
 const SIGNED: u8 = 6;
 const F32: u8 = 7;
 const F64: u8 = 8;
-/// A length and so many bytes follow.
+/// The payload of `TEXT` and `BYTES` is a length followed by the bytes.
 const TEXT: u8 = 9;
 const BYTES: u8 = 10;
-/// Values follow until `END`: in a map, keys and values in turn.
+/// The payload of `LIST` and `MAP` is a sequence of values up to `END`. In a map, keys and values alternate.
 const LIST: u8 = 11;
 const MAP: u8 = 12;
 const END: u8 = 13;

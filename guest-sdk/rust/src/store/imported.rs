@@ -1,4 +1,6 @@
-//! The tables of a node. Only this uses `store` and `rows`, so that a plugin without tables imports neither.
+//! Table storage provided by the node.
+//!
+//! Only this module uses the `store` and `rows` interfaces, so a plugin without tables imports neither.
 
 use std::collections::BTreeMap;
 
@@ -39,9 +41,15 @@ impl Store {
         start: &[u8],
         end: &[u8],
         reverse: bool,
-        most: u32,
+        max_rows: u32,
     ) -> Vec<Row> {
-        unpack(&store::scan(table.as_bytes(), start, end, reverse, most))
+        unpack(&store::scan(
+            table.as_bytes(),
+            start,
+            end,
+            reverse,
+            max_rows,
+        ))
     }
 
     /// Returns the entries of an index, each with the version and the value of its row.
@@ -51,7 +59,7 @@ impl Store {
         target: IndexTarget,
         (start, end): (&[u8], &[u8]),
         reverse: bool,
-        most: u32,
+        max_rows: u32,
     ) -> Vec<Row> {
         let index = rows::Index {
             table: index.to_owned(),
@@ -63,7 +71,7 @@ impl Store {
             start,
             end,
             reverse,
-            most,
+            max_rows,
         ))
     }
 

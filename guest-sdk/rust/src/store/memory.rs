@@ -1,4 +1,4 @@
-//! The tables of a unit test, in memory. They panic where a node would trap.
+//! In-memory table storage for unit tests. It panics in the cases where a node would trap.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use crate::table::key::skip_parts;
 
 const MAX_NAME_BYTES: usize = 128;
 const MAX_TABLES: usize = 256;
-/// The most versions among the rows of one table.
+/// The maximum number of distinct row versions in one table.
 const MAX_VERSIONS: usize = 64;
 
 thread_local! {
@@ -18,18 +18,18 @@ thread_local! {
     static CURRENT: RefCell<Store> = RefCell::default();
 }
 
-/// Clones share their rows.
+/// A handle to a set of tables. Clones share the same rows.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Store(Arc<Mutex<Memory>>);
 
 #[derive(Debug, Default)]
 struct Memory {
     tables: BTreeMap<String, Table>,
-    /// What the present call has replaced. None if it may not write.
+    /// The undo log of the current call, or `None` if the call is read-only.
     journal: Option<Vec<Replaced>>,
 }
 
-/// A table, a key, and the row that was there.
+/// An undo record: the table, the key and the previous row.
 type Replaced = (String, Vec<u8>, Option<Row>);
 
 #[derive(Debug, Clone, Default)]
@@ -43,7 +43,10 @@ impl Memory {
         let table = self.tables.entry(name.to_owned()).or_default();
         let old = table.rows.remove(key);
         if let Some(old) = &old {
-            table.versions.entry(old.version).and_modify(|it| *it -= 1);
+            table
+                .versions
+                .entry(old.version)
+                .and_modify(|count| *count -= 1);
         }
         if let Some(row) = row {
             *table.versions.entry(row.version).or_default() += 1;
@@ -56,7 +59,7 @@ impl Memory {
         old
     }
 
-    /// Answers whether there was a row.
+    /// Writes or deletes a row and records the change in the undo log. Returns whether the row existed.
     fn write(&mut self, name: &str, key: &[u8], row: Option<Row>) -> bool {
         let old = self.replace(name, key, row);
         let was_there = old.is_some();
@@ -66,8 +69,8 @@ impl Memory {
     }
 }
 
-fn check(what: &str, count: usize, most: usize) {
-    assert!(count <= most, "{count} {what} are more than {most}");
+fn check(what: &str, count: usize, limit: usize) {
+    assert!(count <= limit, "{count} {what} are more than {limit}");
 }
 
 impl Store {
@@ -75,13 +78,13 @@ impl Store {
         CURRENT.with_borrow(Self::clone)
     }
 
-    /// Gives these tables to the call that follows, to read.
+    /// Makes this store the thread's current store, with read-only access.
     pub(crate) fn enter(&self) {
         self.keep();
         CURRENT.set(self.clone());
     }
 
-    /// Gives these tables to a call that may write, until [`keep`](Self::keep) or [`undo`](Self::undo).
+    /// Makes this store current and starts a transaction, which [`keep`](Self::keep) or [`undo`](Self::undo) ends.
     pub(crate) fn begin(&self) {
         self.enter();
         self.memory().journal = Some(Vec::new());
@@ -98,7 +101,7 @@ impl Store {
         }
     }
 
-    /// Another store with the same rows.
+    /// Returns an independent copy of the store.
     pub(crate) fn fork(&self) -> Self {
         let fork = Self::default();
         fork.memory().tables = self.memory().tables.clone();
@@ -151,7 +154,7 @@ impl Store {
         start: &[u8],
         end: &[u8],
         reverse: bool,
-        most: u32,
+        limit: u32,
     ) -> Vec<Row> {
         let memory = self.memory();
         let (table, end) = match memory.tables.get(table) {
@@ -161,7 +164,7 @@ impl Store {
         };
         let mut range = table.rows.range::<[u8], _>((Included(start), end));
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < most as usize && bytes < MAX_SCAN_BYTES {
+        while rows.len() < limit as usize && bytes < MAX_SCAN_BYTES {
             let next = if reverse {
                 range.next_back()
             } else {
@@ -180,10 +183,10 @@ impl Store {
         target: IndexTarget,
         (start, end): (&[u8], &[u8]),
         reverse: bool,
-        most: u32,
+        limit: u32,
     ) -> Vec<Row> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        for mut entry in self.scan(index, start, end, reverse, most) {
+        for mut entry in self.scan(index, start, end, reverse, limit) {
             if let Some(row) = self.get(target.table, skip_parts(&entry.key, target.fields)) {
                 (entry.version, entry.value) = (row.version, row.value);
             }
@@ -201,7 +204,7 @@ impl Store {
         memory
             .tables
             .get(table)
-            .map_or(0, |it| it.rows.len() as u64)
+            .map_or(0, |table| table.rows.len() as u64)
     }
 
     pub(super) fn clear(&self, table: &str) {

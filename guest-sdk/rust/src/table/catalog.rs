@@ -6,7 +6,7 @@ use crate::store;
 
 pub(crate) const CATALOG: &str = ".catalog";
 
-/// The number of the layout that all rows of the table have.
+/// Returns the number of the table's current layout, which all its rows use.
 pub(super) fn current_layout(table: &str) -> Result<u32, String> {
     #[derive(serde::Deserialize)]
     struct Entry {

@@ -11,11 +11,11 @@ pub(crate) const METHOD: &str = "coracle_convert";
 const DROPS_UNKNOWN_FIELDS: u8 = 1;
 const HAS_FORMER_KEY: u8 = 2;
 
-/// A row that an earlier plugin has stored.
+/// The host's request to convert a row that an earlier plugin stored.
 pub struct Request<'a> {
     pub(crate) drops_unknown_fields: bool,
     pub(crate) has_former_key: bool,
-    /// The author's version of the row.
+    /// The table's `#[version]` at the time the row was written.
     pub(crate) version: u32,
     pub(crate) table: &'a [u8],
     pub(crate) key: &'a [u8],
@@ -60,7 +60,7 @@ impl<'a> Request<'a> {
         if key != self.key && !self.has_former_key {
             return Err(format!(
                 "the new key type writes this key as {}: move the row to that key first",
-                super::key::shown(&key)
+                super::key::display(&key)
             ));
         }
         HAS_WRITTEN.set(false);

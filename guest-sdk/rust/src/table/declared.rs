@@ -1,4 +1,4 @@
-//! The declaration of a table, and its form in the schema.
+//! Validates a table's declaration and describes it in the schema.
 
 use serde_json::json;
 
@@ -9,7 +9,7 @@ use super::key::Keys;
 use crate::methods::Shape;
 use crate::methods::shape::OPAQUE;
 
-/// What the author has written about a table.
+/// The types and attributes of a table field, before validation.
 pub struct Attributes<'a> {
     pub(super) key: Shape,
     pub(super) row: Shape,
@@ -19,7 +19,7 @@ pub struct Attributes<'a> {
     pub(super) indexes: &'a [(Vec<&'static str>, bool)],
 }
 
-/// A valid declaration.
+/// A validated table declaration.
 pub struct Declared {
     pub(crate) name: &'static str,
     pub(crate) version: u32,
@@ -64,7 +64,7 @@ impl Declared {
         })
     }
 
-    /// An item of `tables.declared` in the schema.
+    /// Returns this table's entry in the schema's `tables.declared` list.
     pub(crate) fn schema(&self, table: &dyn Typed) -> Shape {
         let Attributes { key, mut row, .. } = table.attributes();
         defaults::annotate(&mut row, table);

@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 use super::fields::Typed;
 use super::unwritten;
 use crate::methods::Shape;
-use crate::methods::known::{GUESSES, known_by_name};
+use crate::methods::known::{SAMPLE_STRINGS, known_by_name};
 use crate::methods::shape::{OPAQUE, RUST_TYPE, choices, list};
 
 pub(crate) const OPTIONAL: &str = "x-optional";
@@ -19,8 +19,8 @@ const MAX_DEFAULT_BYTES: usize = 256;
 /// The number of values that are tried to find the default of an omitted field.
 const MAX_CANDIDATES: usize = 64;
 
-/// An example that was read as a row and written again.
-pub struct Echo {
+/// The result of deserializing an example as a row and serializing it again.
+pub struct RoundTrip {
     pub(super) written: Shape,
     /// The `Debug` output of the whole row, if its type has any.
     pub(super) debug: String,
@@ -28,14 +28,14 @@ pub struct Echo {
     pub(super) skipped: Vec<&'static str>,
 }
 
-impl Echo {
+impl RoundTrip {
     pub(super) fn may_write(&self, field: &str) -> bool {
         self.written.get(field).is_some() || self.skipped.contains(&field)
     }
 }
 
 /// Puts a value at one position of an example row, and returns what is written at that position.
-pub(super) type Probe<'a> = &'a dyn Fn(Shape) -> Option<Echo>;
+pub(super) type Probe<'a> = &'a dyn Fn(Shape) -> Option<RoundTrip>;
 
 pub(super) fn annotate(row: &mut Shape, table: &dyn Typed) {
     if has_defaults_or_variants(row) {
@@ -65,8 +65,8 @@ fn walk(shape: &mut Shape, probe: Probe<'_>) {
     } else if let Some(items) = shape.get_mut("items") {
         walk(items, &|item| part(probe, &json!([null]), 0, item));
     } else if shape["additionalProperties"].is_object() {
-        let key = example(&shape["x-keys"], GUESSES[0]);
-        let key = key.as_str().unwrap_or(GUESSES[0]);
+        let key = example(&shape["x-keys"], SAMPLE_STRINGS[0]);
+        let key = key.as_str().unwrap_or(SAMPLE_STRINGS[0]);
         walk(&mut shape["additionalProperties"], &|value| {
             part(probe, &json!({}), key, value)
         });
@@ -77,7 +77,7 @@ fn walk(shape: &mut Shape, probe: Probe<'_>) {
 
 /// Walks a record or a tuple.
 fn walk_members(shape: &mut Shape, probe: Probe<'_>) {
-    let mut examples = GUESSES.iter().map(|text| example(shape, text));
+    let mut examples = SAMPLE_STRINGS.iter().map(|text| example(shape, text));
     let Some((echo, base)) = examples.find_map(|base| Some((probe(base.clone())?, base))) else {
         return;
     };
@@ -118,7 +118,7 @@ fn part(
     base: &Shape,
     position: impl serde_json::value::Index,
     value: Shape,
-) -> Option<Echo> {
+) -> Option<RoundTrip> {
     let mut echo = probe(with(base, &position, value))?;
     echo.written = echo.written.get_mut(position)?.take();
     Some(echo)
@@ -171,7 +171,7 @@ fn empty(shape: &Shape) -> Shape {
     }
 }
 
-/// A small value that has only the required fields, and `text` for the strings of unknown types.
+/// Builds a small example value with only the required fields, using `text` for strings of unknown types.
 pub(super) fn example(shape: &Shape, text: &str) -> Shape {
     let alternatives = list(&shape["anyOf"]);
     let null = alternatives.iter().find(|part| part["type"] == "null");

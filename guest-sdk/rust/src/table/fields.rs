@@ -1,4 +1,5 @@
-//! The tables of a machine: how [`methods!`](crate::methods!) finds them, and what happens to them around a call.
+//! Finds a machine's table fields for [`methods!`](crate::methods!), opens the tables, and flushes them after each
+//! call.
 
 use std::cell::OnceCell;
 use std::fmt::Debug;
@@ -9,7 +10,7 @@ use serde_json::json;
 
 use super::convert::Request;
 use super::declared::{Attributes, Declared};
-use super::defaults::Echo;
+use super::defaults::RoundTrip;
 use super::open::Open;
 use super::{Table, catalog};
 use crate::json::Writer;
@@ -17,13 +18,13 @@ use crate::methods::{Failure, Methods, Shape};
 use crate::store::Store;
 use crate::{Error, state};
 
-/// A field that is or was a table.
+/// A field of type `Table` or `DroppedTable`.
 pub trait Field {
-    /// The table, or none if it is dropped.
+    /// Returns the table, or `None` for a dropped table.
     fn typed(&self) -> Option<&dyn Typed>;
 }
 
-/// What needs the types of a table.
+/// The table operations that depend on the key and row types.
 pub trait Typed {
     fn attributes(&self) -> Attributes<'_>;
     fn slot(&self) -> &OnceCell<Open>;
@@ -32,15 +33,16 @@ pub trait Typed {
     /// Applies the migration and the defaults to a stored row.
     fn convert_value(&self, request: &Request<'_>) -> Result<Vec<u8>, Error>;
     /// Reads an example as a row, and writes it again.
-    fn echo(&self, example: &Shape) -> Option<Echo>;
-    /// Ends a call. An error refuses it.
+    fn echo(&self, example: &Shape) -> Option<RoundTrip>;
+    /// Flushes the table and checks its constraints at the end of a call. An error refuses the call.
     fn finish(&self, has_succeeded: bool) -> Result<(), String>;
 }
 
 /// The name of a table, and the table unless it is dropped.
 pub(crate) type NamedField<'a> = (&'static str, Option<&'a dyn Typed>);
 
-/// The type of a field. Its own items go before those of [`NoTable`], which tells a table from other types.
+/// Detects whether a field's type is a table. A table uses the inherent items, which take precedence, and other types
+/// fall back to [`NoTable`].
 #[derive(Debug)]
 pub struct FieldOf<T>(PhantomData<T>);
 
@@ -48,7 +50,7 @@ impl<T: Field> FieldOf<T> {
     /// The field is a table.
     pub const IS_TABLE: bool = true;
 
-    /// The field itself.
+    /// Returns the field as a table.
     pub fn as_table(field: &T) -> Option<&dyn Field> {
         Some(field)
     }
@@ -61,17 +63,17 @@ impl<K, V: Debug> FieldOf<Table<K, V>> {
     }
 }
 
-/// The fallback for the fields that are no tables, and the machines that have none.
+/// The fallback for fields that are not tables, and for machines without tables.
 pub trait NoTable: Sized {
-    /// The field is no table.
+    /// The field is not a table.
     const IS_TABLE: bool = false;
-    /// A struct outside the macro has none.
+    /// A struct declared outside the macro has no tables.
     const CORACLE_TABLES: Option<Tables<Self>> = None;
 
-    /// The field has no rows with `Debug`.
+    /// Does nothing, because the field is not a table whose rows implement `Debug`.
     fn declare_debug<T>(_: &mut T) {}
 
-    /// Nothing.
+    /// Returns `None`, because the field is not a table.
     fn as_table<T>(_: &T) -> Option<&dyn Field> {
         None
     }
@@ -79,7 +81,8 @@ pub trait NoTable: Sized {
 
 impl<T> NoTable for T {}
 
-/// The tables of `M`. All ways to the store lead through these pointers, so no other machine imports it.
+/// The table operations of `M`. The store is reachable only through these function pointers, so the linker removes the
+/// store's imports from a machine without tables.
 #[derive(Debug)]
 pub struct Tables<M> {
     declare: fn(&mut M),
@@ -92,7 +95,7 @@ pub struct Tables<M> {
 type Convert<M> = fn(&Tables<M>, &M, &[u8], &mut Vec<u8>) -> Result<(), String>;
 type Fields<M> = fn(&M) -> Vec<Option<&dyn Field>>;
 
-/// Why tables are opened.
+/// The reason for opening a machine's tables.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Opening {
     /// The plugin runs `init` or `restore`.
@@ -103,7 +106,7 @@ pub(crate) enum Opening {
 }
 
 impl<M: Default + Serialize> Tables<M> {
-    /// `declare` gives the tables their attributes.
+    /// Creates the operations. `declare` applies the tables' attributes, and `fields` lists the machine's fields.
     pub const fn new(declare: fn(&mut M), fields: Fields<M>) -> Self {
         Self {
             declare,
@@ -118,7 +121,7 @@ impl<M: Default + Serialize> Tables<M> {
         (self.declare)(machine);
         // Only serde knows what the fields are called in a snapshot.
         let names = Writer::state(&M::default(), &mut std::io::sink())
-            .map_err(|it| it.to_string())?
+            .map_err(|error| error.to_string())?
             .tables;
         if names.len() != self.of(machine).count() {
             return Err("a table is hidden from serde: remove its `skip` or `with`".into());
@@ -151,7 +154,7 @@ impl<M: Default + Serialize> Tables<M> {
         Ok(())
     }
 
-    /// The member `tables` of the schema.
+    /// Returns the `tables` member of the schema.
     fn schema(&self) -> Result<Shape, String> {
         let (mut declared, mut dropped) = (Vec::new(), Vec::new());
         for (name, table) in self.named(&mut M::default())? {
@@ -163,7 +166,7 @@ impl<M: Default + Serialize> Tables<M> {
         Ok(json!({"sdk": "rust", "declared": declared, "dropped": dropped}))
     }
 
-    /// Answers the host's request to convert a row.
+    /// Handles the host's request to convert a row.
     fn convert(&self, machine: &M, request: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
         let request = Request::parse(request).ok_or("the request to convert a row is malformed")?;
         let found = self.of(machine).flatten().find_map(|table| {
@@ -184,7 +187,7 @@ impl<M> Tables<M> {
     }
 }
 
-/// Connects a machine that was just made or loaded with its rows.
+/// Opens the tables of a newly created or restored machine.
 pub(crate) fn opened<M: Methods>(mut machine: M, opening: Opening) -> Result<M, Error> {
     if let Some(tables) = M::TABLES {
         (tables.open)(&tables, &mut machine, opening).map_err(state::refusal)?;
@@ -192,7 +195,7 @@ pub(crate) fn opened<M: Methods>(mut machine: M, opening: Opening) -> Result<M, 
     Ok(machine)
 }
 
-/// Ends a call in all tables, and answers the first refusal.
+/// Flushes all tables at the end of a call, and returns the first refusal.
 #[inline]
 pub(crate) fn finish<M: Methods>(machine: &M, has_succeeded: bool) -> Result<(), Failure> {
     let Some(tables) = M::TABLES else {
@@ -201,7 +204,10 @@ pub(crate) fn finish<M: Methods>(machine: &M, has_succeeded: bool) -> Result<(),
     let mut first = Ok(());
     for (position, table) in tables.of(machine).flatten().enumerate() {
         assert!(
-            table.slot().get().is_some_and(|it| it.position == position),
+            table
+                .slot()
+                .get()
+                .is_some_and(|open| open.position == position),
             "a table was replaced or moved: leave it in its field, and empty it with `clear`"
         );
         first = first.and(table.finish(has_succeeded));

@@ -1,7 +1,7 @@
-//! The entries of an index.
+//! Computes the entries of secondary indexes and checks unique constraints.
 
 use super::instant;
-use super::key::{self, Wanted};
+use super::key::{self, PartType};
 use crate::json::Scanner;
 use crate::methods::Shape;
 use crate::methods::shape::{OPAQUE, choices, member};
@@ -17,11 +17,11 @@ pub(crate) struct Index {
 
 pub(super) struct IndexedField {
     name: &'static str,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: PartType,
     encoding: Encoding,
 }
 
-/// In the order in which releases have introduced them.
+/// The encoding of an indexed field. The variants are ordered from oldest to newest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Encoding {
     Plain,
@@ -30,11 +30,11 @@ enum Encoding {
     OtherInstant,
 }
 
-/// What an index has for one row.
+/// The index entry of one row.
 #[derive(PartialEq)]
 pub(crate) struct IndexEntry {
     pub(crate) key: Vec<u8>,
-    /// The beginning of the key, if no other entry may have it.
+    /// The prefix of `key` that must be unique. `None` if the index is not unique or an indexed value is null.
     pub(crate) claim: Option<Vec<u8>>,
 }
 
@@ -70,7 +70,7 @@ fn plain_members(json: &[u8], indexes: &[Index]) -> Option<Value> {
 }
 
 impl IndexedField {
-    /// Fails only if the row type shows that the field is missing, or cannot be part of a key.
+    /// Looks up a field in the row type. Fails only if the type shows that the field is missing or cannot be indexed.
     fn new(name: &'static str, row: &Shape) -> Result<Self, String> {
         let is_part = |shape: &&Shape| {
             instant::is_system_time(shape)
@@ -92,7 +92,7 @@ impl IndexedField {
             shape if instant::is_instant(shape) => Encoding::Instant,
             _ => Encoding::Plain,
         };
-        let wanted = Wanted::of(&row["properties"][name]);
+        let wanted = PartType::of(&row["properties"][name]);
         Ok(Self {
             name,
             wanted,
@@ -141,18 +141,18 @@ impl Index {
         let named = |why| {
             format!(
                 "the row {} does not fit the index `{}`: {why}",
-                key::shown(key),
+                key::display(key),
                 self.name
             )
         };
         let part = |field: &IndexedField| match row.get(field.name) {
-            Some(list @ Value::List(_)) => Err(named(key::unfit(list))),
+            Some(list @ Value::List(_)) => Err(named(key::invalid_part(list))),
             part => Ok(part.cloned().unwrap_or_default()),
         };
         let mut parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
         let values = self.encode(&mut parts).map_err(named)?;
         Ok(IndexEntry {
-            key: key::limited([&values, key].concat()).map_err(named)?,
+            key: key::check_length([&values, key].concat()).map_err(named)?,
             claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),
         })
     }
@@ -161,7 +161,7 @@ impl Index {
         if store::scan(&self.table(table), values, &key::above(values), false, 2).len() < 2 {
             return Ok(());
         }
-        let (name, values) = (&self.name, key::shown(values));
+        let (name, values) = (&self.name, key::display(values));
         Err(format!(
             "`{name}` is unique, and two rows have {values}: give one of them another value"
         ))

@@ -1,16 +1,16 @@
-//! Spells a time for a key or an index, so that it is the same in all zones and sorts in its order.
+//! Normalizes times in keys and indexes to UTC strings that sort chronologically.
 
 use crate::Value;
 use crate::methods::Shape;
 use crate::methods::shape::is_type;
 
 const DAY_MINUTES: i64 = 24 * 60;
-/// More years than any time has. Added to a negative one, it keeps their order.
-const YEARS_BACK: i64 = 1_000_000_000_000;
+/// A bias that makes negative years positive, so that their digits sort in order.
+const YEAR_BIAS: i64 = 1_000_000_000_000;
 
-/// The time in UTC with nine decimals. The text must be in RFC 3339, with any year and an optional `[zone]`, or in the
-/// default format of the crate `time`, such as `2026-01-31 8:30:00.0 +01:00:00`.
-fn spelled(text: &str) -> Option<String> {
+/// Formats a time in UTC with nine decimals. The input must be in RFC 3339, with any year and an optional `[zone]`, or
+/// in the default format of the `time` crate, such as `2026-01-31 8:30:00.0 +01:00:00`.
+fn to_utc(text: &str) -> Option<String> {
     let (date, time) = text.split('[').next()?.split_once(['T', ' '])?;
     let (date, day) = date.rsplit_once('-')?;
     let (year, month) = date.rsplit_once('-')?;
@@ -60,9 +60,9 @@ fn formatted(
     [hour, minute, second]: [i64; 3],
     fraction: &str,
 ) -> String {
-    // A minus sorts before all digits, and a colon behind them.
+    // A minus sign sorts before all digits, and a colon sorts after them.
     let year = match year {
-        ..0 => format!("-{:012}", YEARS_BACK + year),
+        ..0 => format!("-{:012}", YEAR_BIAS + year),
         0..=9999 => format!("{year:04}"),
         _ => format!(":{year:012}"),
     };
@@ -73,7 +73,7 @@ fn formatted(
 pub(super) fn with_signed_year(stored: &str, digits: usize) -> Option<String> {
     let (year, rest) = stored.strip_prefix(['-', ':'])?.split_once('-')?;
     let bias = if stored.starts_with('-') {
-        YEARS_BACK
+        YEAR_BIAS
     } else {
         0
     };
@@ -101,7 +101,7 @@ pub(super) fn is_other_instant(shape: &Shape) -> bool {
             || is_type(shape, "time", &["OffsetDateTime", "UtcDateTime"]))
 }
 
-/// The stored text of a `SystemTime`, or none for any other value.
+/// Returns the stored string for a serialized `SystemTime`, or `None` for any other value.
 pub(super) fn of_system_time(time: &Value) -> Option<String> {
     /// The calendar repeats after 400 years.
     const CYCLE_DAYS: i64 = 146_097;
@@ -128,20 +128,20 @@ pub(super) fn of_system_time(time: &Value) -> Option<String> {
 /// Replaces a time in RFC 3339 by its stored text. Other values, such as the bound `"2026-01"`, stay as they are.
 pub(super) fn normalize(part: &mut Value) {
     if let Value::Text(text) = part
-        && let Some(stored) = spelled(text)
+        && let Some(stored) = to_utc(text)
     {
         *text = stored;
     }
 }
 
-/// Whether a text sorts chronologically among dates or times in ISO 8601. The start of a time does, also if it ends in
-/// characters that sort after every time, as in `"2026-01~"`.
+/// Returns whether a string sorts chronologically among ISO 8601 dates or times. A prefix of a time qualifies, even if
+/// it ends in characters that sort after every time, as in `"2026-01~"`.
 pub(super) fn is_comparable(text: &str, is_date: bool) -> bool {
     let start = text.trim_end_matches(|letter| letter >= 'z');
     let pattern = start.replace(|letter: char| letter.is_ascii_digit(), "0");
     "0000-00-00T00:00:00.000000000".starts_with(&pattern)
         || (is_date && (pattern.starts_with("0000-00-00") || pattern.starts_with("-0000")))
-        || spelled(text).is_some()
+        || to_utc(text).is_some()
 }
 
 fn two_digits(text: &str) -> Option<i64> {
@@ -156,11 +156,11 @@ fn offset_seconds(text: &str) -> Option<i64> {
     }
 }
 
-/// Reads hours and minutes of less than a day.
+/// Parses `HH:MM` as a number of minutes, which must be less than a day.
 fn minutes(text: &str) -> Option<i64> {
     let (hour, minute) = text.split_once(':')?;
     Some(i64::from(hour.parse::<u8>().ok()?) * 60 + two_digits(minute)?)
-        .filter(|it| *it < DAY_MINUTES)
+        .filter(|total| *total < DAY_MINUTES)
 }
 
 fn days_in(year: i64, month: i64) -> i64 {

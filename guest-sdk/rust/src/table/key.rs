@@ -1,4 +1,6 @@
-//! Keys as bytes that sort like their parts. A key goes through its JSON, so that any type with such JSON can be one.
+//! An order-preserving binary encoding of table keys.
+//!
+//! Keys are converted to JSON first, so any type that serializes to a supported JSON value can be a key.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,9 +19,9 @@ const NEGATIVE: u8 = 4;
 const NATURAL: u8 = 5;
 const BYTES: u8 = 6;
 const STRING: u8 = 7;
-/// Ends a string or bytes.
+/// The terminator of a string or byte string.
 const END: [u8; 2] = [0, 1];
-/// The first capacity of a key, which then seldom has to grow.
+/// The initial buffer capacity, which is enough for most keys.
 const USUAL_KEY_BYTES: usize = 48;
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -50,7 +52,7 @@ impl Kind {
         }
     }
 
-    fn takes(self, part: &Value) -> bool {
+    fn accepts(self, part: &Value) -> bool {
         matches!(
             (self, part),
             (Self::String | Self::Instant, Value::Text(_))
@@ -61,10 +63,10 @@ impl Kind {
     }
 }
 
-/// What a bound may have in one place.
+/// The type of one part of a key, used to validate the bounds of a scan.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted {
-    /// None stands for any.
+pub(super) struct PartType {
+    /// The expected kind, or `None` if any kind is accepted.
     kind: Option<Kind>,
     is_optional: bool,
     is_date: bool,
@@ -73,7 +75,7 @@ pub(super) struct Wanted {
     pub(super) is_unordered: bool,
 }
 
-impl Wanted {
+impl PartType {
     pub(super) fn of(shape: &Shape) -> Self {
         let options = &shape["anyOf"];
         let is_optional = options[1]["type"] == "null";
@@ -111,26 +113,28 @@ impl Wanted {
         }
     }
 
-    fn takes(self, part: &Value) -> bool {
+    fn accepts(self, part: &Value) -> bool {
         (self.is_optional && matches!(part, Value::Null))
-            || self.kind.is_none_or(|it| it.takes(part))
+            || self.kind.is_none_or(|kind| kind.accepts(part))
     }
 }
 
-/// The form of a table's keys.
+/// Encodes and decodes the keys of one table.
 pub(crate) struct Keys {
     pub(crate) kinds: Vec<Kind>,
     /// The kinds in release 0.3.0, which stored a time as the string that serde writes.
     pub(crate) former_kinds: Vec<Kind>,
     shapes: Vec<Shape>,
-    pub(super) wanted: Vec<Wanted>,
+    pub(super) wanted: Vec<PartType>,
     is_tuple: bool,
     is_enum: bool,
 }
 
 impl Keys {
     pub(super) fn of(shape: &Shape) -> Option<Self> {
-        let items = shape["prefixItems"].as_array().filter(|it| !it.is_empty());
+        let items = shape["prefixItems"]
+            .as_array()
+            .filter(|items| !items.is_empty());
         let parts = items.map_or(std::slice::from_ref(shape), Vec::as_slice);
         let former_kind = |part: &Shape| match part["type"].as_str() {
             Some("string") => Some(Kind::String),
@@ -142,7 +146,7 @@ impl Keys {
             kinds: parts.iter().map(Kind::of).collect::<Option<_>>()?,
             former_kinds: parts.iter().map(former_kind).collect::<Option<_>>()?,
             shapes: parts.to_vec(),
-            wanted: parts.iter().map(Wanted::of).collect(),
+            wanted: parts.iter().map(PartType::of).collect(),
             is_tuple: items.is_some(),
             is_enum: shape["enum"].is_array(),
         })
@@ -153,7 +157,7 @@ impl Keys {
             Value::List(mut parts) if self.is_tuple => self.encode_parts(&mut parts),
             part => self.encode_parts(&mut [part]),
         };
-        limited(bytes?)
+        check_length(bytes?)
     }
 
     /// Encodes the first parts of a key.
@@ -163,7 +167,7 @@ impl Keys {
         encode(parts)
     }
 
-    /// The bytes that all keys with this prefix start with. `encoded` is the prefix as whole parts.
+    /// Returns the bytes that start every key with this prefix. `encoded` is the prefix encoded as complete parts.
     pub(super) fn prefix<'e>(&self, prefix: &Value, encoded: &'e [u8]) -> &'e [u8] {
         let is_text = matches!(prefix, Value::Text(_)) || is_bytes(prefix, Some(self.kinds[0]));
         match encoded.strip_suffix(&END) {
@@ -191,7 +195,7 @@ impl Keys {
         self.assemble(&parts)
     }
 
-    /// Makes a key of parts that are as serde has written them.
+    /// Deserializes a key from parts that are in serde's original representation.
     pub(super) fn assemble<K: DeserializeOwned>(&self, parts: &[Value]) -> Result<K, Error> {
         match parts {
             [part] if !self.is_tuple => convert(part),
@@ -199,7 +203,7 @@ impl Keys {
         }
     }
 
-    /// The first time in a key of the former encoding that has an offset or a zone other than UTC.
+    /// Returns the first time in a key of the former encoding that has an offset or a zone other than UTC.
     pub(super) fn zoned_time(&self, former_key: &[u8]) -> Option<String> {
         self.instants(&mut decode(former_key))
             .find_map(|(part, _)| match part {
@@ -217,7 +221,7 @@ impl Keys {
     }
 }
 
-pub(super) fn limited(key: Vec<u8>) -> Result<Vec<u8>, String> {
+pub(super) fn check_length(key: Vec<u8>) -> Result<Vec<u8>, String> {
     match key.len() {
         ..=MAX_KEY_BYTES => Ok(key),
         length => Err(format!(
@@ -247,7 +251,7 @@ fn is_bytes(value: &Value, kind: Option<Kind>) -> bool {
 }
 
 /// Adds the parts of nested tuples, such as the cursor `(rank, key)` of a table with tuple keys.
-fn flatten(value: &Value, kinds: &[Wanted], parts: &mut Vec<Value>) {
+fn flatten(value: &Value, kinds: &[PartType], parts: &mut Vec<Value>) {
     let kind = kinds.get(parts.len()).and_then(|wanted| wanted.kind);
     match value {
         Value::List(items) if !is_bytes(value, kind) => {
@@ -259,14 +263,14 @@ fn flatten(value: &Value, kinds: &[Wanted], parts: &mut Vec<Value>) {
     }
 }
 
-/// The parts of a bound, which must begin like these kinds.
-pub(super) fn parts(bound: &Value, kinds: &[Wanted]) -> Result<Vec<Value>, String> {
+/// Splits a scan bound into parts, which must match a prefix of `kinds`.
+pub(super) fn parts(bound: &Value, kinds: &[PartType]) -> Result<Vec<Value>, String> {
     let mut parts = Vec::new();
     flatten(bound, kinds, &mut parts);
     for (part, wanted) in parts.iter_mut().zip(kinds) {
         wanted.normalize(part);
     }
-    let fits = |(part, kind): (_, &Wanted)| kind.takes(part);
+    let fits = |(part, kind): (_, &PartType)| kind.accepts(part);
     match parts.len() <= kinds.len() && parts.iter().zip(kinds).all(fits) {
         true => Ok(parts),
         false => Err(format!(
@@ -279,12 +283,12 @@ pub(super) fn parts(bound: &Value, kinds: &[Wanted]) -> Result<Vec<Value>, Strin
 pub(super) fn encode(parts: &[Value]) -> Result<Vec<u8>, String> {
     let mut out = Vec::with_capacity(USUAL_KEY_BYTES);
     for part in parts {
-        push(part, &mut out).ok_or_else(|| unfit(part))?;
+        push(part, &mut out).ok_or_else(|| invalid_part(part))?;
     }
     Ok(out)
 }
 
-pub(super) fn unfit(part: &Value) -> String {
+pub(super) fn invalid_part(part: &Value) -> String {
     format!(
         "{:.80} cannot be part of a key: take a string, a boolean, an integer of 64 bits or a time up to 9999",
         json(part)
@@ -344,7 +348,7 @@ pub(crate) fn skip_parts(key: &[u8], count: usize) -> &[u8] {
     rest.unwrap_or_default()
 }
 
-/// Takes the first part off a key.
+/// Decodes the first part of a key and advances `rest` past it.
 fn take(rest: &mut &[u8]) -> Option<Value> {
     let eight = |rest: &mut &[u8]| rest.split_off(..8)?.try_into().ok();
     Some(match *rest.split_off_first()? {
@@ -363,12 +367,12 @@ pub(super) fn decode(mut key: &[u8]) -> Vec<Value> {
     std::iter::from_fn(|| take(&mut key)).collect()
 }
 
-/// Spells a key for an error.
-pub(crate) fn shown(key: &[u8]) -> String {
+/// Formats a key for an error message.
+pub(crate) fn display(key: &[u8]) -> String {
     Vec::from_iter(decode(key).iter().map(json)).join(", ")
 }
 
-/// An upper bound for the keys that start with these bytes, which may end within a part.
+/// Returns an exclusive upper bound for the keys that start with `prefix`, which may end within a part.
 pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     match prefix.iter().rposition(|byte| *byte != 0xff) {
         Some(last) => [&prefix[..last], &[prefix[last] + 1]].concat(),
@@ -376,7 +380,7 @@ pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     }
 }
 
-/// A bound above all keys that begin with these parts.
+/// Returns an exclusive upper bound for the keys that start with these complete parts.
 pub(super) fn above(parts: &[u8]) -> Vec<u8> {
     [parts, &[0xff]].concat()
 }

@@ -1,4 +1,4 @@
-//! A table that is connected with its rows. It knows them only as JSON, and keeps the indexes in step.
+//! The untyped layer of an open table, which stores rows as JSON and maintains the indexes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -12,26 +12,27 @@ use super::key;
 use crate::store::{self, MAX_VALUE_BYTES, Row, Store};
 
 pub struct Open {
-    /// The table's place among those of the machine, to notice that it was moved.
+    /// The table's position among the machine's tables, for detecting that it was moved to another field.
     pub(super) position: usize,
     pub(super) store: Store,
     pub(super) declared: Declared,
-    /// The layout of all rows.
+    /// The catalog's number for the layout that all rows use.
     pub(super) layout: u32,
-    /// Whether the log has the warning about a range of values that sort as text.
+    /// Whether the warning about a range of values that sort as text has been logged.
     pub(super) has_warned: Cell<bool>,
     pub(super) pending: RefCell<Pending>,
 }
 
 /// The JSON of a row before a change.
-pub(super) struct Before {
+pub(super) struct PreviousRow {
     pub(super) stored: Vec<u8>,
-    /// What this plugin writes for the row, unless the row cannot be read.
+    /// The row as this plugin would serialize it, or `None` if the row cannot be read.
     pub(super) rewritten: Option<Vec<u8>>,
 }
 
-impl Before {
-    /// The two differ if an upgrade has changed a serde function but no type. An index may be built from either.
+impl PreviousRow {
+    /// Returns the row's distinct encodings, either of which may have been indexed. They differ if an upgrade changed a
+    /// serde function without changing a type.
     fn encodings(&self) -> impl Iterator<Item = &[u8]> {
         let other = self
             .rewritten
@@ -41,16 +42,16 @@ impl Before {
     }
 }
 
-/// What waits for the end of the present call.
+/// The refusal and constraint checks that are deferred until the end of the current call.
 #[derive(Default)]
 pub(super) struct Pending {
     refusal: Option<String>,
-    /// Unique indexes by number, with values that rows have got. They are checked last, so that rows can swap them.
+    /// The position of a unique index, with values written to it. Checking at the end lets rows swap values.
     claims: BTreeSet<(usize, Vec<u8>)>,
 }
 
 pub(crate) fn unreadable(key: &[u8], why: impl Display) -> String {
-    let key = key::shown(key);
+    let key = key::display(key);
     format!(
         "the row {key} cannot be read, so correct its type or its migration, or `delete` it: {why}"
     )
@@ -61,7 +62,7 @@ pub(crate) fn check_size(key: &[u8], json: &[u8]) -> Result<(), String> {
         ..=MAX_VALUE_BYTES => Ok(()),
         length => Err(format!(
             "the row {} has {length} bytes: split it into rows of at most {MAX_VALUE_BYTES}",
-            key::shown(key)
+            key::display(key)
         )),
     }
 }
@@ -71,7 +72,7 @@ impl Open {
         format!("table `{}`: {why}", self.declared.name)
     }
 
-    /// Has an error refuse the call at its end.
+    /// Returns the `Ok` value, or records the error so that the call is refused when the method returns.
     pub(super) fn or_refuse<T>(&self, result: Result<T, String>) -> Option<T> {
         if let Err(why) = &result {
             self.pending
@@ -102,7 +103,7 @@ impl Open {
     }
 
     /// Adds, replaces or deletes a row.
-    pub(super) fn write(&self, key: &[u8], before: Option<&Before>, after: Option<&[u8]>) {
+    pub(super) fn write(&self, key: &[u8], before: Option<&PreviousRow>, after: Option<&[u8]>) {
         match after {
             Some(json) if self.or_refuse(check_size(key, json)).is_none() => return,
             Some(json) => store::put(self.declared.name, key, self.layout, json),
@@ -116,11 +117,14 @@ impl Open {
     fn reindex(
         &self,
         key: &[u8],
-        before: Option<&Before>,
+        before: Option<&PreviousRow>,
         after: Option<&[u8]>,
     ) -> Result<(), String> {
         let parsed = |json| indexed_members(json, &self.declared.indexes);
-        let before = before.into_iter().flat_map(Before::encodings).map(parsed);
+        let before = before
+            .into_iter()
+            .flat_map(PreviousRow::encodings)
+            .map(parsed);
         let before: Vec<_> = before.collect::<Result<_, _>>()?;
         let after = after.map(parsed).transpose()?;
         for (number, index) in self.declared.indexes.iter().enumerate() {
@@ -138,7 +142,7 @@ impl Open {
                 return Err(format!(
                     "the index `{}` has the row {} under another value: raise the table's version to rebuild the index",
                     index.name,
-                    key::shown(key)
+                    key::display(key)
                 ));
             }
             if let Some(new) = new {

@@ -1,4 +1,4 @@
-//! Ranges of rows, fetched in growing pages.
+//! Range scans over tables and indexes, which fetch rows in pages of increasing size.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,9 +7,9 @@ use std::marker::PhantomData;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::index::Index;
-use super::key::{self, Wanted};
+use super::key::{self, PartType};
 use super::open::Open;
-use super::{Ref, Table, sure, time_text};
+use super::{Ref, Table, or_panic, time_text};
 use crate::Value;
 use crate::environment::warn;
 use crate::store::{IndexTarget, MAX_SCAN_BYTES, Row, Store};
@@ -17,21 +17,25 @@ use crate::store::{IndexTarget, MAX_SCAN_BYTES, Row, Store};
 const FIRST_PAGE_ROWS: usize = 8;
 /// The first page of an index is smaller, because the host looks up each of its rows.
 const FIRST_INDEX_PAGE_ROWS: usize = 4;
-/// A scan with a limit of at most so many rows will probably reach that limit, and gets one page.
+/// A scan with a limit of up to this many rows will probably reach the limit, so it fetches them in one page.
 const MAX_EXPECTED_ROWS: usize = 128;
 const MAX_PAGE_ROWS: usize = 1024;
 const ONE_LOOKUP: &str =
     "a scan can use one index and one `by`: declare an index on all the fields, or use `filter`";
 
-/// Some rows of a [`Table`], fetched as they are needed. That of [`Table::iter`] is an iterator of keys and rows.
+/// A lazy range scan over a [`Table`]. The scan returned by [`Table::iter`] is an iterator of keys and rows.
 ///
-/// A bound is a key, or its first parts. In an index, it has the fields that [`by`](Self::by) has left open, and then the
-/// row's key. An unknown index causes a panic, and so does a bound that has other parts or comes after the first row.
+/// A bound is a key or the leading parts of a key. In an index scan, a bound consists of the indexed fields that
+/// [`by`](Self::by) has not fixed, followed by the row's key.
+///
+/// # Panics
+/// A scan panics if its index does not exist, a bound has the wrong type, or the range is changed after iteration
+/// starts.
 #[must_use = "a scan reads nothing until it is asked for a row"]
 pub struct Scan<T> {
     table: T,
     cursor: Cursor,
-    /// The rows of an index that were lent. A change may move one ahead of the scan.
+    /// The keys that a mutable index scan has returned. An update can move a row ahead of the cursor.
     seen: BTreeSet<Vec<u8>>,
 }
 
@@ -42,7 +46,7 @@ struct Cursor {
     yielded: usize,
 }
 
-/// The range of a scan, as the author has given it.
+/// The range and options of a scan, before encoding.
 #[derive(Default)]
 struct Range {
     index: Option<String>,
@@ -78,57 +82,58 @@ impl<T> Scan<T> {
     }
 
     fn bound(self, bound: Bound, parts: Option<impl Serialize>) -> Self {
-        self.with(|it| {
-            it.bounds
+        self.with(|range| {
+            range
+                .bounds
                 .extend(parts.map(|parts| (bound, key::value(&parts))))
         })
     }
 
-    /// In the order of an index, such as `"customer,day"`.
+    /// Orders the rows by an index, such as `"customer,day"`.
     pub fn index(self, index: &str) -> Self {
         let range = &self.cursor.range;
         assert!(
             range.values.is_none() || range.index.as_deref() == Some(index),
             "{ONE_LOOKUP}"
         );
-        self.with(|it| it.index = Some(index.to_owned()))
+        self.with(|range| range.index = Some(index.to_owned()))
     }
 
-    /// Only the rows with this value, or tuple of values, in the first fields of an index.
+    /// Selects the rows that have this value, or tuple of values, in the leading fields of an index.
     pub fn by(self, index: &str, values: impl Serialize) -> Self {
         assert!(self.cursor.range.values.is_none(), "{ONE_LOOKUP}");
         self.index(index)
-            .with(|it| it.values = Some(key::value(&values)))
+            .with(|range| range.values = Some(key::value(&values)))
     }
 
-    /// Only the string or bytes keys that start with this prefix. Tuple keys, enums and indexes match whole parts.
+    /// Selects the string or byte keys that start with a prefix. Tuple keys, enums and indexes match only whole parts.
     pub fn prefix(self, parts: impl Serialize) -> Self {
         self.bound(Bound::Prefix, Some(parts))
     }
 
-    /// Nothing below this.
+    /// Sets the inclusive lower bound.
     pub fn start(self, bound: impl Serialize) -> Self {
         self.bound(Bound::Start, Some(bound))
     }
 
-    /// Only what is below this.
+    /// Sets the exclusive upper bound.
     pub fn end(self, bound: impl Serialize) -> Self {
         self.bound(Bound::End, Some(bound))
     }
 
-    /// Only what follows this in the direction of the scan. The first page has `None`.
+    /// Resumes after `cursor` in the direction of the scan, for pagination. Pass `None` for the first page.
     pub fn after(self, cursor: Option<impl Serialize>) -> Self {
         self.bound(Bound::After, cursor)
     }
 
-    /// From the highest to the lowest.
+    /// Scans in descending order.
     pub fn reverse(self) -> Self {
-        self.with(|it| it.is_reversed = true)
+        self.with(|range| range.is_reversed = true)
     }
 
-    /// At most so many rows.
+    /// Sets the maximum number of rows to return.
     pub fn limit(self, rows: usize) -> Self {
-        self.with(|it| it.limit = Some(rows))
+        self.with(|range| range.limit = Some(rows))
     }
 }
 
@@ -146,50 +151,57 @@ impl<'a, K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Itera
     fn next(&mut self) -> Option<Self::Item> {
         let open = self.table.flushed();
         let stored = self.cursor.next(open, &mut |_| true)?;
-        let row = Ref(sure(self.table.decode(&stored)), PhantomData);
-        Some((sure(open.key(&stored.key)), row))
+        let row = Ref(or_panic(self.table.decode(&stored)), PhantomData);
+        Some((or_panic(open.key(&stored.key)), row))
     }
 }
 
 impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&Table<K, V>> {
-    /// Copies of the rows, whose changes do not reach the table.
+    /// Collects copies of the rows. Changing a copy does not affect the table.
     pub fn to_vec(self) -> Vec<V> {
         let (open, mut cursor) = (self.table.flushed(), self.cursor);
         let rows = std::iter::from_fn(|| cursor.next(open, &mut |_| true));
-        rows.map(|stored| sure(self.table.decode(&stored)))
+        rows.map(|stored| or_panic(self.table.decode(&stored)))
             .collect()
     }
 }
 
 impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&mut Table<K, V>> {
-    /// The next key, and its row to change. No row comes twice.
+    /// Returns the next key and a mutable reference to its row. Each row is returned at most once.
     pub fn next_mut(&mut self) -> Option<(K, &mut V)> {
         let open = self.table.flushed();
         let stored = self
             .cursor
             .next(open, &mut |key| self.seen.insert(key.to_vec()))?;
-        Some((sure(open.key(&stored.key)), self.table.lend(stored)))
+        Some((
+            or_panic(open.key(&stored.key)),
+            self.table.borrow_row(stored),
+        ))
     }
 
-    /// Deletes the rows of the scan for which `keep` is false. It may change the others.
+    /// Deletes the scanned rows for which `keep` returns `false`. `keep` may modify the rows that it retains.
     pub fn retain(mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         while let Some((key, row)) = self.next_mut() {
             if !keep(&key, row) {
-                self.table.remove_lent();
+                self.table.remove_borrowed();
             }
         }
     }
 }
 
 impl Cursor {
-    /// A page is never stale: the scan borrows the table, so only rows that it has yielded can change.
+    /// Returns the next row. A buffered page cannot become stale: the scan borrows the table, so only rows that were
+    /// already returned can change.
     fn next(&mut self, open: &Open, is_new: &mut dyn FnMut(&[u8]) -> bool) -> Option<Row> {
         if self.pages.is_none() {
             let name = self.range.index.as_ref();
             let index = name.map(|name| &open.declared.indexes[find_index(open, name)]);
             self.pages = open.or_refuse(self.range.pages(open, index));
         }
-        let wanted = self.range.limit.map_or(usize::MAX, |it| it - self.yielded);
+        let wanted = self
+            .range
+            .limit
+            .map_or(usize::MAX, |limit| limit - self.yielded);
         let pages = self.pages.as_mut()?;
         let row = loop {
             let mut row = pages.next(&open.store, wanted)?;
@@ -219,11 +231,11 @@ fn find_index(open: &Open, name: &str) -> usize {
             "there is no index {name:?}: add `#[index({name})]`"
         ))
     };
-    sure(position.ok_or_else(unknown))
+    or_panic(position.ok_or_else(unknown))
 }
 
 /// Panics if a bound would not sort chronologically among the dates or times at this position of the keys.
-fn check_bound(open: &Open, table: &str, position: usize, wanted: Wanted, part: &Value) {
+fn check_bound(open: &Open, table: &str, position: usize, wanted: PartType, part: &Value) {
     if !wanted.is_malformed(part) {
         return;
     }
@@ -257,7 +269,7 @@ fn last_part(open: &Open, table: &str, position: usize) -> Option<Value> {
     key::decode(&last.key).into_iter().nth(position)
 }
 
-/// Only warns, because some sets of values do sort correctly, such as decimals of a fixed width.
+/// Warns once per table. This is not an error, because some values do sort correctly, such as fixed-width decimals.
 fn warn_of_text_order(open: &Open, table: &str, problem: &str) {
     if !open.has_warned.replace(true) {
         warn(&format!(
@@ -268,12 +280,12 @@ fn warn_of_text_order(open: &Open, table: &str, problem: &str) {
 
 impl Range {
     fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
-        let fields = index.iter().flat_map(|it| &it.fields);
+        let fields = index.iter().flat_map(|index| &index.fields);
         let fields = fields.map(|field| field.wanted);
         let of_key = open.declared.keys.wanted.iter().copied();
         let kinds = Vec::from_iter(fields.chain(of_key));
         let parts = |bound, from: usize| {
-            sure(key::parts(bound, &kinds[from..]).map_err(|it| open.named(it)))
+            or_panic(key::parts(bound, &kinds[from..]).map_err(|error| open.named(error)))
         };
         let values = self
             .values
@@ -349,7 +361,7 @@ impl Range {
     }
 }
 
-/// The host's rows from `start` to below `end`.
+/// Fetches pages of raw rows from `start` (inclusive) to `end` (exclusive).
 pub(crate) struct Pages {
     table: String,
     /// Set if `table` is an index whose entries come with the values of their rows.
@@ -374,20 +386,20 @@ impl Pages {
         }
     }
 
-    /// `wanted` is the most rows that the caller still takes.
+    /// Returns the next row. If a new page is needed, fetches at most `wanted` rows.
     pub(crate) fn next(&mut self, store: &Store, wanted: usize) -> Option<Row> {
         if self.page.len() == 0 && self.start < self.end && wanted > 0 {
-            let most = self.page_rows.min(wanted);
+            let max_rows = self.page_rows.min(wanted);
             let (table, start, end, count) =
-                (&self.table, &self.start[..], &self.end[..], most as u32);
+                (&self.table, &self.start[..], &self.end[..], max_rows as u32);
             let rows = match self.target {
                 Some(target) => {
                     store.scan_index(table, target, (start, end), self.is_reversed, count)
                 }
                 None => store.scan(table, start, end, self.is_reversed, count),
             };
-            let is_full =
-                rows.len() == most || rows.iter().map(Row::bytes).sum::<usize>() >= MAX_SCAN_BYTES;
+            let is_full = rows.len() == max_rows
+                || rows.iter().map(Row::bytes).sum::<usize>() >= MAX_SCAN_BYTES;
             match rows.last().filter(|_| is_full) {
                 Some(last) if self.is_reversed => self.end.clone_from(&last.key),
                 Some(last) => self.start = [&last.key[..], &[0]].concat(),

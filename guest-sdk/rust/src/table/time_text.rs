@@ -10,7 +10,7 @@ const YEAR_LAST: [&str; 6] = [
     "aaa, 0 aaa 0000",
 ];
 
-/// In a pattern, `0` is any digit, `a` any letter, and `-` any separator of a date.
+/// Returns whether `text` starts with `pattern`, in which `0` matches a digit, `a` a letter, and `-` a date separator.
 fn starts_like(text: &str, pattern: &str) -> bool {
     let matches = |(byte, wanted): (u8, u8)| match wanted {
         b'0' => byte.is_ascii_digit(),

@@ -2,19 +2,19 @@
 //!
 //! No stored row has such a name, so a later plugin may remove the name from the type.
 
-use super::defaults::{Echo, OPTIONAL, Probe, example, with};
+use super::defaults::{OPTIONAL, Probe, RoundTrip, example, with};
 use crate::methods::Shape;
-use crate::methods::known::GUESSES;
+use crate::methods::known::SAMPLE_STRINGS;
 use crate::methods::shape::{choices, list};
 
-/// Maps each such name to the name that is written instead, or to null if the value is discarded.
+/// The annotation that maps each read-only name to the name written instead, or to null if the value is discarded.
 pub(crate) const UNWRITTEN: &str = "x-unwritten";
 
 /// Marks the aliases among the variants without data.
 pub(super) fn mark_variants(shape: &mut Shape, probe: Probe<'_>) {
     let names = list(&shape["enum"]).to_vec();
     for name in names.iter().filter_map(Shape::as_str) {
-        if let Some(Echo { written, .. }) = probe(name.into())
+        if let Some(RoundTrip { written, .. }) = probe(name.into())
             && written != name
             && names.contains(&written)
         {
@@ -24,7 +24,7 @@ pub(super) fn mark_variants(shape: &mut Shape, probe: Probe<'_>) {
 }
 
 /// Marks the fields of a record, or the name of a variant with data. `echo` is the result for the example `base`.
-pub(super) fn mark_fields(shape: &mut Shape, base: &Shape, echo: &Echo, probe: Probe<'_>) {
+pub(super) fn mark_fields(shape: &mut Shape, base: &Shape, echo: &RoundTrip, probe: Probe<'_>) {
     let Some(fields) = shape["properties"].as_object().cloned() else {
         return;
     };
@@ -38,7 +38,7 @@ pub(super) fn mark_fields(shape: &mut Shape, base: &Shape, echo: &Echo, probe: P
             continue;
         }
         let values = Vec::from_iter(
-            GUESSES
+            SAMPLE_STRINGS
                 .iter()
                 .map(|text| example(choices(&fields[name])[0], text)),
         );
@@ -63,7 +63,7 @@ pub(super) fn mark_fields(shape: &mut Shape, base: &Shape, echo: &Echo, probe: P
     }
 }
 
-/// Serde accepts either name of a field, but rejects both together as a duplicate.
+/// Returns whether two names refer to one field. serde then accepts either name, but rejects both as a duplicate.
 fn is_same_field(
     [alias, target]: [&str; 2],
     value: &Shape,

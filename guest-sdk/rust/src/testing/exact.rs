@@ -1,9 +1,9 @@
-//! Parses what a machine has written, without rounding integers beyond 64 bits.
+//! Parses a machine's JSON output without rounding integers beyond 64 bits.
 
 use super::Value;
 use crate::json::Scanner;
 
-/// An integer that a [`Value`] cannot hold becomes a string of its digits.
+/// Parses JSON, converting each integer that a [`Value`] cannot represent to a string of digits.
 pub(super) fn parsed(json: &str) -> Value {
     let (mut scanner, mut exact) = (Scanner::new(json, 0), String::new());
     while !scanner.is_at_end() {

@@ -1,4 +1,4 @@
-//! What a harness can call of either kind of machine.
+//! A common interface through which a harness calls machines with or without named methods.
 
 use crate::methods::native::{self, Outcome};
 use crate::methods::{Methods, Signature};
@@ -6,7 +6,8 @@ use crate::table::fields::{Opening, opened};
 use crate::test_host::frame;
 use crate::{Environment, Error, StateMachine, state};
 
-/// What a [`Harness`](super::Harness) runs: a type of `methods!` or `machine!`, or any other [`StateMachine`].
+/// A machine that a [`Harness`](super::Harness) can run: a `methods!` or `machine!` type, or any other
+/// [`StateMachine`].
 pub trait Machine: Sized + 'static {
     #[doc(hidden)]
     const EXPORTS: Exports<Self>;

@@ -1,4 +1,4 @@
-//! Carries messages between the machines of several harnesses.
+//! Delivers messages between the machines of several harnesses.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -6,14 +6,14 @@ use std::fmt;
 use super::{Failure, Harness, Machine};
 use crate::messages::{Answer, Message};
 
-/// Messages that one `deliver` carries. Machines may answer each other for ever.
+/// The maximum number of messages per call to `deliver`, in case machines exchange messages forever.
 const MAX_DELIVERIES: usize = 10_000;
 
-/// In unit tests: machines that reach each other by their names.
+/// A simulated network that delivers messages between named machines in a unit test.
 #[derive(Default)]
 #[must_use = "only `deliver` carries messages"]
 pub struct Network<'a> {
-    machines: Vec<(&'a str, &'a mut dyn Joined)>,
+    machines: Vec<(&'a str, &'a mut dyn Endpoint)>,
     /// Receivers by sender and link.
     links: BTreeMap<(&'a str, &'a str), &'a str>,
 }
@@ -21,21 +21,21 @@ pub struct Network<'a> {
 impl fmt::Debug for Network<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list()
-            .entries(self.machines.iter().map(|it| it.0))
+            .entries(self.machines.iter().map(|entry| entry.0))
             .finish()
     }
 }
 
 impl<'a> Network<'a> {
-    /// A network without machines.
+    /// Creates an empty network.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a machine, to which the links of this name lead.
+    /// Adds a machine, which receives the messages sent over links called `name`.
     ///
     /// # Panics
-    /// The name is taken, or the machine has no methods.
+    /// Panics if the name is already in use, or the machine has no methods.
     #[track_caller]
     pub fn join<M: Machine>(mut self, name: &'a str, machine: &'a mut Harness<M>) -> Self {
         assert!(self.find(name).is_none(), "{name:?} has joined already");
@@ -47,10 +47,10 @@ impl<'a> Network<'a> {
         self
     }
 
-    /// Adds a link that leads to a machine of another name.
+    /// Routes a sender's link to a receiver whose name differs from the link's name.
     ///
     /// # Panics
-    /// One of the two has not joined.
+    /// Panics if the sender or the receiver has not joined the network.
     #[track_caller]
     pub fn link(mut self, sender: &'a str, link: &'a str, receiver: &'a str) -> Self {
         for name in [sender, receiver] {
@@ -60,13 +60,14 @@ impl<'a> Network<'a> {
         self
     }
 
-    /// Delivers and answers messages until none is left for a joined machine, and counts them. Those of other links stay.
+    /// Delivers messages and their answers until no message for a joined machine remains, and returns the number of
+    /// messages delivered. Messages to other receivers stay queued.
     ///
     /// # Errors
-    /// The first failure of a method that takes an answer, once all is delivered. That answer stays.
+    /// Returns the first callback failure, after all messages are delivered. The failed callback's answer is retained.
     ///
     /// # Panics
-    /// There are more than 10,000.
+    /// Panics after more than 10,000 messages.
     #[track_caller]
     pub fn deliver(mut self) -> Result<usize, Failure> {
         let (mut count, mut first) = (0, Ok(()));
@@ -85,7 +86,7 @@ impl<'a> Network<'a> {
     }
 
     fn find(&self, name: &str) -> Option<usize> {
-        self.machines.iter().position(|it| it.0 == name)
+        self.machines.iter().position(|entry| entry.0 == name)
     }
 
     fn next(&self) -> Option<(usize, usize, Message)> {
@@ -100,14 +101,14 @@ impl<'a> Network<'a> {
     }
 }
 
-/// A harness of any machine.
-trait Joined {
+/// A harness with its machine type erased.
+trait Endpoint {
     fn queued(&self) -> &VecDeque<Message>;
     fn receive(&mut self, caller: String, message: &Message) -> Answer;
     fn settle(&mut self, message: &Message, answer: Answer) -> Result<(), Failure>;
 }
 
-impl<M: Machine> Joined for Harness<M> {
+impl<M: Machine> Endpoint for Harness<M> {
     fn queued(&self) -> &VecDeque<Message> {
         &self.queues.messages
     }

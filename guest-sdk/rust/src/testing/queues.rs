@@ -1,4 +1,4 @@
-//! The messages that a machine in a harness has sent, and the answers that a test gives them.
+//! Queues the messages that a machine sends in a harness, and lets the test answer them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,23 +11,23 @@ use crate::methods::native::{self, Callback, Effect};
 use crate::methods::timer::with_answer;
 use crate::methods::{Kind, Signature};
 
-/// The most bytes of a result, reason or body that a node passes on.
+/// The maximum size of a result, reason or body that a node includes in an answer.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 
-/// The statuses from 400 to 499 after which a node tries again.
+/// The 4xx HTTP statuses that a node retries.
 const RETRIED: [u16; 6] = [401, 403, 408, 409, 425, 429];
 
-/// In unit tests: a message that has no answer yet.
+/// A sent message that is awaiting its answer in a unit test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// The name of its link.
+    /// The name of the link that the message was sent on.
     pub link: String,
-    /// What it calls.
+    /// The receiver's method.
     pub method: String,
-    /// By their names.
+    /// The arguments, as an object keyed by parameter name.
     pub arguments: Value,
-    /// The id that its answer will have.
+    /// The message id, which the answer will also carry.
     pub id: String,
     pub(super) command: String,
     callback: Option<Callback>,
@@ -38,10 +38,10 @@ pub struct Message {
 pub(super) struct Queues {
     pub(super) messages: VecDeque<Message>,
     sent: u64,
-    /// The link and the dormant timer of each answer whose method has not succeeded.
-    kept: Vec<(String, String)>,
+    /// The link and the dormant timer's command for each answer whose callback failed.
+    failed_callbacks: Vec<(String, String)>,
     full_links: BTreeSet<String>,
-    /// The timers whose last firing has found a queue full, with the link of that queue.
+    /// The timers that last failed because a queue was full, each with the link of that queue.
     pub(super) blocked: BTreeMap<Vec<u8>, String>,
 }
 
@@ -77,25 +77,28 @@ impl Queues {
         });
     }
 
-    /// Whether this timer brings an answer, which stays until its method succeeds.
+    /// Returns whether the timer is a failed callback, which is retained until it succeeds.
     pub(super) fn keeps_answer(&self, timer: &str) -> bool {
-        self.kept.iter().any(|it| it.1 == timer)
+        self.failed_callbacks.iter().any(|entry| entry.1 == timer)
     }
 
     pub(super) fn forget_answer(&mut self, timer: &str) {
-        self.kept.retain(|it| it.1 != timer);
+        self.failed_callbacks.retain(|entry| entry.1 != timer);
     }
 
-    /// Refuses an upgrade to these methods, if an answer would find none.
+    /// Rejects an upgrade if `methods` lacks a callback that a pending message or answer needs.
     pub(super) fn check_upgrade(&self, methods: &[&Signature]) -> Result<(), Error> {
-        let awaited = self.messages.iter().filter_map(|it| it.callback.as_ref());
+        let awaited = self
+            .messages
+            .iter()
+            .filter_map(|message| message.callback.as_ref());
         let calls = awaited
-            .map(|it| &it.command)
-            .chain(self.kept.iter().map(|it| &it.1));
-        for (name, _) in calls.map(|it| split(it)) {
+            .map(|callback| &callback.command)
+            .chain(self.failed_callbacks.iter().map(|entry| &entry.1));
+        for (name, _) in calls.map(|call| split(call)) {
             if !methods
                 .iter()
-                .any(|it| it.name == name && it.kind == Kind::Timer)
+                .any(|method| method.name == name && method.kind == Kind::Timer)
             {
                 return Err(Error::new(format!(
                     "an answer still needs the timer method `{name}`: keep it"
@@ -111,12 +114,13 @@ fn split(call: &str) -> (&str, &str) {
 }
 
 impl<M: Machine> Harness<M> {
-    /// The messages that have no answer yet, in their order. Every link exists here.
+    /// Returns the unanswered messages in the order of sending. A harness accepts messages on any link name.
     pub fn messages(&self) -> Vec<Message> {
         self.queues.messages.clone().into()
     }
 
-    /// While a queue is full, a call that sends on its link is undone with [`Failure::NotYet`], and a timer is dormant.
+    /// Simulates a full queue. While it is full, a call that sends on the link is rolled back with [`Failure::NotYet`],
+    /// and a timer that does so becomes dormant.
     pub fn set_queue_full(&mut self, link: &str, full: bool) {
         if full {
             self.queues.full_links.insert(link.to_owned());
@@ -130,24 +134,25 @@ impl<M: Machine> Harness<M> {
         }
     }
 
-    /// Answers the oldest message of a link, and calls the method that the sender has named for this outcome.
+    /// Answers the oldest message on a link, and runs the sender's callback if one is registered for the outcome.
     ///
     /// # Errors
-    /// That method has not succeeded. The answer stays as a dormant timer.
+    /// Fails if the callback fails. The answer is then retained as a dormant timer.
     ///
     /// # Panics
-    /// The link has no message.
+    /// Panics if the link has no unanswered message.
     #[track_caller]
     pub fn answer(&mut self, link: &str, answer: Answer) -> Result<(), Failure> {
         let messages = &mut self.queues.messages;
-        let at = messages.iter().position(|it| it.link == link);
+        let at = messages.iter().position(|message| message.link == link);
         let Some(Message {
             link, id, callback, ..
         }) = at.and_then(|at| messages.remove(at))
         else {
             panic!("the link {link:?} has no message to answer");
         };
-        let Some(callback) = callback.filter(|it| it.takes_success || !answer.is_ok()) else {
+        let Some(callback) = callback.filter(|callback| callback.takes_success || !answer.is_ok())
+        else {
             return Ok(());
         };
         let (method, arguments) = split(&callback.command);
@@ -157,15 +162,19 @@ impl<M: Machine> Harness<M> {
         self.call_back(link, format!("{method} {arguments}"))
     }
 
-    /// Calls the methods of the answers that have stayed, as `coracle fsm link --retry` does. The other dormant
-    /// timers fire again in [`advance`](Self::advance).
+    /// Retries the failed callbacks of a link, as `coracle fsm link --retry` does. Other dormant timers fire again in
+    /// [`advance`](Self::advance).
     ///
     /// # Errors
-    /// The first of those that stay again.
+    /// Returns the failure of the first callback that fails again.
     pub fn retry_answers(&mut self, link: &str) -> Result<(), Failure> {
         let mut first = Ok(());
         self.timers.revive();
-        for (link, command) in Vec::from_iter(self.queues.kept.extract_if(.., |it| it.0 == link)) {
+        for (link, command) in Vec::from_iter(
+            self.queues
+                .failed_callbacks
+                .extract_if(.., |entry| entry.0 == link),
+        ) {
             self.timers.cancel(&command);
             first = first.and(self.call_back(link, command));
         }
@@ -177,34 +186,35 @@ impl<M: Machine> Harness<M> {
         let ran = self.run(command.as_bytes(), Some(timer));
         if ran.is_err() {
             self.timers.keep_dormant(command.clone(), timer);
-            self.queues.kept.push((link, command));
+            self.queues.failed_callbacks.push((link, command));
         }
         ran.map(drop)
     }
 }
 
 impl Answer {
-    /// In unit tests: the receiver's method has returned this.
+    /// Creates a successful answer with the given result, for unit tests.
     pub fn ok(result: impl Serialize) -> Self {
         Self::of_call(Ok(native::json(&result)))
     }
 
-    /// In unit tests: the receiver has said no.
+    /// Creates the answer of a receiver that refused the message, for unit tests.
     pub fn refused(reason: &str) -> Self {
         Self::new(Outcome::Refused, reason)
     }
 
-    /// In unit tests: the receiver could not take the message.
+    /// Creates the answer of a receiver that could not process the message, for unit tests.
     pub fn failed(reason: &str) -> Self {
         Self::new(Outcome::Failed, reason)
     }
 
-    /// In unit tests: the message may be applied.
+    /// Creates the answer to a message that may or may not have been applied, for unit tests.
     pub fn unknown(reason: &str) -> Self {
         Self::new(Outcome::Unknown, reason)
     }
 
-    /// In unit tests: a hook's server has responded so. A status that a node would retry is unknown, as after the last try.
+    /// Creates the answer for a webhook's HTTP response, for unit tests. A status that a node would retry produces
+    /// `Outcome::Unknown`, as it does after the last attempt.
     pub fn response(status: u16, body: &str) -> Self {
         let reason = format!("the server has answered {status}");
         let answer = match status {
@@ -228,13 +238,13 @@ impl Answer {
             Err(Failure::Refused(reason)) => Self::refused(&reason),
             Err(Failure::NotYet(topic)) => Self::refused(&format!("not yet: {topic}")),
             Err(Failure::BadCall(why)) => Self::refused(&format!("bad call: {why}")),
-            // A node does not tell the sender the details. The panic has printed them.
+            // A node hides the details from the sender. The panic handler has already printed them.
             Err(Failure::Trap(_)) => Self::failed("the receiver's method has failed: trap"),
         }
     }
 
     fn into_json(mut self, link: &str, id: &str) -> String {
-        // Within two lists it is as deep as among the arguments.
+        // Check the depth limit with two extra levels, which the callback's arguments will add.
         let is_json = format!("[[{}]]", self.result).parse::<Value>().is_ok();
         if self.result.len() > MAX_ANSWER_BYTES || !is_json {
             (self.result, self.truncated) = ("null".to_owned(), true);

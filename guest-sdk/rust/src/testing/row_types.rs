@@ -1,11 +1,13 @@
-//! Whether one row type reads all that another has written. A node applies the same rules, and more for other SDKs.
+//! Checks that a new row type can read every value of an old row type.
+//!
+//! A node applies the same rules, and additional rules for other SDKs.
 
 use crate::methods::Shape;
 use crate::methods::shape::{OPAQUE, choices, list, member};
 use crate::table::defaults::{DEFAULT, OPTIONAL};
 use crate::table::unwritten::UNWRITTEN;
 
-/// Says what `new` would lose or misread of the value at `path`.
+/// Fails if `new` would lose or misread a value of type `old`. `path` identifies the value in the error.
 pub(super) fn check(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
     choices(old).into_iter().try_for_each(|old| {
         let tried = choices(new)
@@ -31,7 +33,7 @@ fn writes(shape: &Shape, name: &str) -> bool {
     shape[UNWRITTEN].get(name).is_none()
 }
 
-/// A variant with data is a record whose only required field is the variant's name.
+/// Returns whether the shape is an alias of a variant with data: a record whose only required field is never written.
 fn is_unwritten_variant(shape: &Shape) -> bool {
     matches!(list(&shape["required"]), [Shape::String(name)] if !writes(shape, name))
 }
@@ -41,8 +43,8 @@ fn narrower(path: &str) -> String {
 }
 
 fn is_as_wide(old: &Shape, new: &Shape) -> bool {
-    let least = |it: &Shape| it["minimum"].as_f64().unwrap_or(f64::MIN);
-    let most = |it: &Shape| it["maximum"].as_f64().unwrap_or(f64::MAX);
+    let min = |shape: &Shape| shape["minimum"].as_f64().unwrap_or(f64::MIN);
+    let max = |shape: &Shape| shape["maximum"].as_f64().unwrap_or(f64::MAX);
     let has_names = match (list(&old["enum"]), list(&new["enum"])) {
         (_, []) => true,
         (before, after) => {
@@ -55,21 +57,24 @@ fn is_as_wide(old: &Shape, new: &Shape) -> bool {
     };
     let was_bytes = matches!(old["format"].as_str(), Some("byte" | "base64"));
     has_names
-        && least(new) <= least(old)
-        && most(new) >= most(old)
+        && min(new) <= min(old)
+        && max(new) >= max(old)
         && new
             .get("format")
-            .map_or(!was_bytes, |it| *it == old["format"])
+            .map_or(!was_bytes, |new_format| *new_format == old["format"])
 }
 
 fn check_items(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
     let item = |old, new| check(old, new, &format!("{path}[]"));
     match (list(&old["prefixItems"]), list(&new["prefixItems"])) {
         ([], []) => item(&old["items"], &new["items"]),
-        (before, []) => before.iter().try_for_each(|it| item(it, &new["items"])),
-        (before, after) if before.len() == after.len() => {
-            before.iter().zip(after).try_for_each(|it| item(it.0, it.1))
-        }
+        (before, []) => before
+            .iter()
+            .try_for_each(|shape| item(shape, &new["items"])),
+        (before, after) if before.len() == after.len() => before
+            .iter()
+            .zip(after)
+            .try_for_each(|pair| item(pair.0, pair.1)),
         _ => Err(narrower(path)),
     }
 }

@@ -1,5 +1,7 @@
-//! Does a node's work before a machine with tables starts: checks the stored rows, converts them, and writes the
-//! catalog. The caller discards the store after an error.
+//! Simulates how a node prepares tables before a machine starts.
+//!
+//! The stored rows are checked and converted, and the catalog is written. After an error, the caller discards the
+//! store.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -92,7 +94,7 @@ pub(crate) fn prepare(fields: &[NamedField<'_>]) -> Result<(), String> {
     for &(name, table) in fields {
         let old = catalog.remove(name).unwrap_or_default();
         match table {
-            Some(table) => take_over(table, &Declared::new(name, table)?, &old)
+            Some(table) => upgrade_table(table, &Declared::new(name, table)?, &old)
                 .map_err(|why| format!("table `{name}`: {why}"))?,
             None => clear(name, &old),
         }
@@ -112,7 +114,7 @@ fn clear(table: &str, entry: &Entry) {
     }
 }
 
-fn take_over(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<(), String> {
+fn upgrade_table(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<(), String> {
     let layout = Layout {
         version: declared.version,
         shape: declared.schema(table)["type"].take(),
@@ -212,7 +214,7 @@ fn convert_rows(
         if store::get(name, &row.key).is_some() {
             return Err(format!(
                 "two rows get the key {}: remove one first",
-                key::shown(&row.key)
+                key::display(&row.key)
             ));
         }
         check_size(&row.key, &row.value)?;

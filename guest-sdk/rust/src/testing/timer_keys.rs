@@ -6,7 +6,7 @@ use crate::json::instant;
 use crate::methods::native::Effect;
 use crate::methods::{Shape, Signature};
 
-/// The pending timers whose arguments equal those of the timer that an effect sets or cancels.
+/// Returns the pending timers whose arguments equal those of the timer that `effect` sets or cancels.
 pub(crate) fn equal_timers<'a>(
     signatures: &[&Signature],
     effect: &Effect,

@@ -2,22 +2,23 @@
 
 use super::{Value, parsed};
 
-/// The longest chain of timers that set each other with no delay, before a second passes. On a node, time passes by itself.
+/// After this many timers have set each other with no delay, the next is postponed by a second. Otherwise the chain
+/// might never end, because simulated time does not advance by itself.
 const MAX_CHAIN_LENGTH: u32 = 100;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// A timer that is set.
+/// A timer that the machine has set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Timer {
-    /// What it calls.
+    /// The method that the timer calls.
     pub method: String,
-    /// By their names.
+    /// The arguments, as an object keyed by parameter name.
     pub arguments: Value,
-    /// In nanoseconds since the Unix epoch.
+    /// The due time, in nanoseconds since the Unix epoch.
     pub due: u64,
-    /// The timer waits for an upgrade, because its method has had a bug or has not taken its answer.
+    /// Whether the timer is suspended, because its method panicked, refused an answer or found a queue full.
     pub dormant: bool,
 }
 
@@ -26,7 +27,7 @@ pub(super) struct Firing {
     /// The due time, or when the timer was set if that is later.
     pub(super) ready: u64,
     pub(super) due: u64,
-    /// How many timers have set each other with no delay, up to this one.
+    /// The number of timers that led to this timer by setting each other with no delay.
     chain_length: u32,
     is_dormant: bool,
 }
@@ -81,7 +82,8 @@ impl Timers {
 
     fn insert(&mut self, command: String, timer: Firing) {
         self.cancel(&command);
-        let is_before = |(_, it): &(String, Firing)| (it.ready, it.due) <= (timer.ready, timer.due);
+        let is_before =
+            |(_, other): &(String, Firing)| (other.ready, other.due) <= (timer.ready, timer.due);
         let at = self.0.partition_point(is_before);
         self.0.insert(at, (command, timer));
     }
@@ -98,15 +100,15 @@ impl Timers {
         self.0.iter().map(|(command, _)| command)
     }
 
-    /// The commands of the timers that are not dormant.
+    /// Returns the commands of the timers that are not dormant.
     pub(super) fn pending(&self) -> impl Iterator<Item = &str> {
         let pending = self.0.iter().filter(|(_, timer)| !timer.is_dormant);
         pending.map(|(command, _)| command.as_str())
     }
 
-    /// Removes the first one, if it fires by this time.
+    /// Removes and returns the earliest active timer, if it is due by `until`.
     pub(super) fn pop(&mut self, until: u64) -> Option<(String, Firing)> {
-        let at = self.0.iter().position(|(_, it)| !it.is_dormant)?;
+        let at = self.0.iter().position(|(_, timer)| !timer.is_dormant)?;
         (self.0[at].1.ready <= until).then(|| self.0.remove(at))
     }
 

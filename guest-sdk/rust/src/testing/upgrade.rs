@@ -1,23 +1,23 @@
-//! Upgrades the machine in a harness, with the checks and the order of timers that a node has.
+//! Upgrades the machine in a harness, with the same checks and timer order as a node.
 
 use std::any::TypeId;
 
 use super::tables::Retained;
 use super::timers::method_of;
-use super::{Harness, Machine, START_CALLS, caught};
+use super::{Harness, Machine, START_CALLS, catch_panic};
 use crate::table::catalog::CATALOG;
 use crate::table::fields::Opening;
 use crate::{Error, store};
 
 impl<M: Machine> Harness<M> {
-    /// Restores a copy of the state, rows, timers and messages into the machine `N`, which may be `M`, and calls its
-    /// `on_start` and `on_members`.
+    /// Simulates an upgrade to the machine `N`, which may be `M`. The new harness gets a copy of the state, rows,
+    /// timers and messages, and calls `on_start` and `on_members`.
     ///
-    /// Dormant timers and answers fire again: before those two methods if `N` has either, and otherwise in
-    /// [`advance`](Self::advance). The next `advance` returns a bug in any of these.
+    /// Dormant timers and failed callbacks are retried. They run before those two methods if `N` has either, and
+    /// otherwise in [`advance`](Self::advance). If any of these calls panics, the next `advance` returns the failure.
     ///
     /// # Errors
-    /// The upgrade is refused, a row cannot be converted, or a unique index would have a duplicate.
+    /// Fails if the upgrade is rejected, a row cannot be converted, or a unique index would have a duplicate.
     pub fn upgrade<N: Machine>(&self) -> Result<Harness<N>, Error> {
         let methods = (N::EXPORTS.signatures)();
         self.queues.check_upgrade(&methods)?;
@@ -26,7 +26,7 @@ impl<M: Machine> Harness<M> {
         }
         let own = self.world.environment(None);
         self.store.enter();
-        let saved = caught(|| (M::EXPORTS.save)(&self.state, &own))??;
+        let saved = catch_panic(|| (M::EXPORTS.save)(&self.state, &own))??;
         let store = self.store.fork();
         store.begin();
         if let Some(retained) = &self.retained
@@ -44,7 +44,7 @@ impl<M: Machine> Harness<M> {
             store::clear(CATALOG);
         }
         let mut next = Harness {
-            state: caught(|| (N::EXPORTS.load)(&own, &saved, Opening::Start))??,
+            state: catch_panic(|| (N::EXPORTS.load)(&own, &saved, Opening::Start))??,
             store,
             retained: self.retained.clone(),
             world: self.world.clone(),
@@ -52,7 +52,7 @@ impl<M: Machine> Harness<M> {
             timers: self.timers.clone(),
             queues: self.queues.clone(),
             events: Vec::new(),
-            bug: None,
+            timer_failure: None,
         };
         next.store.keep();
         if TypeId::of::<N>() != TypeId::of::<M>() {
@@ -66,7 +66,7 @@ impl<M: Machine> Harness<M> {
         Ok(next)
     }
 
-    /// Refuses an upgrade to a machine with one `apply` while there are messages or timers.
+    /// Rejects an upgrade to a machine without methods while messages or timers are pending.
     fn check_needs_no_methods(&self) -> Result<(), Error> {
         if let Some(message) = self.queues.messages.front() {
             return Err(Error::new(format!(
@@ -85,7 +85,7 @@ impl<M: Machine> Harness<M> {
         Ok(())
     }
 
-    /// A node queues its own timers behind those that are due or were dormant.
+    /// Runs the lifecycle methods. As on a node, they follow the timers that are already due or were dormant.
     fn restart(&mut self) {
         let now = self.now();
         self.timers.revive();

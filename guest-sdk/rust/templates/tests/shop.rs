@@ -18,7 +18,7 @@ mod tests {
         Ok(())
     }
 
-    /// The test answers for the hook that `coracle fsm link shop billing --url URL --secret-file FILE` makes.
+    /// Simulates the webhook that `coracle fsm link shop billing --url URL --secret-file FILE` creates.
     #[test]
     fn only_a_declined_order_expires() -> Result<(), Failure> {
         let mut shop = Harness::<super::Shop>::new();

@@ -1,4 +1,4 @@
-//! Commands mean what they say.
+//! Tests that JSON commands are decoded exactly or rejected.
 #![allow(dead_code, reason = "only what is refused counts")]
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Fields that are gone, that hide each other, or that would come back as something else.
+//! Tests for removed fields, duplicate field names, and fields that would be restored with different values.
 #![allow(dead_code, reason = "only what is refused counts")]
 
 use std::collections::{BTreeMap, HashSet};
@@ -137,7 +137,10 @@ fn fields_of_one_name_are_not_saved() {
         "`7.id`: two fields have this name",
     );
     let renamed = state::save(&[Renamed::default()], &mut Vec::new());
-    refused(renamed.map_err(|it| it.to_string()), "`[0].id`: two fields");
+    refused(
+        renamed.map_err(|error| error.to_string()),
+        "`[0].id`: two fields",
+    );
 }
 
 #[test]
@@ -203,5 +206,5 @@ fn a_variant_that_would_come_back_as_another_is_not_saved() {
     host.snapshot().unwrap();
     host.apply("70").unwrap();
     let refusal = "`heats`: the variant `Fahrenheit` would come back as `Celsius`";
-    refused(host.snapshot().map_err(|it| it.to_string()), refusal);
+    refused(host.snapshot().map_err(|error| error.to_string()), refusal);
 }

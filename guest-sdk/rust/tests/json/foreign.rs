@@ -1,4 +1,4 @@
-//! What the other SDKs write. Types of other crates are tried in `tests/languages/state/rust/crates`.
+//! Tests for reading the output of other SDKs. Third-party types are tested in `tests/languages/state/rust/crates`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -90,7 +90,7 @@ fn nothing_is_rounded_cut_or_replaced() {
         marked::<serde_json::Value>(r#"{"a":{"~#float":"NaN"}}"#),
         "`a`: a `serde_json::Value` cannot",
     );
-    // As JavaScript and Go spell these floats.
+    // JavaScript and Go write these floats as integers.
     assert_eq!(loaded("123456789012345680000"), Ok(1.2345678901234568e20));
     assert_eq!(loaded("0.10000000149011612"), Ok(0.1_f32));
 }

@@ -1,4 +1,4 @@
-//! The bytes of a state.
+//! Tests for the exact encoding of a state.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -139,8 +139,8 @@ fn the_binary_form_is_still_read() {
         let state =
             coracle_guest::state::load::<BTreeMap<(K, Option<u16>), Values>>(&mut &bytes[..]);
         state
-            .map(|it| format!("{it:?}"))
-            .map_err(|it| it.to_string())
+            .map(|state| format!("{state:?}"))
+            .map_err(|error| error.to_string())
     }
     let state =
         r#"{(Struct { on: true, small: -2 }, Some(300)): (inf, 0.0, "b", false, (), None)}"#;

@@ -1,4 +1,4 @@
-//! States, commands and answers in JSON: what is saved comes back equal, or is refused by its field.
+//! Tests that JSON states, commands and results either round-trip or fail with an error that names the field.
 
 mod commands;
 mod fields;

@@ -21,7 +21,7 @@ methods! {
         #[command]
         #[inline]
         fn order(&mut self, mut lines: Vec<Line>, note: Option<&str>, r#type: u8 = 7, context: &Context) -> Result<String, Refusal> {
-            self.total += lines.drain(..).map(|it| u64::from(it.count)).sum::<u64>();
+            self.total += lines.drain(..).map(|line| u64::from(line.count)).sum::<u64>();
             context.emit("total", self.total);
             context.after(1, "ring", [self.total]);
             if self.total > Self::most() {
@@ -162,7 +162,11 @@ fn timers_fire_in_order_unless_they_are_cancelled() {
     }
     host.apply(r#"unset {"what":3}"#);
     assert_eq!(host.wait(1).len(), 2);
-    let data: Vec<_> = host.take_events().into_iter().map(|it| it.1).collect();
+    let data: Vec<_> = host
+        .take_events()
+        .into_iter()
+        .map(|event| event.1)
+        .collect();
     assert_eq!(data, ["[2,10000000]", "[1,30000000]"]);
     assert_eq!(host.timers(), [(r#"ring {"what":4}"#, 2_000_000_000)]);
 }

@@ -1,4 +1,4 @@
-//! What only the harness for Rust has. tests/languages/kits has the cases that all of them share.
+//! Tests specific to the Rust harness. tests/languages/kits has the cases that all SDKs share.
 
 use std::time::Duration;
 

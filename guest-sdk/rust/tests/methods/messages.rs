@@ -1,4 +1,4 @@
-//! Sends, their answers, and machines that are joined.
+//! Tests for messages, answers and networks of machines.
 
 use coracle_guest::messages::{Answer, Network, json};
 use coracle_guest::testing::{Failure, Harness, Value};
@@ -81,7 +81,9 @@ coracle_guest::methods! {
 
 fn noted(probe: &mut Harness<Probe>) -> Vec<String> {
     let events = probe.take_events().into_iter();
-    events.map(|it| it.1.as_str().unwrap().into()).collect()
+    events
+        .map(|event| event.1.as_str().unwrap().into())
+        .collect()
 }
 
 fn deliver_to_itself(probe: &mut Harness<Probe>) -> Result<usize, Failure> {
@@ -220,18 +222,24 @@ fn an_answer_stays_until_its_method_succeeds() -> Result<(), Failure> {
         Err(Failure::Refused("not now".into()))
     );
     assert!(probe.retry_answers("out").is_err());
-    assert_eq!(probe.timers().iter().filter(|it| it.dormant).count(), 2);
+    assert_eq!(
+        probe.timers().iter().filter(|timer| timer.dormant).count(),
+        2
+    );
     assert!(refusal(&probe).contains("timer method `note`"));
 
     let mut probe = probe.upgrade::<Probe>().unwrap();
     probe.advance(0)?;
-    assert_eq!(probe.timers().iter().filter(|it| it.dormant).count(), 2);
+    assert_eq!(
+        probe.timers().iter().filter(|timer| timer.dormant).count(),
+        2
+    );
     probe.call("toggle", ())?;
     let mut next = probe.upgrade::<Probe>().unwrap();
     probe.retry_answers("out")?;
     assert_eq!((noted(&mut probe).len(), probe.timers().len()), (2, 0));
 
-    // An upgrade tries them again too, and a retry does not repeat those that were taken.
+    // An upgrade also retries failed callbacks, and a retry does not repeat those that succeeded.
     next.advance(0)?;
     assert_eq!((noted(&mut next).len(), next.timers().len()), (2, 0));
     next.retry_answers("out")?;

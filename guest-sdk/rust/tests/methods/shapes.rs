@@ -73,7 +73,7 @@ fn a_field_that_checks_its_value_hides_no_other() {
     assert_eq!(shape::<Peer>()["required"], json!(["address", "name"]));
 }
 
-/// Makes a type that reads one text, as that of a crate does.
+/// Defines a mock of a third-party type that accepts only one string.
 macro_rules! text {
     ($module:ident::$name:ident, $length:literal) => {
         mod $module {

@@ -1,4 +1,4 @@
-//! The templates with methods, against the scripts that those of all languages pass.
+//! Runs the templates that have methods against the test scripts shared by all languages.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +15,21 @@ mod queue;
 /// The time at which `coracle test` begins, in nanoseconds.
 const BEGIN: u64 = 1_700_000_000_000_000_000;
 
-/// The tokens, tickets and versions in a text.
+/// Returns the tokens, tickets and versions that occur in `text`.
 fn tokens(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_digit())
-        .filter(|it| it.len() == 16)
+        .filter(|digits| digits.len() == 16)
 }
 
-/// This host counts entries in another way than `coracle test`, so each token of the script stands for the one first seen in its place.
+/// Maps each token in the script to the value first seen in its place, because this host numbers log entries
+/// differently from `coracle test`.
 #[derive(Default)]
 struct Aliases(BTreeMap<String, String>);
 
 impl Aliases {
     fn learn(&mut self, expected: &str, said: &str) {
         for (theirs, ours) in tokens(expected).zip(tokens(said)) {
-            if !self.0.values().any(|it| it == ours) {
+            if !self.0.values().any(|alias| alias == ours) {
                 self.0.entry(theirs.into()).or_insert(ours.into());
             }
         }
@@ -48,25 +49,30 @@ fn follow<M: Methods>(script: &str) {
     let mut environment = Environment::test();
     environment.enter(BEGIN, 0);
     let (mut host, mut aliases) = (MethodHost::<M>::with(environment), Aliases::default());
-    let mut lines = script.lines().filter(|it| !it.starts_with('#')).peekable();
+    let mut lines = script
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .peekable();
     while let Some(step) = lines.next() {
         let said = take(&mut host, &aliases.resolve(step));
         let events = host.take_events().into_iter();
-        let events: Vec<_> = events.map(|it| format!("~ {} {}", it.0, it.1)).collect();
-        let expected = std::iter::from_fn(|| lines.next_if(|it| it.starts_with(' ')));
+        let events: Vec<_> = events
+            .map(|event| format!("~ {} {}", event.0, event.1))
+            .collect();
+        let expected = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' ')));
         let expected = Vec::from_iter(expected.map(str::trim));
         aliases.learn(
             &expected.join(" "),
             &[said.as_slice(), &events].concat().join(" "),
         );
-        let expected = expected.iter().map(|it| aliases.resolve(it));
-        let (heard, answers): (Vec<_>, Vec<_>) = expected.partition(|it| it.starts_with('~'));
+        let expected = expected.iter().map(|line| aliases.resolve(line));
+        let (heard, answers): (Vec<_>, Vec<_>) = expected.partition(|line| line.starts_with('~'));
         assert_eq!(said.as_slice(), answers, "{step}");
         assert!(heard.is_empty() || events == heard, "{step}: {events:?}");
     }
 }
 
-/// Takes a step, and answers the line that says what came of it.
+/// Runs one step and returns its outcome as a script line.
 fn take<M: Methods>(host: &mut MethodHost<M>, step: &str) -> Option<String> {
     match step.split_once(' ').unwrap_or((step, "")) {
         ("apply", command) => {
@@ -84,7 +90,7 @@ fn take<M: Methods>(host: &mut MethodHost<M>, step: &str) -> Option<String> {
             let restored = MethodHost::<M>::restore(&saved).expect("it is restored");
             assert_eq!(restored.snapshot(), Ok(saved));
         }
-        // It makes a large state for `coracle test`, and expects nothing.
+        // `fill` only grows the state for `coracle test`, and has no expected outcome.
         ("fill", _) => {}
         _ => panic!("{step} is no step"),
     }

@@ -80,7 +80,7 @@ fn unique_values_can_be_swapped_but_not_shared() {
         .state()
         .all_users
         .by("mail", "a")
-        .map(|it| (it.0, it.1.score));
+        .map(|entry| (entry.0, entry.1.score));
     assert_eq!(Vec::from_iter(found), [("bob".into(), f64::INFINITY)]);
 }
 

@@ -31,7 +31,7 @@ fn shop_follows_its_script() {
     let mut shop = Harness::<Shop>::new();
     let script = include_str!("../../../scripts/shop.txt").lines();
     let mut lines = script
-        .filter(|it| !it.starts_with('#') && !it.starts_with("fill"))
+        .filter(|line| !line.starts_with('#') && !line.starts_with("fill"))
         .peekable();
     while let Some(step) = lines.next() {
         let mut said = Vec::new();
@@ -41,10 +41,15 @@ fn shop_follows_its_script() {
                 .advance(time.trim_end_matches('s').parse::<u64>().unwrap())
                 .unwrap(),
             ["call", method, ref arguments @ ..] => {
-                let named = arguments.iter().map(|it| it.split_once('=').unwrap());
-                let named = named.map(|(name, it)| (name, it.parse().unwrap_or(Value::from(it))));
+                let named = arguments
+                    .iter()
+                    .map(|argument| argument.split_once('=').unwrap());
+                let named =
+                    named.map(|(name, value)| (name, value.parse().unwrap_or(Value::from(value))));
                 let result = shop.call(method, Value::from_iter(named));
-                said.push(result.map_or_else(|why| format!("  ! {why}"), |it| format!("  = {it}")));
+                said.push(
+                    result.map_or_else(|why| format!("  ! {why}"), |reply| format!("  = {reply}")),
+                );
             }
             ["answer", link, status, ref body @ ..] => {
                 let response = Answer::response(status.parse().unwrap(), &body.join(" "));
@@ -55,13 +60,18 @@ fn shop_follows_its_script() {
         said.extend(
             shop.take_events()
                 .iter()
-                .map(|it| format!("  ~ {} {}", it.0, it.1)),
+                .map(|event| format!("  ~ {} {}", event.0, event.1)),
         );
-        let expected = std::iter::from_fn(|| lines.next_if(|it| it.starts_with(' ')));
+        let expected = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' ')));
         let expected = Vec::from_iter(expected);
-        if expected.iter().any(|it| it.starts_with("  >")) {
+        if expected.iter().any(|line| line.starts_with("  >")) {
             let sent = shop.messages().into_iter();
-            said.extend(sent.map(|it| format!("  > {} {} {}", it.link, it.method, it.arguments)));
+            said.extend(sent.map(|message| {
+                format!(
+                    "  > {} {} {}",
+                    message.link, message.method, message.arguments
+                )
+            }));
         }
         assert_eq!(said, expected, "{step}");
     }

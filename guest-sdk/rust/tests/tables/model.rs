@@ -1,4 +1,4 @@
-//! Random commands do to a table and its indexes what they do to a plain map.
+//! Checks a table and its indexes against a plain map, using random commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ methods! {
             for step in steps {
                 match step {
                     Step::Insert(key, row) => rows.insert(key, Row { seat: None, ..row }).seat = row.seat,
-                    Step::Change(key, row) => rows.get_mut(&key).into_iter().for_each(|it| *it = row),
+                    Step::Change(key, row) => rows.get_mut(&key).into_iter().for_each(|stored| *stored = row),
                     Step::Remove(key) => counted += u64::from(rows.remove(&key).is_some()),
                     Step::Shift(from) => {
                         let mut scan = rows.iter_mut().index("group").start(from);
@@ -49,7 +49,7 @@ methods! {
                             row.group = (row.group + 1) % 5;
                         }
                     }
-                    Step::Prune((first, group)) => rows.iter_mut().prefix(first).retain(|_, it| it.group != group),
+                    Step::Prune((first, group)) => rows.iter_mut().prefix(first).retain(|_, row| row.group != group),
                     Step::Count => counted += rows.len() + rows.by("group", 0).count() as u64,
                     Step::Clear => rows.clear(),
                 }
@@ -59,27 +59,32 @@ methods! {
     }
 }
 
-/// None for a duplicate.
+/// Applies the steps to the model. Returns `None` if a unique index would have a duplicate.
 fn run(rows: &mut BTreeMap<Key, Row>, steps: &[Step]) -> Option<usize> {
     let mut counted = 0;
     for &step in steps {
         match step {
             Step::Insert(key, row) => drop(rows.insert(key, row)),
-            Step::Change(key, row) => rows.get_mut(&key).into_iter().for_each(|it| *it = row),
+            Step::Change(key, row) => rows
+                .get_mut(&key)
+                .into_iter()
+                .for_each(|stored| *stored = row),
             Step::Remove(key) => counted += usize::from(rows.remove(&key).is_some()),
             Step::Shift(from) => rows
                 .values_mut()
-                .filter(|it| it.group >= from)
-                .for_each(|it| it.group = (it.group + 1) % 5),
-            Step::Prune(which) => rows.retain(|key, it| (key.0, it.group) != which),
-            Step::Count => counted += rows.len() + rows.values().filter(|it| it.group == 0).count(),
+                .filter(|row| row.group >= from)
+                .for_each(|row| row.group = (row.group + 1) % 5),
+            Step::Prune(which) => rows.retain(|key, row| (key.0, row.group) != which),
+            Step::Count => {
+                counted += rows.len() + rows.values().filter(|row| row.group == 0).count()
+            }
             Step::Clear => rows.clear(),
         }
     }
     let mut seats = BTreeSet::new();
     rows.values()
-        .filter_map(|it| it.seat)
-        .all(|it| seats.insert(it))
+        .filter_map(|row| row.seat)
+        .all(|seat| seats.insert(seat))
         .then_some(counted)
 }
 
@@ -114,32 +119,38 @@ fn a_table_is_like_a_map() {
         }
         let (rows, all) = (&hall.state().rows, || map.clone().into_iter());
         let (start, end, after, group, limit) = (key(), key(), key(), below(5), below(30) as usize);
-        let mut sorted = Vec::from_iter(all().filter(|it| it.1.group < group));
-        sorted.sort_by_key(|it| (it.1.group, it.1.seat));
+        let mut sorted = Vec::from_iter(all().filter(|entry| entry.1.group < group));
+        sorted.sort_by_key(|entry| (entry.1.group, entry.1.seat));
         for (scan, expected) in [
             (rows.iter().index("group,seat").end(group), sorted),
             (rows.iter(), all().collect()),
             (
                 rows.iter().start(start).end(end),
-                all().filter(|it| (start..end).contains(&it.0)).collect(),
+                all()
+                    .filter(|entry| (start..end).contains(&entry.0))
+                    .collect(),
             ),
             (
                 rows.iter().after(Some(after)).reverse().limit(limit),
-                all().rev().filter(|it| it.0 < after).take(limit).collect(),
+                all()
+                    .rev()
+                    .filter(|entry| entry.0 < after)
+                    .take(limit)
+                    .collect(),
             ),
             (
                 rows.by("group", group).after(Some(after)),
                 all()
-                    .filter(|it| it.1.group == group && it.0 > after)
+                    .filter(|entry| entry.1.group == group && entry.0 > after)
                     .collect(),
             ),
             (
                 rows.by("seat", None::<i8>),
-                all().filter(|it| it.1.seat.is_none()).collect(),
+                all().filter(|entry| entry.1.seat.is_none()).collect(),
             ),
         ] {
             assert_eq!(
-                Vec::from_iter(scan.map(|it| (it.0, *it.1))),
+                Vec::from_iter(scan.map(|entry| (entry.0, *entry.1))),
                 expected,
                 "round {round}"
             );

@@ -41,7 +41,7 @@ methods! {
 }
 
 fn in_order(visits: &Table<u32, Visit>) -> Vec<u32> {
-    visits.iter().index("at").map(|it| it.0).collect()
+    visits.iter().index("at").map(|entry| entry.0).collect()
 }
 
 #[test]
@@ -67,11 +67,11 @@ fn an_index_orders_times_as_instants() {
     assert!(
         visits
             .by("at", "2023-12-31T20:00:00Z")
-            .map(|it| it.0)
+            .map(|entry| entry.0)
             .eq([3])
     );
     let range = visits.iter().index("at").start("2024-02-29T03:00:00+03:00");
-    assert!(range.end("2025").map(|it| it.0).eq([5, 6]));
+    assert!(range.end("2025").map(|entry| entry.0).eq([5, 6]));
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn rank<const RANK: u8>() -> u8 {
 }
 
 thread_local! {
-    /// Stands for a clock.
+    /// A mock clock.
     static TODAY: Cell<u8> = const { Cell::new(0) };
 }
 
@@ -79,7 +79,7 @@ macro_rules! shops {
                     self.items.get_mut(&id).expect("the test has set it").price += by;
                 }
 
-                /// Makes the catalog say what another SDK would.
+                /// Edits the catalog to imitate another SDK.
                 #[command]
                 fn respell(&mut self, from: String, to: String) {
                     let json = catalog().to_string().replace(&from, &to);
@@ -88,7 +88,7 @@ macro_rules! shops {
 
                 #[query]
                 fn prices(&self) -> Vec<u32> {
-                    self.items.iter().index("price").map(|it| it.1.price).collect()
+                    self.items.iter().index("price").map(|entry| entry.1.price).collect()
                 }
 
                 #[query]
@@ -136,7 +136,7 @@ fn stops<M>(upgraded: Result<M, Error>, words: &str) {
     );
 }
 
-/// That of the machine that was called last.
+/// Returns the catalog of the machine that was called last.
 fn catalog() -> Value {
     let row = store::get(".catalog", b"items").expect("it is declared");
     serde_json::from_slice(&row.value).expect("it is JSON")

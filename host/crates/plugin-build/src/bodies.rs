@@ -1,4 +1,4 @@
-//! Changes the functions of a core module that another tool has made.
+//! Patches function bodies in a core WebAssembly module.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use wasmparser::{
     BinaryReader, ExternalKind, FunctionBody, KnownCustom, Name, Operator, Parser, Payload, TypeRef,
 };
 
-/// The indexes of what has a name in a module.
+/// The indexes of a module's functions and globals, by name.
 #[derive(Default)]
 pub(crate) struct Indexes<'a> {
     pub(crate) imported_globals: BTreeMap<&'a str, u32>,
     pub(crate) exported_functions: BTreeMap<&'a str, u32>,
-    /// The functions as a stack shows them.
+    /// The functions in the `name` section, which stack traces use.
     pub(crate) named_functions: BTreeMap<&'a str, u32>,
-    /// That of the first function with a body.
+    /// The index of the first function that is not imported.
     first_body: u32,
-    /// That which one more global would have, if the module has globals of its own.
+    /// The index that an added global would have, or `None` if the module has no global section.
     pub(crate) next_global: Option<u32>,
 }
 
@@ -54,11 +54,13 @@ impl<'a> Indexes<'a> {
                     let KnownCustom::Name(names) = custom.as_known() else {
                         continue;
                     };
-                    // Names are no part of the program, so faulty ones are no fault of it.
+                    // The name section is only debug information, so ignore errors in it.
                     for names in names.map_while(Result::ok) {
                         if let Name::Function(functions) = names {
                             let named = functions.into_iter().map_while(Result::ok);
-                            found.named_functions = named.map(|it| (it.name, it.index)).collect();
+                            found.named_functions = named
+                                .map(|function| (function.name, function.index))
+                                .collect();
                         }
                     }
                 }
@@ -69,28 +71,29 @@ impl<'a> Indexes<'a> {
     }
 }
 
-/// Instructions around a function's own. `after` finds the operands that `before` has pushed and then the function's
-/// result, and must leave only a result.
+/// Instructions to insert before and after a function's body. When `after` runs, the stack holds the operands that
+/// `before` pushed, followed by the function's result. `after` must leave only a result.
 #[derive(Default)]
-pub(crate) struct Around {
+pub(crate) struct FunctionPatch {
     pub(crate) before: Vec<u8>,
     pub(crate) after: Vec<u8>,
-    /// Whether the function returns an `i32`, and not nothing. It matters only if instructions come after it.
+    /// Whether the function returns an `i32` instead of nothing. Used only if `after` is not empty.
     pub(crate) has_result: bool,
 }
 
-/// The code that a function writes.
+/// Encodes the instructions that `write` emits.
 pub(crate) fn code(write: impl FnOnce(&mut InstructionSink<'_>)) -> Vec<u8> {
     let mut bytes = Vec::new();
     write(&mut InstructionSink::new(&mut bytes));
     bytes
 }
 
-/// The module with instructions around the functions of these indexes. `adds_global`: with one more, a mutable `i32` of 0.
-pub(crate) fn surrounded(
+/// Returns the module with the given functions patched. If `adds_global` is set, also appends a mutable `i32` global
+/// that is initially 0.
+pub(crate) fn patch_functions(
     module: &[u8],
     indexes: &Indexes<'_>,
-    functions: &BTreeMap<u32, Around>,
+    functions: &BTreeMap<u32, FunctionPatch>,
     adds_global: bool,
 ) -> wasmparser::Result<Vec<u8>> {
     let (mut changed, mut code, mut bodies) = (Module::new(), CodeSection::new(), 0);
@@ -100,7 +103,7 @@ pub(crate) fn surrounded(
             (Payload::CodeSectionStart { count, .. }, _) => bodies = *count,
             (Payload::CodeSectionEntry(body), _) => {
                 match functions.get(&(indexes.first_body + code.len())) {
-                    Some(around) => code.raw(&within(body, around)?),
+                    Some(patch) => code.raw(&patch_body(body, patch)?),
                     None => code.raw(body.as_bytes()),
                 };
                 if code.len() == bodies {
@@ -135,17 +138,17 @@ fn with_global(section: &[u8]) -> wasmparser::Result<Vec<u8>> {
     Ok(data)
 }
 
-fn within(body: &FunctionBody<'_>, around: &Around) -> wasmparser::Result<Vec<u8>> {
+fn patch_body(body: &FunctionBody<'_>, patch: &FunctionPatch) -> wasmparser::Result<Vec<u8>> {
     let (own, start) = (body.as_bytes(), body.range().start);
     let mut operators = body.get_operators_reader()?;
     let mut copied = operators.original_position() - start;
-    let mut bytes = [&own[..copied], &around.before[..]].concat();
-    if around.after.is_empty() {
+    let mut bytes = [&own[..copied], &patch.before[..]].concat();
+    if patch.after.is_empty() {
         bytes.extend(&own[copied..]);
         return Ok(bytes);
     }
-    // The block stands where the function's own label was, so branches to that keep their depths.
-    InstructionSink::new(&mut bytes).block(match around.has_result {
+    // The block takes the place of the function's implicit label, so branch depths stay valid.
+    InstructionSink::new(&mut bytes).block(match patch.has_result {
         true => BlockType::Result(ValType::I32),
         false => BlockType::Empty,
     });
@@ -169,7 +172,7 @@ fn within(body: &FunctionBody<'_>, around: &Around) -> wasmparser::Result<Vec<u8
         }
     }
     bytes.extend(&own[copied..]);
-    bytes.extend(&around.after);
+    bytes.extend(&patch.after);
     InstructionSink::new(&mut bytes).end();
     Ok(bytes)
 }

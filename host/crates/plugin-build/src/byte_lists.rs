@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use wasm_encoder::MemArg;
 
-use crate::bodies::{Around, Indexes, code, surrounded};
-use crate::interpreter::KNOWN;
+use crate::bodies::{FunctionPatch, Indexes, code, patch_functions};
+use crate::interpreter::SUPPORTED_VERSIONS;
 use crate::module::with_modules;
 
 /// `(call, type, address_out) -> length` makes the copy. For other lists than `bytes`, the address is null.
@@ -20,8 +20,11 @@ const FREE: &str = "wit_dylib_dealloc_bytes";
 
 /// Patches the component if `version`, the output of `componentize-py --version`, names a known release.
 /// All known releases have the leak. In a release without the leak, the patch would free each copy twice.
-pub(crate) fn freed(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
-    match version.split(' ').any(|word| KNOWN.contains(&word)) {
+pub(crate) fn patch_component(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
+    match version
+        .split(' ')
+        .any(|word| SUPPORTED_VERSIONS.contains(&word))
+    {
         true => with_modules(&component, patch_module),
         false => Ok(component),
     }
@@ -34,11 +37,11 @@ fn patch_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
         return Ok(module.to_vec());
     };
     let functions = BTreeMap::from([(copy, deferred_free(free))]);
-    surrounded(module, &indexes, &functions, false)
+    patch_functions(module, &indexes, &functions, false)
 }
 
-/// The instructions that make [`COPY`] pass its copy to [`FREE`].
-fn deferred_free(free: u32) -> Around {
+/// Builds the patch that makes [`COPY`] pass its copy to [`FREE`].
+fn deferred_free(free: u32) -> FunctionPatch {
     // The parameter `type` is no longer needed at the end, so its local takes the length.
     let (call, length, address_out) = (0, 1, 2);
     let (alignment, is_deferred) = (1, 1);
@@ -47,7 +50,7 @@ fn deferred_free(free: u32) -> Around {
         align: 2,
         memory_index: 0,
     };
-    Around {
+    FunctionPatch {
         // The function overwrites its parameters, so they are saved on the operand stack.
         before: code(|sink| {
             sink.local_get(call).local_get(address_out);
@@ -85,14 +88,14 @@ mod tests {
         let expected = "local.get 0 local.get 2
             block (result i32) local.get 1 if loop i32.const 7 br 2 end end i32.const 8 br 0 end
             local.set 1 i32.load local.get 1 i32.const 1 i32.const 1 call 1 local.get 1";
-        let patched = freed(component(LEAKING), "componentize-py 0.25.1").unwrap();
+        let patched = patch_component(component(LEAKING), "componentize-py 0.25.1").unwrap();
         assert_eq!(patched, component(expected));
         wasmparser::validate(&patched).unwrap();
     }
 
     #[test]
     fn an_unknown_release_is_not_patched() {
-        let built = freed(component(LEAKING), "componentize-py 0.25.10").unwrap();
+        let built = patch_component(component(LEAKING), "componentize-py 0.25.10").unwrap();
         assert_eq!(built, component(LEAKING));
     }
 }

@@ -1,12 +1,12 @@
-//! The clients that come with templates. They stand in the folder `client`, which no build of a plugin reads.
+//! The example clients of the project templates. They are written to `client/`, which plugin builds ignore.
 //!
-//! A source that imports what `coracle client` writes is kept as `.txt`: only in a project can it be checked, and
-//! `tests/languages` does that.
+//! Sources that import the output of `coracle client` are stored as `.txt`, because they compile only within a project.
+//! `tests/languages` checks them there.
 
-/// What the name of the fsm is written as in the files of a client.
+/// The placeholder for the fsm's name in a client's files.
 const FSM: &str = "fsm-name";
 
-/// The templates that have a client, and what it expects their fsms to be called.
+/// The templates that have a client, each with the fsm name that its client uses.
 const TEMPLATES: [(&str, &str); 3] = [("queue", "jobs"), ("lock", "locks"), ("config", "settings")];
 
 macro_rules! text {
@@ -44,13 +44,13 @@ const SCRIPT: Files = &[
     ("tsconfig.json", text!("javascript", "tsconfig.json")),
 ];
 
-/// The paths in a project, and what is in them. Most templates have none.
+/// Returns the paths and contents of a template's client files, or an empty list if it has no client.
 pub(crate) fn files(language: &str, template: &str) -> Vec<(String, String)> {
     let (main, sources, others) = match language {
         "rust" => ("client.sh", sources!("rust", ".sh"), RUST),
         "python" => ("client.py", sources!("python", ".py.txt"), PYTHON),
         "go" => ("client.go", sources!("go", ".go.txt"), GO),
-        // All their types are inferred, so they are of both languages.
+        // These sources need no type annotations, so they are valid in both languages.
         "javascript" => ("client.js", sources!("javascript", ".js.txt"), SCRIPT),
         "typescript" => ("client.ts", sources!("javascript", ".js.txt"), SCRIPT),
         _ => return Vec::new(),

@@ -1,4 +1,4 @@
-//! Makes a component of a core module that was written against the contract.
+//! Wraps a core module that implements the plugin contract in a WebAssembly component.
 
 use std::fs;
 use std::path::Path;
@@ -7,27 +7,27 @@ use wasmparser::Parser;
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::{Resolve, WorldId};
 
-use crate::module::{tidy, tidy_component};
+use crate::module::{shrink, shrink_component};
 use crate::{BuildError, quickjs};
 
-/// The contract that every plugin is written against.
+/// The WIT interface that every plugin implements.
 pub(crate) const CONTRACT: &str = include_str!("../sdk/coracle-fsm.wit");
 
-/// What a core module may call that was built for WASI's first version.
+/// The adapter that implements WASI preview 1 for core modules.
 const ADAPTER: &str = include_str!("../sdk/adapter.wat");
 
-/// What the adapter calls.
+/// The WIT world of the adapter's imports.
 const ADAPTER_CALLS: &str = "package coracle:sdk;
 world adapter {
   import coracle:fsm/environment@0.1.0;
   import coracle:fsm/log@0.1.0;
 }";
 
-/// The name under which core modules know the functions of the adapter.
+/// The module name under which core modules import the adapter's functions.
 const WASI: &str = "wasi_snapshot_preview1";
 
-/// The contract for a toolchain that imports all of it, without the interfaces that are listed as unused. A plugin that
-/// imports `caller` gets commands one by one, and `methods`, `store` and `rows` each need a cluster feature.
+/// Returns the contract without the imports marked as unused, for toolchains that import every interface. A plugin that
+/// imports `caller` cannot receive batches, and `methods`, `store` and `rows` each require a cluster feature.
 pub(crate) fn contract(imports: &[(&str, bool)]) -> String {
     let unused = imports.iter().filter(|(_, is_used)| !is_used);
     unused.fold(CONTRACT.to_owned(), |contract, (name, _)| {
@@ -35,16 +35,15 @@ pub(crate) fn contract(imports: &[(&str, bool)]) -> String {
     })
 }
 
-/// The component of a core module.
+/// Converts a core module to a component.
 pub(crate) fn component(module: &[u8]) -> Result<Vec<u8>, BuildError> {
     encode(module).map_err(|error| BuildError::Component(format!("{error:#}")))
 }
 
-/// The plugin in a file that a language's own tool has made: a component, or a core module that was written against the
-/// contract.
+/// Reads a compiler's output and converts it to a plugin.
 ///
 /// # Errors
-/// The file cannot be read, or is neither.
+/// Fails if the file cannot be read, or is neither a component nor a core module that implements the contract.
 pub fn finished(path: &Path) -> Result<Vec<u8>, BuildError> {
     let made = fs::read(path).map_err(BuildError::file("read", path))?;
     if Parser::is_core_wasm(&made) {
@@ -59,7 +58,7 @@ pub fn finished(path: &Path) -> Result<Vec<u8>, BuildError> {
 
 fn finish(component: &[u8]) -> anyhow::Result<Vec<u8>> {
     let unwrapped = quickjs::unwrapped(component)?;
-    Ok(tidy_component(unwrapped.as_deref().unwrap_or(component))?)
+    Ok(shrink_component(unwrapped.as_deref().unwrap_or(component))?)
 }
 
 fn encode(module: &[u8]) -> anyhow::Result<Vec<u8>> {
@@ -72,7 +71,7 @@ fn encode(module: &[u8]) -> anyhow::Result<Vec<u8>> {
         &resolve,
         resolve.select_world(&[sdk], Some("adapter"))?,
     )?;
-    let mut module = tidy(module)?;
+    let mut module = shrink(module)?;
     embed(
         &mut module,
         &resolve,

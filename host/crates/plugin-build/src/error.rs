@@ -1,82 +1,82 @@
-//! Why a project cannot be made or built.
+//! Errors from creating or building a project.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::language::LANGUAGES;
 
-/// Why a project cannot be made or built.
+/// An error from creating or building a project.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// Cargo has built something else than a component.
+    /// Cargo succeeded but produced no WebAssembly component.
     #[error(
         "cargo has made no component: write `crate-type = [\"cdylib\"]` under `[lib]` in Cargo.toml"
     )]
     NoLibrary,
-    /// The folder has no main file of any language.
+    /// The directory does not contain the main file of any supported language.
     #[error("{} is no project of a plugin: it has none of {}", .0.display(), main_files())]
     NoProject(PathBuf),
-    /// There is something where the project should be.
+    /// The path of a new project already exists.
     #[error("{} exists already", .0.display())]
     Exists(PathBuf),
-    /// A language does not have this template.
+    /// The language does not have the requested template.
     #[error("there is no template {name} in {language}; there are {known}")]
     NoTemplate {
-        /// What was asked for.
+        /// The requested template.
         name: String,
         /// The language.
         language: &'static str,
-        /// Its templates.
+        /// The available templates, separated by commas.
         known: String,
     },
-    /// A name that is none in every language.
+    /// The plugin name is invalid. Names are restricted so that they work in every language.
     #[error(
         "\"{0}\" cannot be the name of a plugin: use up to 64 small letters, digits and hyphens, a letter first"
     )]
     Name(String),
-    /// A program of the language is not installed.
+    /// A required tool is not installed.
     #[error("{program} is missing; this installs it: {install}")]
     Missing {
-        /// The program.
+        /// The tool's name.
         program: &'static str,
-        /// How to install it.
+        /// Instructions for installing the tool.
         install: &'static str,
     },
-    /// A program of the language is there, in a release that will not do.
+    /// A required tool has an unsupported version.
     #[error("{program}: found {found}, but {wanted} is wanted; this installs it: {install}")]
     Release {
-        /// The program.
+        /// The tool's name.
         program: &'static str,
-        /// What it says of itself.
+        /// The version that the tool reports.
         found: String,
-        /// The releases that will do.
+        /// The supported versions.
         wanted: &'static str,
-        /// How to install one.
+        /// Instructions for installing a supported version.
         install: &'static str,
     },
-    /// The language's own tool found something wrong, and said so.
+    /// A tool failed, and has printed its own diagnostics.
     #[error("{program} has found something wrong, see above")]
     Failed {
-        /// The program.
+        /// The tool's name.
         program: &'static str,
     },
-    /// The program's module does not fit the contract.
+    /// The compiled module does not implement the plugin contract.
     #[error("no plugin can be made of the program: {0}")]
     Component(String),
     /// A file cannot be read or written.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
-        /// What was being done.
+        /// The operation that failed, such as "read".
         action: &'static str,
-        /// With which file.
+        /// The path of the file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
 impl BuildError {
-    /// Makes the error of a file.
+    /// Returns a function that adds the operation and path to an I/O error, for use with `map_err`.
     pub(crate) fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::File {

@@ -1,73 +1,84 @@
-//! Mends the Python in a component of `componentize-py`, so that it frees long chains and knows the size of its heap.
+//! Patches the CPython in a `componentize-py` component to free long object chains safely and to track its heap size.
 
 use std::collections::BTreeMap;
 
 use wasm_encoder::{BlockType, InstructionSink, MemArg};
 
-use crate::bodies::{Around, Indexes, code, surrounded};
+use crate::bodies::{FunctionPatch, Indexes, code, patch_functions};
 use crate::module::with_modules;
 
-/// The releases whose Python takes all memory from dlmalloc, and so counts none itself.
-pub(crate) const KNOWN: [&str; 2] = ["0.25.0", "0.25.1"];
+/// The versions that the patches support. Their CPython allocates directly from dlmalloc, and keeps no statistics.
+pub(crate) const SUPPORTED_VERSIONS: [&str; 2] = ["0.25.0", "0.25.1"];
 
-/// What each level of freeing takes of the stack in linear memory. Python frees by a recursion, and puts the rest off when
-/// the MiB of that stack is nearly used. But its functions for that use none, and the host's stack ends after 700 levels.
-const FREEING_BYTES: i32 = 4096;
+/// The linear-memory stack space to consume per level of `_Py_Dealloc`.
+///
+/// CPython frees objects recursively, and defers the work when its 1 MiB stack is nearly full. The unpatched functions
+/// use none of that stack, so the host's stack would overflow first, after about 700 levels.
+const DEALLOC_FRAME_BYTES: i32 = 4096;
 
-/// The component, mended if the tool that says this of its `version` is known.
-pub(crate) fn mended(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
-    match version.split(' ').any(|word| KNOWN.contains(&word)) {
-        true => with_modules(&component, mended_module),
+/// Patches the component if `version`, the output of `componentize-py --version`, names a supported version.
+pub(crate) fn patch_component(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
+    match version
+        .split(' ')
+        .any(|word| SUPPORTED_VERSIONS.contains(&word))
+    {
+        true => with_modules(&component, patch_module),
         false => Ok(component),
     }
 }
 
-fn mended_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
+fn patch_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
     let indexes = Indexes::of(module)?;
     match changes(&indexes) {
-        Some(functions) => surrounded(module, &indexes, &functions, true),
+        Some(functions) => patch_functions(module, &indexes, &functions, true),
         None => Ok(module.to_vec()),
     }
 }
 
-/// None for any other module than the interpreter. `coracle/collector.py` reads the count through `sys.getallocatedblocks`.
-fn changes(indexes: &Indexes<'_>) -> Option<BTreeMap<u32, Around>> {
+/// Returns the patches by function index, or `None` if the module is not the interpreter. `coracle/collector.py` reads
+/// the heap size through `sys.getallocatedblocks`.
+fn changes(indexes: &Indexes<'_>) -> Option<BTreeMap<u32, FunctionPatch>> {
     let stack = *indexes.imported_globals.get("__stack_pointer")?;
     let blocks = indexes.next_global?;
     let moved = |by: i32| {
-        code(|it| {
-            it.global_get(stack).i32_const(by).i32_sub();
-            it.global_set(stack);
+        code(|sink| {
+            sink.global_get(stack).i32_const(by).i32_sub();
+            sink.global_set(stack);
         })
     };
     // An allocator's first parameter is a context that it does not use, and the second is the address that it frees.
-    let freed = || code(|it| count(it, blocks, 1, -1));
-    let given = || code(|it| count(it.local_tee(0), blocks, 0, 1));
-    let told = code(|it| {
-        it.drop().global_get(blocks);
+    let freed = || code(|sink| count(sink, blocks, 1, -1));
+    let allocated = || code(|sink| count(sink.local_tee(0), blocks, 0, 1));
+    let return_count = code(|sink| {
+        sink.drop().global_get(blocks);
     });
-    let (enter, leave) = (moved(FREEING_BYTES), moved(-FREEING_BYTES));
+    let (enter, leave) = (moved(DEALLOC_FRAME_BYTES), moved(-DEALLOC_FRAME_BYTES));
     let changes = [
         ("_Py_Dealloc", enter, leave, false),
-        ("_PyMem_RawMalloc", Vec::new(), given(), true),
-        ("_PyMem_RawCalloc", Vec::new(), given(), true),
-        ("_PyMem_RawRealloc", freed(), given(), true),
+        ("_PyMem_RawMalloc", Vec::new(), allocated(), true),
+        ("_PyMem_RawCalloc", Vec::new(), allocated(), true),
+        ("_PyMem_RawRealloc", freed(), allocated(), true),
         ("_PyMem_RawFree", freed(), Vec::new(), false),
-        ("_Py_GetGlobalAllocatedBlocks", Vec::new(), told, true),
+        (
+            "_Py_GetGlobalAllocatedBlocks",
+            Vec::new(),
+            return_count,
+            true,
+        ),
     ];
     let indexed = changes.map(|(name, before, after, has_result)| {
-        let around = Around {
+        let patch = FunctionPatch {
             before,
             after,
             has_result,
         };
-        Some((*indexes.named_functions.get(name)?, around))
+        Some((*indexes.named_functions.get(name)?, patch))
     });
     indexed.into_iter().collect()
 }
 
-/// Adds the size of the chunk whose address a local has, in blocks of 16 bytes, with this sign. dlmalloc keeps the size in the
-/// word before the address, with flags in its lowest bits.
+/// Emits code that adds `sign` times the size of the allocation in local `address` to global `blocks`, in 16-byte
+/// units. dlmalloc stores the size in the word before the allocation, with flags in the lowest bits.
 fn count(code: &mut InstructionSink<'_>, blocks: u32, address: u32, sign: i32) {
     let word = MemArg {
         offset: 0,
@@ -105,7 +116,7 @@ mod tests {
 
     #[test]
     fn only_the_interpreter_of_a_known_release_is_changed_and_it_stays_valid() {
-        let by = |dealloc, version| mended(component(dealloc), version).unwrap();
+        let by = |dealloc, version| patch_component(component(dealloc), version).unwrap();
         let changed = by("_Py_Dealloc", "componentize-py 0.25.1");
         assert_ne!(changed, component("_Py_Dealloc"));
         wasmparser::validate(&changed).unwrap();

@@ -5,24 +5,24 @@ use std::path::Path;
 use crate::languages::{c, go, javascript, python, rust, zig};
 use crate::{BuildError, Tool};
 
-/// A language with everything that a new project and a build need.
+/// The templates, SDK files and toolchain of a plugin language.
 #[derive(Debug)]
 pub struct Language {
-    /// Its name on the command line.
+    /// The language's name on the command line.
     pub name: &'static str,
-    /// The file by which a project of this language is known, where the author begins.
+    /// The path of the main source file, which identifies a project's language.
     pub main: &'static str,
-    /// What a new project can begin as: the name, and the main file.
+    /// The name and main source of each project template.
     pub(crate) templates: &'static [(&'static str, &'static str)],
-    /// Other files of a new project: their paths, and what is in them.
+    /// The paths and contents of a new project's other files.
     pub(crate) files: &'static [(&'static str, &'static str)],
-    /// The programs that build it.
+    /// The tools that a build requires.
     pub tools: &'static [&'static Tool],
-    /// Builds the project in this folder, and answers the component.
+    /// Builds the project in a directory and returns the component.
     pub(crate) build: fn(&Path, quick: bool) -> Result<Vec<u8>, BuildError>,
 }
 
-/// All of them. A folder that has the main files of two is of the first one.
+/// The supported languages. If a directory has several main files, the first matching language is used.
 pub const LANGUAGES: &[Language] = &[
     rust::RUST,
     python::PYTHON,
@@ -35,12 +35,12 @@ pub const LANGUAGES: &[Language] = &[
 ];
 
 impl Language {
-    /// The language of this name.
+    /// Looks up a language by name.
     pub fn named(name: &str) -> Option<&'static Self> {
         LANGUAGES.iter().find(|language| language.name == name)
     }
 
-    /// The names of its templates.
+    /// Returns the names of the language's templates.
     pub fn templates(&self) -> impl Iterator<Item = &'static str> {
         self.templates.iter().map(|(name, _)| *name)
     }

@@ -1,6 +1,6 @@
-//! Makes plugins: new projects in every language, and components of them with that language's own tools.
+//! Creates plugin projects, and builds them into WebAssembly components with each language's toolchain.
 //!
-//! The SDKs in `guest-sdk/` and the contract are part of this crate, so nothing of ours has to be downloaded.
+//! This crate embeds the SDKs in `guest-sdk/` and the plugin contract, so neither has to be downloaded.
 
 mod bodies;
 mod byte_lists;

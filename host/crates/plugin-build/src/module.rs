@@ -1,18 +1,18 @@
-//! Makes a toolchain's core module smaller, and quicker to compile.
+//! Shrinks core modules so that they compile faster.
 
 use std::collections::BTreeMap;
 
 use wasm_encoder::{ComponentSection as _, ConstExpr, DataSection, Module, RawSection};
 use wasmparser::{BinaryReader, DataKind, DataSectionReader, Operator, Parser, Payload};
 
-/// Segments of data with fewer zeros than this between them become one. The code that copies them is compiled anew for
-/// each build, and the heap of Python has some 3,000 smaller gaps.
+/// Data segments separated by fewer bytes than this are merged. The engine compiles initialization code for each
+/// segment, and Python's heap has about 3,000 smaller gaps.
 const GAP: usize = 512;
 
-/// The module without what only a debugger reads, which is ten times as large as the rest, and with few segments of data. The
-/// names of functions and the lines stay: a stack shows them.
-pub(crate) fn tidy(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
-    let mut tidied = Module::new();
+/// Merges data segments and strips debug information, which can be ten times the size of the rest. Function names and
+/// line tables are kept for stack traces.
+pub(crate) fn shrink(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
+    let mut shrunk = Module::new();
     let data = joined(module)?;
     for payload in Parser::new(0).parse_all(module) {
         let payload = payload?;
@@ -23,27 +23,27 @@ pub(crate) fn tidy(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
             Payload::CustomSection(custom) if is_for_debuggers(custom.name()) => {}
             Payload::DataCountSection { .. } if data.is_some() => {}
             Payload::DataSection(_) if let Some(data) = &data => {
-                tidied.section(data);
+                shrunk.section(data);
             }
             _ => {
                 let data = &module[range];
-                tidied.section(&RawSection { id, data });
+                shrunk.section(&RawSection { id, data });
             }
         }
     }
-    Ok(tidied.finish())
+    Ok(shrunk.finish())
 }
 
 fn is_for_debuggers(section: &str) -> bool {
     section.starts_with(".debug_") && !section.starts_with(".debug_line")
 }
 
-/// The component of a tool that makes one itself, with tidy modules.
-pub(crate) fn tidy_component(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
-    with_modules(component, tidy)
+/// Shrinks each top-level module of a component.
+pub(crate) fn shrink_component(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
+    with_modules(component, shrink)
 }
 
-/// The component with what a function makes of each of its own modules.
+/// Returns the component with `change` applied to each top-level module.
 pub(crate) fn with_modules(
     component: &[u8],
     change: fn(&[u8]) -> wasmparser::Result<Vec<u8>>,
@@ -67,8 +67,8 @@ pub(crate) fn with_modules(
     Ok(changed)
 }
 
-/// All data in as few segments as possible. Go writes 37 000 of them, and the engine makes code for each. None if a segment
-/// is not simply copied to its place when the module starts.
+/// Merges a module's data segments. Go emits about 37,000 segments, and the engine generates code for each. Returns
+/// `None` unless all segments are active, have constant offsets and do not overlap.
 fn joined(module: &[u8]) -> wasmparser::Result<Option<DataSection>> {
     for payload in Parser::new(0).parse_all(module) {
         if let Payload::DataSection(section) = payload? {
@@ -98,7 +98,7 @@ fn segments(section: DataSectionReader<'_>) -> wasmparser::Result<Option<Segment
             return Ok(None);
         }
     }
-    // Where segments overlap, their order counts.
+    // Overlapping segments cannot be merged, because their order matters.
     let ends = segments.iter().map(|(place, data)| place + data.len());
     let apart = ends
         .zip(segments.keys().skip(1))
@@ -137,7 +137,7 @@ mod tests {
                 r#"(module (memory 1) (data (i32.const 8) "abc") (data (i32.const {second}) "de"))"#
             );
             let module = wat::parse_str(text).expect("a module");
-            assert_eq!(tidy(&module).expect("a module"), module);
+            assert_eq!(shrink(&module).expect("a module"), module);
         }
     }
 
@@ -146,9 +146,9 @@ mod tests {
         let text = r#"(module (memory 1)
             (data (i32.const 8) "ab") (data (i32.const 1000) "z") (data (i32.const 12) "cd"))"#;
         let module = wat::parse_str(text).expect("a module");
-        let tidied = tidy(&module).expect("a module");
+        let shrunk = shrink(&module).expect("a module");
         let mut found = Vec::new();
-        for payload in Parser::new(0).parse_all(&tidied) {
+        for payload in Parser::new(0).parse_all(&shrunk) {
             if let Payload::DataSection(section) = payload.expect("a section") {
                 found.extend(
                     section

@@ -1,4 +1,4 @@
-//! A project: a folder with a plugin's sources.
+//! Creates, finds and builds plugin projects.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use crate::language::{LANGUAGES, Language};
 use crate::{BuildError, clients, unit_tests};
 
-/// Most characters of a name.
+/// The maximum length of a plugin name.
 const MAX_NAME: usize = 64;
 
-/// What a name in a file of a template is written as.
+/// The placeholder for the plugin's name in template files.
 const NAME: &str = "plugin-name";
 
-/// The scripts with which templates are tested.
+/// The `coracle test` script of each template.
 const SCRIPTS: &[(&str, &str)] = &[
     ("config", include_str!("../sdk/scripts/config.txt")),
     ("counter", include_str!("../sdk/scripts/counter.txt")),
@@ -23,21 +23,21 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("ledger", include_str!("../sdk/scripts/ledger.txt")),
 ];
 
-/// A folder with a plugin's sources.
+/// A directory that contains a plugin's sources.
 #[derive(Debug)]
 pub struct Project {
-    /// Where it is.
+    /// The project's directory.
     pub folder: PathBuf,
-    /// What it is written in.
+    /// The project's language.
     pub language: &'static Language,
     name: String,
 }
 
 impl Project {
-    /// The project in a folder.
+    /// Opens the project in a directory and detects its language.
     ///
     /// # Errors
-    /// [`BuildError::NoProject`] if there is none.
+    /// Returns [`BuildError::NoProject`] if the directory has no main file.
     pub fn find(folder: &Path) -> Result<Self, BuildError> {
         let folder = fs::canonicalize(folder).map_err(BuildError::file("open", folder))?;
         let has = |language: &&Language| folder.join(language.main).is_file();
@@ -52,10 +52,10 @@ impl Project {
         })
     }
 
-    /// Writes a new project into a folder that does not exist yet, and is named like the plugin.
+    /// Creates a project in a new directory. The directory's name becomes the plugin's name.
     ///
     /// # Errors
-    /// The folder exists, its name or the template cannot be used, or a file cannot be written.
+    /// Fails if the directory exists, the name or template is invalid, or a file cannot be written.
     pub fn create(
         folder: &Path,
         language: &'static Language,
@@ -98,16 +98,16 @@ impl Project {
         Ok(project)
     }
 
-    /// Where the component is written.
+    /// Returns the output path of the built plugin.
     pub fn component(&self) -> PathBuf {
         self.folder.join(format!("{}.wasm", self.name))
     }
 
-    /// Builds the component with the language's own tools, which tell people what is wrong. `quick`: sooner done, and slower when
-    /// it runs.
+    /// Builds the component. The language's tools print their diagnostics to stderr. `quick` shortens the build by
+    /// skipping optimizations or type checks.
     ///
     /// # Errors
-    /// A tool is missing or fails, or its program does not fit the contract.
+    /// Fails if a tool is missing or fails, or the output does not implement the plugin contract.
     pub fn build(&self, quick: bool) -> Result<Vec<u8>, BuildError> {
         (self.language.build)(&self.folder, quick)
     }
@@ -122,7 +122,7 @@ fn check(name: &str) -> Result<(), BuildError> {
     }
 }
 
-/// Writes a file, and the folders that it needs.
+/// Writes a file, creating its parent directories if necessary.
 pub(crate) fn write(path: &Path, contents: impl AsRef<[u8]>) -> Result<(), BuildError> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder).map_err(BuildError::file("create", folder))?;

@@ -1,8 +1,9 @@
-//! Makes a plugin of what `componentize-qjs` writes.
+//! Converts the output of `componentize-qjs` to a plugin.
 //!
-//! That tool wraps the program in a component which answers one of its imports, the loader of modules, with a stub, and with
-//! `--stub-wasi` those of WASI too. A node takes no components that pass each other strings, and images none that has code in
-//! two of them. So the program is taken out of its wrappers: the host has WASI, and the loader becomes a trap in the program.
+//! That tool wraps the program in a component that stubs out its module loader and, with `--stub-wasi`, its WASI
+//! imports. Nodes reject nested components that exchange strings, and cannot take memory snapshots if several
+//! components contain code. This module therefore removes the wrappers: the host provides WASI, and calls to the loader
+//! trap.
 
 use std::convert::Infallible;
 
@@ -17,21 +18,21 @@ use wasmparser::{
     Operator, Parser, Payload, Validator,
 };
 
-/// The import by which the program has read its sources while it was built.
+/// The import through which the program loads its sources at build time.
 const LOADER: &str = "local:init/module-loader";
 
-/// The functions of the loader, as a core module calls them.
+/// A core module that replaces the loader's functions with traps.
 const TRAPS: &str = r#"(module
     (func (export "resolve") (param i32 i32 i32 i32 i32) unreachable)
     (func (export "load") (param i32 i32 i32) unreachable))"#;
 
-/// The program in a component of `componentize-qjs`, without stubs. None for any other component.
+/// Extracts the program from a `componentize-qjs` component. Returns `None` for any other component.
 pub(crate) fn unwrapped(component: &[u8]) -> anyhow::Result<Option<Vec<u8>>> {
     let Some(program) = program(component)? else {
         return Ok(None);
     };
     let mut plugin = Component::new();
-    // They become core module 0 and core instance 0.
+    // The traps become core module 0 and core instance 0.
     let traps = wat::parse_str(TRAPS)?;
     plugin.section(&raw(ComponentSectionId::CoreModule, &traps));
     plugin.section(InstanceSection::new().instantiate(0, [] as [(&str, ModuleArg); 0]));
@@ -41,7 +42,8 @@ pub(crate) fn unwrapped(component: &[u8]) -> anyhow::Result<Option<Vec<u8>>> {
     Ok(Some(plugin))
 }
 
-/// The component that imports the loader, if all code around it is stubs. Other code is somebody's, and must not be dropped.
+/// Finds the component that imports the loader. Returns `None` if the wrappers contain real code, which must not be
+/// lost.
 fn program(whole: &[u8]) -> wasmparser::Result<Option<&[u8]>> {
     let (mut open, mut program) = (Vec::new(), None);
     open.push(0..whole.len());
@@ -64,7 +66,9 @@ fn program(whole: &[u8]) -> wasmparser::Result<Option<&[u8]>> {
             }
             Payload::CodeSectionEntry(body) => {
                 let mut operators = body.get_operators_reader()?.into_iter();
-                if !operators.all(|operator| operator.is_ok_and(|it| is_of_stub(&it))) {
+                if !operators
+                    .all(|operator| operator.is_ok_and(|operator| is_stub_operator(&operator)))
+                {
                     working.push(body.range().start);
                 }
             }
@@ -79,8 +83,8 @@ fn is_loader(import: &ComponentImport<'_>) -> bool {
     import.name.name == LOADER
 }
 
-/// A stub traps, does nothing, or passes a call on.
-fn is_of_stub(operator: &Operator<'_>) -> bool {
+/// Returns whether an instruction can occur in a stub, which only traps, returns or forwards a call.
+fn is_stub_operator(operator: &Operator<'_>) -> bool {
     matches!(
         operator,
         Operator::Unreachable
@@ -96,14 +100,14 @@ fn raw(id: ComponentSectionId, data: &[u8]) -> RawSection<'_> {
     RawSection { id, data }
 }
 
-/// Writes a component again behind [`TRAPS`], and has it call those where it called the loader.
+/// Re-encodes a component after [`TRAPS`], redirecting its calls from the loader to the traps.
 #[derive(Default)]
 struct WithoutLoader {
-    /// How many instances and functions the original has so far.
+    /// The numbers of instances and functions read from the original component so far.
     instances: u32,
     functions: u32,
     loader: Option<u32>,
-    /// The functions of the loader, which are left out: their indexes and names.
+    /// The indexes and names of the removed loader functions.
     dropped: Vec<(u32, String)>,
 }
 
@@ -118,7 +122,7 @@ impl WithoutLoader {
     fn import(&mut self, plugin: &mut Component, import: ComponentImport<'_>) -> Written {
         if is_loader(&import) {
             self.loader = Some(self.instances);
-            // An empty instance keeps its place.
+            // Substitute an empty instance, so that later instance indexes do not change.
             let nothing: [(&str, _, u32); 0] = [];
             plugin.section(ComponentInstanceSection::new().export_items(nothing));
         } else {
@@ -203,7 +207,7 @@ impl ReencodeComponent for WithoutLoader {
             Payload::ComponentCanonicalSection(section) => {
                 (section.into_iter()).try_for_each(|function| self.canonical(plugin, function?))
             }
-            // Its names are for the indexes as they were.
+            // This section refers to the old indexes.
             Payload::CustomSection(section) if section.name() == "component-name" => Ok(()),
             payload => {
                 if let Payload::ComponentInstanceSection(section) = &payload {
@@ -244,7 +248,7 @@ impl ReencodeComponent for WithoutLoader {
 mod tests {
     use super::*;
 
-    /// A program that has the loader between two other imports, and a text that looks like its name.
+    /// A program that imports the loader between two other imports, and has a string that resembles the loader's name.
     const PROGRAM: &str = r#"(component $program
         (import "before" (func $before))
         (import "local:init/module-loader" (instance $loader
@@ -281,10 +285,13 @@ mod tests {
             match payload.expect("a section") {
                 Payload::ComponentSection { .. } => panic!("a wrapper is left"),
                 Payload::ComponentImportSection(all) => {
-                    imports.extend(all.into_iter().map(|it| it.expect("an import").name.name));
+                    imports.extend(
+                        all.into_iter()
+                            .map(|import| import.expect("an import").name.name),
+                    );
                 }
                 Payload::DataSection(all) => {
-                    data.extend(all.into_iter().map(|it| it.expect("data").data));
+                    data.extend(all.into_iter().map(|segment| segment.expect("data").data));
                 }
                 _ => {}
             }

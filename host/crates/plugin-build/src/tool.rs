@@ -1,4 +1,4 @@
-//! The programs of languages: whether they are there, and how to get them.
+//! Locates and runs the external tools that builds require.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -7,47 +7,47 @@ use tempfile::TempDir;
 
 use crate::BuildError;
 
-/// A program that builds need.
+/// An external program that a build requires.
 #[derive(Debug, Clone, Copy)]
 pub struct Tool {
-    /// Its name.
+    /// The tool's display name.
     pub name: &'static str,
-    /// Ways to call it: the first one that answers is taken.
+    /// Alternative command lines for the tool. The first that reports a supported version is used.
     pub(crate) calls: &'static [&'static [&'static str]],
-    /// Arguments with which it only says that it is there.
+    /// The arguments that make the tool print its version.
     pub(crate) probe: &'static [&'static str],
-    /// Whether the first line of its answer is that of a release that will do.
-    pub(crate) fits: fn(&str) -> bool,
-    /// Those releases, in words; none if any will do that is there.
+    /// Returns whether the first line of the version output identifies a supported version.
+    pub(crate) is_supported: fn(&str) -> bool,
+    /// A description of the supported versions, or `None` if any version is supported.
     pub(crate) wanted: Option<&'static str>,
-    /// A command that installs it.
+    /// Instructions for installing the tool.
     pub install: &'static str,
 }
 
 impl Tool {
-    /// What it says of itself, if it is there.
+    /// Returns the tool's version line, or `None` if no supported version is installed.
     pub fn version(&self, project: &Path) -> Option<String> {
         self.check(project).ok()
     }
 
-    /// What it says of itself.
+    /// Returns the tool's version line.
     ///
     /// # Errors
-    /// It is missing, or of a release that will not do.
+    /// Fails if the tool is missing or its version is unsupported.
     pub fn check(&self, project: &Path) -> Result<String, BuildError> {
         self.find(project).map(|(_, version)| version)
     }
 
-    /// The program, to be called in the project's folder.
+    /// Returns a command that runs the tool in the project's directory.
     pub(crate) fn command(&self, project: &Path) -> Result<Command, BuildError> {
         self.find(project).map(|(command, _)| command)
     }
 
     fn find(&self, project: &Path) -> Result<(Command, String), BuildError> {
-        let mut unfit = None;
+        let mut unsupported = None;
         let calls = self.calls.iter();
         for (program, call) in
-            calls.flat_map(|call| places(project, call[0]).map(move |it| (it, call)))
+            calls.flat_map(|call| candidate_paths(project, call[0]).map(move |path| (path, call)))
         {
             let command = || {
                 let mut command = Command::new(&program);
@@ -60,13 +60,13 @@ impl Tool {
             };
             let text = String::from_utf8_lossy(&answer.stdout);
             let version = text.lines().next().unwrap_or_default().trim().to_owned();
-            if (self.fits)(&version) {
+            if (self.is_supported)(&version) {
                 return Ok((command(), version));
             }
-            unfit.get_or_insert(version);
+            unsupported.get_or_insert(version);
         }
         let (program, install) = (self.name, self.install);
-        Err(match unfit.zip(self.wanted) {
+        Err(match unsupported.zip(self.wanted) {
             Some((found, wanted)) => BuildError::Release {
                 program,
                 found,
@@ -78,29 +78,29 @@ impl Tool {
     }
 }
 
-/// The first two numbers in what a program says of itself: `go version go1.26.1` gives 1 and 26.
-pub(crate) fn release(said: &str) -> [u32; 2] {
-    let parts = said.split(|letter: char| !letter.is_ascii_digit());
+/// Parses the major and minor version: `go version go1.26.1` yields `[1, 26]`.
+pub(crate) fn release(printed: &str) -> [u32; 2] {
+    let parts = printed.split(|letter: char| !letter.is_ascii_digit());
     let mut numbers = parts.filter_map(|part| part.parse().ok());
     [(); 2].map(|()| numbers.next().unwrap_or(0))
 }
 
-/// Where to look for a program: in the project or else on the path, and then beside this one. There pip has put what the
-/// wheel depends on, also if that is on no path.
-fn places(project: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
+/// Returns the candidate paths of a tool: the project's copy or else `PATH`, and then the current executable's
+/// directory. pip installs the wheel's dependencies there, and that directory may not be on `PATH`.
+fn candidate_paths(project: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
     let own = [".venv/bin", "node_modules/.bin"].map(|folder| project.join(folder).join(name));
     let own = own.into_iter().find(|program| program.is_file());
-    // Only in an environment of Python: others may write into a folder like /tmp.
+    // Trust that directory only in a Python virtual environment, because other users can write to places like /tmp.
     let this = std::env::current_exe()
         .ok()
-        .filter(|it| it.with_file_name("../pyvenv.cfg").is_file());
-    let beside = this.map(|it| it.with_file_name(name));
+        .filter(|executable| executable.with_file_name("../pyvenv.cfg").is_file());
+    let beside = this.map(|executable| executable.with_file_name(name));
     std::iter::once(own.unwrap_or_else(|| name.into())).chain(beside)
 }
 
-/// Runs a program, which tells people itself what is wrong. They know it by this name.
+/// Runs a tool that prints its own diagnostics. `name` identifies the tool in the error.
 pub(crate) fn run(name: &'static str, command: &mut Command) -> Result<(), BuildError> {
-    // What it says is for people; our own output may be read by a program.
+    // Redirect the tool's output to stderr, because scripts may parse stdout.
     command.stdin(Stdio::null()).stdout(std::io::stderr());
     match command.status() {
         Ok(status) if status.success() => Ok(()),
@@ -108,7 +108,7 @@ pub(crate) fn run(name: &'static str, command: &mut Command) -> Result<(), Build
     }
 }
 
-/// A folder for what a build leaves behind; it goes with the value.
+/// Creates a temporary directory for intermediate files, which is deleted on drop.
 pub(crate) fn scratch() -> Result<TempDir, BuildError> {
     tempfile::tempdir().map_err(BuildError::file(
         "create a folder in",
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_tool_that_cannot_build_a_plugin_does_not_fit() {
-        for (language, said, fits) in [
+        for (language, printed, is_supported) in [
             ("go", "go version go1.19.8 linux/amd64", false),
             ("go", "go version go1.26.1 linux/amd64", true),
             ("zig", "0.13.0", false),
@@ -148,7 +148,11 @@ mod tests {
             ("rust", "/no/such/rustlib/wasm32-wasip2/lib", false),
         ] {
             let tools = Language::named(language).expect("a language").tools;
-            assert_eq!(tools.iter().all(|tool| (tool.fits)(said)), fits, "{said}");
+            assert_eq!(
+                tools.iter().all(|tool| (tool.is_supported)(printed)),
+                is_supported,
+                "{printed}"
+            );
         }
     }
 }

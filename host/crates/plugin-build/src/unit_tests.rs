@@ -1,8 +1,8 @@
-//! The unit tests that come with templates.
+//! The unit tests of the project templates.
 //!
-//! Those in Go are kept as `.txt`: only beside its machine can one be checked, and `tests/languages` does that.
+//! The Go tests are stored as `.txt`, because they compile only next to their machine. `tests/languages` checks them.
 
-/// The tests of a language by template, from its folder.
+/// Embeds the test of each template from a language's SDK directory.
 macro_rules! tests {
     ($folder:literal, $ending:literal) => {
         tests!($folder, $ending: "config" "counter" "kv" "ledger" "lock" "queue" "shop")
@@ -12,14 +12,14 @@ macro_rules! tests {
     };
 }
 
-/// The path in a project, and the test. One in Rust goes behind the machine, where it sees what is private.
+/// Returns the path and source of a template's test. A Rust test is appended to the main file, to access private items.
 pub(crate) fn of(language: &str, template: &str) -> Option<(&'static str, &'static str)> {
     let (path, tests) = match language {
         "rust" => ("src/lib.rs", tests!("rust", ".rs")),
-        // A build reads the modules beside `main.py` to see what they ask of the host.
+        // Use a subdirectory, because the build scans the modules next to `main.py` to choose the plugin's imports.
         "python" => ("tests/test_main.py", tests!("python", ".py")),
         "go" => ("main_test.go", tests!("go", ".go.txt")),
-        // All their types are inferred, so they are of both languages.
+        // These tests need no type annotations, so they are valid in both languages.
         "javascript" => ("test/main.test.js", tests!("javascript", ".js")),
         "typescript" => ("test/main.test.ts", tests!("javascript", ".js")),
         _ => return None,

@@ -41,7 +41,7 @@ fn go_warning(version: &str) -> Option<String> {
 }
 
 fn componentize_warning(version: &str) -> Option<String> {
-    let supported = interpreter::KNOWN;
+    let supported = interpreter::SUPPORTED_VERSIONS;
     let is_supported = version.split(' ').any(|word| supported.contains(&word));
     (!is_supported).then(|| {
         format!(

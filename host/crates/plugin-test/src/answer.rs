@@ -1,37 +1,37 @@
-//! What comes of a step: its reply, and what it does to timers, events and links.
+//! The outcome of a script step: its reply and its effects on timers, events and links.
 
 use bytes::Bytes;
 use coracle_contract::{Effect, Ending, Message, Reply};
 use coracle_driver::fsm::is_same_answer;
 
 use crate::flaw::{Flaw, Rule};
-use crate::history::{apart, brief};
+use crate::history::{excerpt, format_pair};
 use crate::outbox;
-use crate::subject::{BEGIN, SECOND};
+use crate::subject::{SECOND, START_SECONDS};
 
-/// Most changes of one step that are kept and compared.
+/// The maximum number of effects that are recorded and compared per step.
 const MAX_CHANGES: usize = 100_000;
 
-/// What came of a step. Two are equal if clients and watchers cannot tell them apart.
+/// The outcome of a step. Two outcomes are equal if their replies and effects are equal.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) ending: Ending,
     changes: Vec<Change>,
-    /// The bytes of its messages. Those beyond the limit of an outbox are not among the changes.
+    /// The total size of the step's messages. Messages beyond the outbox's limit are not recorded in `changes`.
     sent: u64,
-    /// The host has put the state back.
+    /// Whether the host rolled back the command.
     pub(crate) undone: bool,
-    /// The rule that is broken if the step has changed the state.
-    pub(crate) still: Option<Rule>,
-    /// What went wrong with the first of its timers that did not go well.
-    pub(crate) mishap: Option<Box<Flaw>>,
+    /// If the step must not change the state, the rule that a change would violate.
+    pub(crate) unchanged_rule: Option<Rule>,
+    /// The first flaw in a timer that fired during the step.
+    pub(crate) timer_flaw: Option<Box<Flaw>>,
 }
 
-/// What a step does beside changing the state.
+/// An effect of a step other than a state change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
     Effect(Effect),
-    /// A timer has come, and its method has succeeded or not.
+    /// A timer fired. `is_ok` is whether its method succeeded.
     Fired {
         command: Bytes,
         is_ok: bool,
@@ -51,8 +51,8 @@ impl From<Ending> for Answer {
             changes: Vec::new(),
             sent: 0,
             undone: false,
-            still: None,
-            mishap: None,
+            unchanged_rule: None,
+            timer_flaw: None,
         }
     }
 }
@@ -62,7 +62,7 @@ impl From<Reply> for Answer {
         match reply {
             Reply::Ok(bytes) => Ending::Ok(bytes).into(),
             Reply::Refused(bytes) => Self {
-                still: Some(Rule::RefusedWrites),
+                unchanged_rule: Some(Rule::RefusedWrites),
                 ..Ending::Refused(bytes).into()
             },
         }
@@ -70,7 +70,7 @@ impl From<Reply> for Answer {
 }
 
 impl Answer {
-    /// That of a step without a reply.
+    /// Returns the successful outcome of a step that has no reply.
     pub(crate) fn empty() -> Self {
         Ending::Ok(Bytes::new()).into()
     }
@@ -79,8 +79,8 @@ impl Answer {
         matches!(self.ending, Ending::Ok(_))
     }
 
-    /// Whether the two are equal but for the order of the fields of JSON objects, which a migration need not keep.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
+    /// Compares two outcomes, ignoring the order of JSON object fields, which a migration need not preserve.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let is_same_ending = match (&self.ending, &other.ending) {
             (Ending::Ok(one), Ending::Ok(other))
             | (Ending::Refused(one), Ending::Refused(other)) => is_same_answer(one, other),
@@ -89,10 +89,10 @@ impl Answer {
         let mut pairs = self.changes.iter().zip(&other.changes);
         is_same_ending
             && self.changes.len() == other.changes.len()
-            && pairs.all(|(one, other)| one.is_like(other))
+            && pairs.all(|(one, other)| one.is_equivalent(other))
     }
 
-    /// The reply, and the sign with which a script expects it.
+    /// Returns the reply's marker in a script (`=`, `!` or `?`) and its bytes.
     pub(crate) fn reply(&self) -> (char, &[u8]) {
         match &self.ending {
             Ending::Ok(bytes) => ('=', bytes),
@@ -106,8 +106,8 @@ impl Answer {
     }
 
     pub(crate) fn add(&mut self, changes: impl IntoIterator<Item = Change>) {
-        let room = MAX_CHANGES - self.changes.len();
-        for change in changes.into_iter().take(room) {
+        let remaining = MAX_CHANGES - self.changes.len();
+        for change in changes.into_iter().take(remaining) {
             self.sent += change.message().map_or(0, outbox::size);
             if change.message().is_none() || self.sent <= outbox::MAX_BYTES {
                 self.changes.push(change);
@@ -115,16 +115,18 @@ impl Answer {
         }
     }
 
-    /// Becomes that of a step which has gone on with another command.
+    /// Merges in the outcome of the next command in the same step.
     pub(crate) fn then(&mut self, next: Self) {
-        // Of several commands, an earlier one may have changed the state with every right.
-        self.still = next.still.filter(|rule| *rule == Rule::RefusedWrites);
+        // An earlier command in the step may have changed the state legitimately.
+        self.unchanged_rule = next
+            .unchanged_rule
+            .filter(|rule| *rule == Rule::RefusedWrites);
         self.ending = next.ending;
-        self.mishap = self.mishap.take().or(next.mishap);
+        self.timer_flaw = self.timer_flaw.take().or(next.timer_flaw);
         self.add(next.changes);
     }
 
-    /// Its events, each as `TOPIC DATA`.
+    /// Returns the step's events, each as `TOPIC DATA`.
     pub(crate) fn events(&self) -> impl Iterator<Item = Vec<u8>> {
         let lines = self.changes.iter().map(Change::line);
         lines.filter_map(|(mark, text)| (mark == '~').then_some(text))
@@ -134,31 +136,31 @@ impl Answer {
         self.changes.iter().filter_map(Change::message)
     }
 
-    /// Its messages, each as `LINK COMMAND`.
+    /// Returns the step's messages, each as `LINK COMMAND`.
     pub(crate) fn sends(&self) -> impl Iterator<Item = Vec<u8>> {
         self.messages().map(send)
     }
 
-    /// All that it says, in one piece.
+    /// Returns the reply and all effects as one byte string.
     pub(crate) fn bytes(&self) -> Vec<u8> {
         let changes = self.changes.iter().flat_map(|change| change.line().1);
         self.reply().1.iter().copied().chain(changes).collect()
     }
 
-    /// This one and another, where they begin to differ.
-    pub(crate) fn beside(&self, other: &Self) -> (String, String) {
+    /// Formats the first difference between two outcomes, with one string for each.
+    pub(crate) fn format_difference(&self, other: &Self) -> (String, String) {
         if self.ending != other.ending || self.changes == other.changes {
-            return apart(self.reply(), other.reply());
+            return format_pair(self.reply(), other.reply());
         }
         let pairs = self.changes.iter().zip(&other.changes);
         let same = pairs.take_while(|(one, other)| one == other).count();
-        let [one, other] = [self, other].map(|it| it.changes.get(same).map(Change::line));
+        let [one, other] = [self, other].map(|answer| answer.changes.get(same).map(Change::line));
         let alone = |line: Option<(char, Vec<u8>)>| match line {
-            Some((mark, text)) => format!("{mark} {}", brief(&text)),
+            Some((mark, text)) => format!("{mark} {}", excerpt(&text)),
             None => "no further event or timer".to_owned(),
         };
         match (one, other) {
-            (Some(one), Some(other)) => apart((one.0, &one.1), (other.0, &other.1)),
+            (Some(one), Some(other)) => format_pair((one.0, &one.1), (other.0, &other.1)),
             (one, other) => (alone(one), alone(other)),
         }
     }
@@ -169,7 +171,7 @@ fn send(message: &Message) -> Vec<u8> {
 }
 
 impl Change {
-    fn is_like(&self, other: &Self) -> bool {
+    fn is_equivalent(&self, other: &Self) -> bool {
         match (self, other) {
             (
                 Self::Effect(Effect::Emit { topic, data }),
@@ -179,9 +181,9 @@ impl Change {
                 }),
             ) => topic == its_topic && is_same_answer(data, its_data),
             (Self::Effect(Effect::Send(one)), Self::Effect(Effect::Send(other))) => {
-                let [call, its_call] = [one, other].map(|it| {
-                    let blank = it.command.iter().position(|byte| *byte == b' ');
-                    it.command.split_at(blank.unwrap_or(0))
+                let [call, its_call] = [one, other].map(|message| {
+                    let blank = message.command.iter().position(|byte| *byte == b' ');
+                    message.command.split_at(blank.unwrap_or(0))
                 });
                 (&one.link, &one.callback, call.0) == (&other.link, &other.callback, its_call.0)
                     && is_same_answer(call.1, its_call.1)
@@ -197,25 +199,25 @@ impl Change {
         }
     }
 
-    /// A sign and a text, as a script has them for events.
+    /// Formats the effect as a marker and text, in the style of a script line.
     fn line(&self) -> (char, Vec<u8>) {
         let timer = |command: &[u8], what: &str| ('@', [command, b" ", what.as_bytes()].concat());
         match self {
             Self::Effect(Effect::Emit { topic, data }) => ('~', [topic, &b" "[..], data].concat()),
             Self::Effect(Effect::Set { due, command }) => {
-                let seconds = due.saturating_sub(BEGIN * SECOND) as f64 / SECOND as f64;
+                let seconds = due.saturating_sub(START_SECONDS * SECOND) as f64 / SECOND as f64;
                 timer(command, &format!("is set to second {seconds}"))
             }
             Self::Effect(Effect::Cancel { command }) => timer(command, "is cancelled"),
             Self::Effect(Effect::Send(message)) => {
                 let mut text = send(message);
-                if let Some(it) = &message.callback {
-                    let when = if it.takes_success {
+                if let Some(callback) = &message.callback {
+                    let when = if callback.takes_success {
                         ", then "
                     } else {
                         ", bounced "
                     };
-                    text.extend([when.as_bytes(), &it.command].concat());
+                    text.extend([when.as_bytes(), &callback.command].concat());
                 }
                 ('>', text)
             }
@@ -258,15 +260,15 @@ mod tests {
             let [one, reordered, wrong] =
                 [r#"{"a":1,"b":2}"#, r#"{"b":2,"a":1}"#, r#"{"b":1,"a":2}"#].map(place);
             assert_ne!(one, reordered);
-            assert!(one.is_like(&reordered) && !one.is_like(&wrong));
+            assert!(one.is_equivalent(&reordered) && !one.is_equivalent(&wrong));
         }
-        assert!(!with(&[]).is_like(&with(&[emit("1")])));
+        assert!(!with(&[]).is_equivalent(&with(&[emit("1")])));
     }
 
     #[test]
     fn answers_with_the_same_reply_differ_by_their_events_and_timers() {
         let set = Effect::Set {
-            due: BEGIN * SECOND + SECOND / 2,
+            due: START_SECONDS * SECOND + SECOND / 2,
             command: "ring {}".into(),
         };
         let one = with(&[emit("1"), set]);
@@ -281,7 +283,10 @@ mod tests {
             ),
         ] {
             assert_ne!(one, other);
-            assert_eq!(one.beside(&other), (shown.0.into(), shown.1.into()));
+            assert_eq!(
+                one.format_difference(&other),
+                (shown.0.into(), shown.1.into())
+            );
         }
         assert_eq!(one.events().collect::<Vec<_>>(), [b"ready 1"]);
     }

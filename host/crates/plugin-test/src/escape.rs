@@ -1,17 +1,17 @@
-//! Any bytes as text on one line, and back.
+//! Escapes arbitrary bytes as a single line of script text, and unescapes such text.
 
 use serde::de::IgnoredAny;
 
-/// How much of a text is known.
+/// Whether a text is complete or only a prefix.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum Extent {
     All,
-    Beginning,
+    Prefix,
 }
 
-/// The bytes that a text of a script stands for. JSON has escapes of its own and stands for itself: a whole text, or an object
-/// or a list in it. For the rest see [`unescape`].
-pub(crate) fn read(text: &str, known: Known) -> Vec<u8> {
+/// Decodes script text. JSON has its own escapes and is copied unchanged, whether it is the whole text or an embedded
+/// object or list. Everything else goes through [`unescape`].
+pub(crate) fn read(text: &str, known: Extent) -> Vec<u8> {
     let text = text.as_bytes();
     if !text.contains(&b'\\') || json_length(text, known) == Some(text.len()) {
         return text.to_vec();
@@ -32,16 +32,16 @@ pub(crate) fn read(text: &str, known: Known) -> Vec<u8> {
     bytes
 }
 
-/// The length of the JSON with which a text begins.
-fn json_length(text: &[u8], known: Known) -> Option<usize> {
+/// Returns the length of the JSON value at the start of `text`.
+fn json_length(text: &[u8], known: Extent) -> Option<usize> {
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     match values.next()? {
         Ok(_) => Some(values.byte_offset()),
-        Err(error) => (error.is_eof() && known == Known::Beginning).then_some(text.len()),
+        Err(error) => (error.is_eof() && known == Extent::Prefix).then_some(text.len()),
     }
 }
 
-/// A backslash begins `\\`, `\t`, `\n`, `\r` or `\xNN`; before anything else it is only itself.
+/// Decodes the escapes for backslash, tab, newline and carriage return, and `\xNN`. Any other backslash is literal.
 pub(crate) fn unescape(mut rest: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(rest.len());
     while let Some((&first, after)) = rest.split_first() {
@@ -68,19 +68,19 @@ fn digit(letter: u8) -> Option<u8> {
         .and_then(|digit| u8::try_from(digit).ok())
 }
 
-/// The bytes as text on one line, from which [`read`] makes them again.
+/// Encodes bytes as a single line that [`read`] decodes to the same bytes.
 pub(crate) fn escape(bytes: &[u8]) -> String {
     const AS_JSON: &[(char, &str)] = &[('\\', "\\")];
     const SHORT: &[(char, &str)] = &[('\\', "\\\\"), ('\t', "\\t"), ('\n', "\\n"), ('\r', "\\r")];
-    let texts = [AS_JSON, SHORT].map(|names| spell(bytes, names));
-    let is_right = |text: &String| read(text, Known::All) == bytes;
+    let texts = [AS_JSON, SHORT].map(|names| encode(bytes, names));
+    let is_right = |text: &String| read(text, Extent::All) == bytes;
     let best = texts.into_iter().filter(is_right).min_by_key(String::len);
-    // No JSON has `\x`.
-    best.unwrap_or_else(|| spell(bytes, &[]))
+    // `\x` is never valid JSON, so this form is unambiguous.
+    best.unwrap_or_else(|| encode(bytes, &[]))
 }
 
-/// With these names for characters, and `\xNN` for all others that cannot stand for themselves.
-fn spell(bytes: &[u8], names: &[(char, &str)]) -> String {
+/// Escapes bytes using the replacements in `names`, and `\xNN` for other special characters.
+fn encode(bytes: &[u8], names: &[(char, &str)]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
@@ -88,7 +88,7 @@ fn spell(bytes: &[u8], names: &[(char, &str)]) -> String {
             let own = &*letter.encode_utf8(&mut buffer);
             match names.iter().find(|(named, _)| *named == letter) {
                 Some((_, name)) => text.push_str(name),
-                // Whatever is more than text to a script or a terminal, by its bytes.
+                // Escape the characters that are special to scripts or terminals.
                 None if matches!(letter, '\\' | '\t')
                     || coracle_contract::printable(own) != own =>
                 {
@@ -99,7 +99,7 @@ fn spell(bytes: &[u8], names: &[(char, &str)]) -> String {
         }
         push_bytes(&mut text, chunk.invalid());
     }
-    // A line loses the blanks at its end.
+    // Escape a trailing space, which could otherwise be trimmed.
     if text.ends_with(' ') {
         text.pop();
         push_bytes(&mut text, b" ");
@@ -122,20 +122,20 @@ mod tests {
     proptest! {
         #[test]
         fn all_bytes_have_a_text(bytes: Vec<u8>) {
-            prop_assert_eq!(read(&escape(&bytes), Known::All), bytes);
+            prop_assert_eq!(read(&escape(&bytes), Extent::All), bytes);
         }
 
         #[test]
         fn all_texts_have_a_text(text: String) {
             let escaped = escape(text.as_bytes());
-            prop_assert_eq!(read(&escaped, Known::All), text.as_bytes());
+            prop_assert_eq!(read(&escaped, Extent::All), text.as_bytes());
             prop_assert!(!escaped.contains(char::is_control));
         }
 
         #[test]
         fn what_is_nearly_json_has_a_text(text in r#"(\[?"[n\\\n\t ]{0,3}"\]?| |\\){1,3}"#) {
             let escaped = escape(text.as_bytes());
-            prop_assert_eq!(read(&escaped, Known::All), text.as_bytes());
+            prop_assert_eq!(read(&escaped, Extent::All), text.as_bytes());
             prop_assert!(!escaped.ends_with(' '));
         }
     }
@@ -147,11 +147,11 @@ mod tests {
             r#""C:\\new""#,
             r#"put a ["\r\n"] {"b":"\\x41"} 5"#,
         ] {
-            assert_eq!(read(json, Known::All), json.as_bytes());
+            assert_eq!(read(json, Extent::All), json.as_bytes());
             assert_eq!(escape(json.as_bytes()), json);
         }
         let begun = r#"{"text":"a\nb"#;
-        assert_eq!(read(begun, Known::Beginning), begun.as_bytes());
+        assert_eq!(read(begun, Extent::Prefix), begun.as_bytes());
     }
 
     #[test]
@@ -163,7 +163,7 @@ mod tests {
             (r#"{\n"a":1}"#, b"{\n\"a\":1}"),
             (r#"{"a\n"#, b"{\"a\n"),
         ] {
-            assert_eq!(read(text, Known::All), bytes, "{text}");
+            assert_eq!(read(text, Extent::All), bytes, "{text}");
         }
     }
 

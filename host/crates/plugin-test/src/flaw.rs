@@ -1,35 +1,35 @@
-//! What can be wrong with a plugin, in the words of its author.
+//! The rules that `coracle test` checks, and the reports of their violations.
 
 use std::fmt;
 
-use crate::history::{Call, apart};
+use crate::history::{Call, format_pair};
 use crate::rows;
 use crate::states::{self, State};
 
-/// Something that a plugin does and should not do.
+/// A violation of a rule by a plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Flaw {
-    /// Which rule it breaks.
+    /// The violated rule.
     pub rule: Rule,
-    /// The first call where it shows, if it is one.
+    /// The first call that shows the violation, if it is tied to a call.
     pub call: Option<Call>,
-    /// What was to be expected there, and what came. Empty if there are no two values.
+    /// The expected and actual values, if the violation is a mismatch.
     pub values: Option<Values>,
-    /// More about it: the plugin's own words, or a figure.
+    /// Additional information, such as the plugin's error message or a measurement.
     pub detail: Option<String>,
 }
 
 /// Two values that should be the same.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Values {
-    /// How the first one came about.
+    /// The label and text of the first value.
     pub first: (&'static str, String),
-    /// And the second.
+    /// The label and text of the second value.
     pub second: (&'static str, String),
 }
 
 impl Flaw {
-    /// One of which nothing is known but these words.
+    /// Creates a flaw without a call or values.
     pub(crate) fn of(rule: Rule, detail: String) -> Self {
         Self {
             rule,
@@ -41,56 +41,66 @@ impl Flaw {
 }
 
 impl Values {
-    /// Two states, at the first value that differs, or else where their bytes begin to.
+    /// Describes the first value that differs between two states, or else the first differing bytes.
     pub(crate) fn of_states(
         one: &State,
         other: &State,
         names: (&'static str, &'static str),
     ) -> Self {
-        // Rows that cannot be read still have their sums.
+        // If rows cannot be read, fall back to comparing the tables' checksums.
         let mut differences = states::differences(one, other).into_iter().flatten();
-        // Only the beginning of a long value is known.
-        let (first, second) = match differences.find(|it| it.was != it.would_be) {
-            Some(it) => {
-                let shown = |value: Option<String>| {
-                    format!("`{}` is {}", it.at, value.as_deref().unwrap_or("not there"))
-                };
-                (shown(it.was), shown(it.would_be))
-            }
-            None if one.bytes == other.bytes => (odd_table(one, other), odd_table(other, one)),
-            None => apart(('=', &one.bytes), ('=', &other.bytes)),
-        };
+        // Long values are truncated, so skip differences whose excerpts look the same.
+        let (first, second) =
+            match differences.find(|difference| difference.was != difference.would_be) {
+                Some(entry) => {
+                    let shown = |value: Option<String>| {
+                        format!(
+                            "`{}` is {}",
+                            entry.at,
+                            value.as_deref().unwrap_or("not there")
+                        )
+                    };
+                    (shown(entry.was), shown(entry.would_be))
+                }
+                None if one.bytes == other.bytes => {
+                    (differing_table(one, other), differing_table(other, one))
+                }
+                None => format_pair(('=', &one.bytes), ('=', &other.bytes)),
+            };
         Self {
             first: (names.0, first),
             second: (names.1, second),
         }
     }
 
-    /// The states around a call.
+    /// Describes how a call changed the state.
     pub(crate) fn of_change(before: &State, after: &State) -> Self {
         Self::of_states(before, after, ("state before", "state after"))
     }
 }
 
-/// The first table of a state that is not the same in the other.
-fn odd_table(state: &State, other: &State) -> String {
-    let [own, others] = [state, other].map(|it| rows::tables(&it.rows()));
-    match own.iter().find(|it| !others.contains(it)) {
-        Some(it) => format!("the rows of `{}` have the hash {:016x}", it.name, it.sum),
+/// Describes the first table in `state` that is missing or different in `other`.
+fn differing_table(state: &State, other: &State) -> String {
+    let [own, others] = [state, other].map(|state| rows::tables(&state.rows()));
+    match own.iter().find(|table| !others.contains(table)) {
+        Some(entry) => format!(
+            "the rows of `{}` have the hash {:016x}",
+            entry.name, entry.sum
+        ),
         None => "no such table".to_owned(),
     }
 }
 
 macro_rules! rules {
     ($($name:ident $code:literal $broken:literal $remedy:literal,)+) => {
-        /// What a plugin must keep to.
+        /// A requirement that a plugin must meet.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Rule {
             $(#[doc = $broken] $name,)+
         }
 
         impl Rule {
-            /// Its name, as programs read it.
+            /// Returns the rule's stable, machine-readable name.
             pub fn code(self) -> &'static str {
                 match self { $(Self::$name => $code,)+ }
             }

@@ -1,4 +1,6 @@
-//! An instance whose last call can be undone, as on a node: it is made again from an image and the calls since.
+//! A plugin instance that can roll back its last call.
+//!
+//! As on a node, a rollback restores a memory snapshot (an image) and replays the calls made since that snapshot.
 
 use std::sync::Arc;
 
@@ -10,13 +12,13 @@ use coracle_runtime::{Instance, Plugin};
 
 use crate::states::State;
 
-/// So many calls are kept before an image takes their place.
+/// The number of calls after which a new memory snapshot is taken.
 const MAX_TAIL: usize = 256;
 
-/// The most calls that are kept for a plugin without images, whose whole state has to be saved and restored.
+/// The snapshot interval for a plugin without memory snapshots, whose whole state must be saved and restored.
 const MAX_LOGICAL_TAIL: usize = 4096;
 
-/// Who gives all commands but messages.
+/// The caller name for all commands except messages.
 pub(crate) const CALLER: &str = "test";
 
 /// One running instance.
@@ -26,16 +28,16 @@ pub(crate) struct Guest {
     spec: MachineSpec,
     instance: Instance,
     base: Base,
-    /// The calls of methods since then.
+    /// The method calls made since `base`.
     tail: Vec<(Environment, Vec<u8>, Origin)>,
-    /// That of all commands and queries, also of those that were undone.
+    /// The total fuel used by commands and queries, including calls that were rolled back.
     fuel: u64,
 }
 
-/// What an instance is made from.
+/// The starting point from which an instance is rebuilt.
 #[derive(Debug)]
 enum Base {
-    /// `restore` with a state, or else `init`.
+    /// Calls `restore` if there is a state, and `init` otherwise.
     Start(Environment, Option<Box<State>>),
     Image(Arc<dyn Image>),
 }
@@ -71,13 +73,13 @@ impl Guest {
         })
     }
 
-    /// Gives commands to a machine without methods, of which nothing is ever undone.
+    /// Applies commands to a machine without methods. These commands are never rolled back.
     pub(crate) fn apply(&mut self, at: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
         self.instance.set_caller(Some(CALLER.as_bytes()));
         self.metered(|instance| instance.apply(at, frame))
     }
 
-    /// Calls methods. After a fault it is good for nothing but [`undo`](Self::undo).
+    /// Calls methods. After a fault, the only valid operation is [`undo`](Self::undo).
     pub(crate) fn call(
         &mut self,
         at: &Environment,
@@ -92,7 +94,7 @@ impl Guest {
         returned
     }
 
-    /// Goes back to before the last [`call`](Self::call).
+    /// Rolls back the last [`call`](Self::call).
     pub(crate) fn undo(&mut self) -> Result<(), Fault> {
         self.tail.pop();
         self.instance = self.base.instance(&self.plugin, &self.spec)?;
@@ -101,7 +103,7 @@ impl Guest {
             self.instance.set_caller(caller(origin));
             self.instance.call(at, frame, origin.clone())?;
         }
-        // Where one command is refused, the next often is too.
+        // Refusals often come in runs, so take a snapshot to make the next rollback cheap.
         let is_at_image = self.tail.is_empty() && matches!(self.base, Base::Image(_));
         if self.instance.is_imaged() && !is_at_image {
             self.freeze()?;
@@ -175,7 +177,7 @@ impl Sink for Memory {
     }
 }
 
-/// The bytes of a state that are not read yet, and its rows.
+/// A snapshot source: the unread bytes of a state, and its rows.
 struct Saved<'a>(&'a [u8], Option<&'a Rows>);
 
 impl Source for Saved<'_> {

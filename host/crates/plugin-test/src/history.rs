@@ -1,4 +1,4 @@
-//! What was asked of a machine, and what came of it.
+//! Records and replays the calls made to a machine and their outcomes.
 
 use coracle_contract::{Environment, FSM_CALLER_PREFIX, Fault};
 
@@ -14,34 +14,34 @@ use crate::subject::{Lab, Subject, environment};
 /// A step of a script that calls the machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
-    /// Its line in the script; none if the test made it up.
+    /// The line number in the script, or `None` for a generated call.
     pub line: Option<usize>,
-    /// What it does.
+    /// The kind of call.
     pub kind: Kind,
     /// Whether `kind` is [`Kind::Query`].
     pub query: bool,
-    /// Its text.
+    /// The command or query, or a description of any other step.
     pub text: Vec<u8>,
 }
 
-/// What a step does with the machine.
+/// The kind of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Gives it a command.
+    /// Applies a command.
     Command,
-    /// Asks it.
+    /// Runs a query.
     Query,
-    /// Lets time pass, so that timers fire.
+    /// Advances the clock and fires due timers.
     Wait,
-    /// Calls `on_start` and `on_members`, and has indexes filled.
+    /// Calls `on_start` and `on_members`, and backfills indexes.
     Start,
-    /// Answers one of its messages.
+    /// Answers a message that the machine has sent.
     Answer,
 }
 
 impl Call {
-    /// One that the test has made up.
-    pub(crate) fn made(kind: Kind, text: impl Into<Vec<u8>>) -> Self {
+    /// Creates a call that has no line in the script.
+    pub(crate) fn generated(kind: Kind, text: impl Into<Vec<u8>>) -> Self {
         Self {
             line: None,
             kind,
@@ -51,26 +51,26 @@ impl Call {
     }
 }
 
-/// A call with the moment at which it was made.
+/// A call with its log index and simulated time.
 #[derive(Debug, Clone)]
 pub(crate) struct Event {
     pub(crate) call: Call,
-    /// Stands for many commands, of which only the last answer counts.
+    /// The commands of a `fill` step. Only the last command's reply is recorded.
     pub(crate) fill: Option<Fill>,
     pub(crate) index: u64,
     pub(crate) seconds: u64,
-    /// Its line, which may use earlier answers.
+    /// The request as written in the script, before variables are substituted.
     pub(crate) request: Option<Request>,
-    /// The name under which later lines use its answer.
-    pub(crate) keeps: Option<String>,
-    /// The machine whose message this command is.
+    /// The variable in which the result is saved.
+    pub(crate) variable: Option<String>,
+    /// The name of the sending machine, if the command is a message.
     pub(crate) sender: Option<String>,
-    /// What a call of the kind [`Kind::Answer`] brings.
+    /// The answer that a [`Kind::Answer`] call delivers.
     pub(crate) receipt: Option<Receipt>,
 }
 
 impl Event {
-    /// One call that has nothing to do with the answers of others.
+    /// Creates an event that neither uses nor sets variables.
     pub(crate) fn new(call: Call, index: u64, seconds: u64) -> Self {
         Self {
             call,
@@ -78,16 +78,16 @@ impl Event {
             index,
             seconds,
             request: None,
-            keeps: None,
+            variable: None,
             sender: None,
             receipt: None,
         }
     }
 
-    /// Its text where earlier calls have given these answers. If they lack what it uses, it stays as it was.
+    /// Returns the call's text with the given variables substituted, or the recorded text if substitution fails.
     pub(crate) fn text_with(&self, lab: &Lab, kept: &Kept) -> Vec<u8> {
         let request = self.request.as_ref();
-        let resolved = request.and_then(|it| it.resolve(kept, lab.schema()).ok());
+        let resolved = request.and_then(|request| request.resolve(kept, lab.schema()).ok());
         resolved.map_or_else(|| self.call.text.clone(), |(_, text)| text)
     }
 
@@ -104,7 +104,7 @@ impl Event {
         let sender = self.sender.as_ref();
         sender.map_or_else(
             || CALLER.to_owned(),
-            |it| format!("{FSM_CALLER_PREFIX}{it}"),
+            |sender| format!("{FSM_CALLER_PREFIX}{sender}"),
         )
     }
 
@@ -130,14 +130,14 @@ impl Event {
     }
 }
 
-/// Calls that did not fail, and their answers when they are made one by one from an empty state.
+/// The calls that did not trap, and their outcomes when applied individually from the initial state.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) events: Vec<Event>,
     pub(crate) answers: Vec<Answer>,
 }
 
-/// The first call whose answers differ, by its place.
+/// The position and actual outcome of the first call that differs from the history.
 #[derive(Debug, Clone)]
 pub(crate) struct Difference {
     pub(crate) place: usize,
@@ -145,7 +145,7 @@ pub(crate) struct Difference {
 }
 
 impl History {
-    /// An instance that has answered the first `count` calls.
+    /// Starts an instance and replays the first `count` calls.
     pub(crate) fn replay(&self, lab: &Lab, count: usize, variant: u8) -> Result<Subject, Fault> {
         let mut subject = lab.begin()?;
         for event in &self.events[..count] {
@@ -154,7 +154,7 @@ impl History {
         Ok(subject)
     }
 
-    /// The state after all calls; none if it cannot be saved.
+    /// Returns the state after all calls, or `None` if it cannot be saved.
     pub(crate) fn last_state(&self, lab: &Lab) -> Result<Option<State>, Fault> {
         let count = self.events.len();
         Ok(self
@@ -163,10 +163,10 @@ impl History {
             .ok())
     }
 
-    /// A history in which each call is made twice in a row. None if one fails then.
+    /// Returns a history that makes each call twice in a row, or `None` if a call then traps.
     pub(crate) fn twice(&self, lab: &Lab) -> Result<Option<Self>, Fault> {
         let events = self.events.iter().flat_map(|event| [event, event]);
-        // No restore comes in the middle of an entry, so each needs one of its own.
+        // Give each call its own log entry, because a restore cannot occur within an entry.
         let events = events.zip(1..).map(|(event, index)| Event {
             index,
             ..event.clone()
@@ -174,13 +174,14 @@ impl History {
         Self::of(lab, events)
     }
 
-    /// A history in which the calls that follow an upgrade come after the first `count`. None if one fails then.
+    /// Returns a history with an upgrade's lifecycle calls inserted after `count` calls, or `None` if a call then
+    /// traps.
     pub(crate) fn started_at(&self, lab: &Lab, count: usize) -> Result<Option<Self>, Fault> {
         let (before, after) = self.events.split_at(count);
-        // An entry of its own, which leaves the others their random numbers.
+        // Use a new log index, so that the other calls keep their random numbers.
         let index = self.events.len() as u64 + 1;
         let seconds = before.last().map_or(0, |last| last.seconds);
-        let start = Event::new(Call::made(Kind::Start, "the upgrade"), index, seconds);
+        let start = Event::new(Call::generated(Kind::Start, "the upgrade"), index, seconds);
         Self::of(lab, before.iter().chain([&start]).chain(after).cloned())
     }
 
@@ -197,7 +198,7 @@ impl History {
         Ok(Some(history))
     }
 
-    /// Makes the calls in this range, and compares.
+    /// Runs the calls in `range`, and returns the first outcome that differs from the history.
     pub(crate) fn compare(
         &self,
         subject: &mut Subject,
@@ -213,7 +214,7 @@ impl History {
         Ok(None)
     }
 
-    /// The environment of something that happens after so many calls.
+    /// Returns the environment after `count` calls.
     pub(crate) fn after(&self, count: usize) -> Environment {
         match count.checked_sub(1) {
             Some(last) => self.events[last].at(0),
@@ -224,7 +225,7 @@ impl History {
 
 impl std::fmt::Display for Call {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let text = brief(&self.text);
+        let text = excerpt(&self.text);
         match (self.kind, self.line) {
             (Kind::Command, _) => write!(f, "command `{text}`"),
             (Kind::Query, _) => write!(f, "query `{text}`"),
@@ -238,28 +239,28 @@ impl std::fmt::Display for Call {
     }
 }
 
-/// Most characters of a text that are shown.
-const SHOWN: usize = 160;
+/// The maximum number of characters of a value to display.
+const MAX_DISPLAY_CHARS: usize = 160;
 
-/// The beginning of a text.
-pub(crate) fn brief(bytes: &[u8]) -> String {
-    let text = escape(&bytes[..bytes.len().min(4 * SHOWN)]);
-    match text.char_indices().nth(SHOWN) {
+/// Escapes and truncates bytes for display.
+pub(crate) fn excerpt(bytes: &[u8]) -> String {
+    let text = escape(&bytes[..bytes.len().min(4 * MAX_DISPLAY_CHARS)]);
+    match text.char_indices().nth(MAX_DISPLAY_CHARS) {
         Some((end, _)) => format!("{}... ({} bytes)", &text[..end], bytes.len()),
         None => text,
     }
 }
 
-/// Two texts with their signs, from a little before the place where they begin to differ.
-pub(crate) fn apart(one: (char, &[u8]), other: (char, &[u8])) -> (String, String) {
+/// Formats two values with their markers, starting shortly before their first difference.
+pub(crate) fn format_pair(one: (char, &[u8]), other: (char, &[u8])) -> (String, String) {
     let same = one.1.iter().zip(other.1).take_while(|(a, b)| a == b);
     let same = same.count();
-    let from = if same > SHOWN / 2 {
-        same - SHOWN / 4
+    let from = if same > MAX_DISPLAY_CHARS / 2 {
+        same - MAX_DISPLAY_CHARS / 4
     } else {
         0
     };
     let before = if from > 0 { "..." } else { "" };
-    let shown = |(mark, text): (char, &[u8])| format!("{mark} {before}{}", brief(&text[from..]));
+    let shown = |(mark, text): (char, &[u8])| format!("{mark} {before}{}", excerpt(&text[from..]));
     (shown(one), shown(other))
 }

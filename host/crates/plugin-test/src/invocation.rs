@@ -1,4 +1,4 @@
-//! A call as people write it, `METHOD NAME=VALUE ...`: for `coracle call`, `coracle dev` and scripts alike.
+//! Parses the `METHOD NAME=VALUE ...` syntax shared by `coracle call`, `coracle dev` and test scripts.
 
 mod words;
 
@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use self::words::Word;
 use crate::kept::{Kept, is_name, string, text_of};
 
-/// A call whose values are not read yet, because that takes the types of its method.
+/// A parsed call whose values have not yet been converted to the method's parameter types.
 #[derive(Debug, Clone)]
 pub struct Invocation {
     method: String,
@@ -26,16 +26,16 @@ enum Given {
     Text(String),
     /// `NAME:=JSON`
     Json(Box<RawValue>),
-    /// `NAME=$ANSWER`
+    /// `NAME=$VARIABLE`
     Kept(Box<RawValue>),
 }
 
-/// The arguments of a call, as an object of JSON. Numbers keep all their digits.
+/// The arguments of a call, as a JSON object. Numbers are not rounded.
 #[derive(Debug, Clone, Serialize)]
 #[serde(transparent)]
 pub struct Arguments(BTreeMap<String, Box<RawValue>>);
 
-/// Why a line is no call.
+/// An error from parsing or resolving a call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
@@ -78,10 +78,10 @@ pub enum CallError {
 }
 
 impl Invocation {
-    /// Takes words that a shell has split.
+    /// Parses arguments that a shell has already split into words.
     ///
     /// # Errors
-    /// The first word that is no argument.
+    /// Fails at the first invalid or duplicate argument.
     pub fn new(method: &str, words: &[String]) -> Result<Self, CallError> {
         let word = |text: &String| Word {
             text: text.clone(),
@@ -90,10 +90,10 @@ impl Invocation {
         Self::of(method.to_owned(), words.iter().map(word).collect())
     }
 
-    /// Reads `METHOD NAME=VALUE ...`, with the quotes of a shell, and `$NAME` for an answer that was kept.
+    /// Parses `METHOD NAME=VALUE ...` with shell-style quoting, and substitutes `$NAME` variables.
     ///
     /// # Errors
-    /// What is wrong with the line whatever methods there are.
+    /// Fails on invalid syntax or an undefined variable. The call is not checked against a schema.
     pub fn parse(line: &str, kept: &Kept) -> Result<Self, CallError> {
         let mut words = words::split(line, kept)?.into_iter();
         let method = words.next().unwrap_or_default().text;
@@ -101,7 +101,7 @@ impl Invocation {
             return Err(CallError::Method(method));
         }
         let words: Vec<_> = words.collect();
-        if let Some(flag) = words.iter().find(|it| it.text.starts_with("--")) {
+        if let Some(flag) = words.iter().find(|word| word.text.starts_with("--")) {
             return Err(CallError::Flag(flag.text.clone()));
         }
         Self::of(method, words).map_err(|error| match error {
@@ -110,7 +110,8 @@ impl Invocation {
         })
     }
 
-    /// The rest of a line that begins with the word `call`, unless that is the name of a method itself.
+    /// Strips the keyword from `call METHOD ...`. Returns `None` for other lines, including calls to a method named
+    /// `call`.
     pub fn behind_call(line: &str) -> Option<&str> {
         let (first, rest) = line.split_once(char::is_whitespace)?;
         let second = rest.split_whitespace().next()?;
@@ -129,35 +130,38 @@ impl Invocation {
         Ok(Self { method, given })
     }
 
-    /// The name of its method.
+    /// Returns the method name.
     pub fn method(&self) -> &str {
         &self.method
     }
 
-    /// Reads the values by the types of the parameters.
+    /// Converts the values to the method's parameter types.
     ///
     /// # Errors
-    /// The first argument that is unknown, missing or of another type.
+    /// Fails at the first argument that is unknown, missing or of the wrong type.
     pub fn arguments(&self, method: &Method) -> Result<Arguments, BadCall> {
         let arguments = self.unchecked(Some(method));
         let values = arguments.0.iter();
-        let values = values.map(|(name, it)| (name.clone(), value_of(it)));
+        let values = values.map(|(name, raw)| (name.clone(), value_of(raw)));
         method.check(&values.collect())?;
         Ok(arguments)
     }
 
-    /// Reads the values of a call that need not fit, or whose method is not known.
+    /// Converts the values without validating them, using the method's parameter types if available.
     pub fn unchecked(&self, method: Option<&Method>) -> Arguments {
         let read = |(name, given): (&String, &Given)| {
-            let mut parameters = method.iter().flat_map(|it| &it.params).flatten();
-            let parameter = parameters.find(|it| it.name == *name);
-            (name.clone(), given.read(parameter.map(|it| &it.shape)))
+            let mut parameters = method.iter().flat_map(|method| &method.params).flatten();
+            let parameter = parameters.find(|parameter| parameter.name == *name);
+            (
+                name.clone(),
+                given.read(parameter.map(|parameter| &parameter.shape)),
+            )
         };
         Arguments(self.given.iter().map(read).collect())
     }
 }
 
-/// The argument of a word, or all those of an object.
+/// Parses one `NAME=VALUE` argument, or a JSON object of arguments.
 fn members(Word { text, kept }: Word) -> Result<Vec<(String, Given)>, CallError> {
     let no_json = |name: &str, error: serde_json::Error| CallError::Json {
         name: name.to_owned(),
@@ -165,8 +169,10 @@ fn members(Word { text, kept }: Word) -> Result<Vec<(String, Given)>, CallError>
     };
     if text.starts_with('{') {
         let all = json(&text).and_then(|_| serde_json::from_str::<BTreeMap<_, _>>(&text));
-        let all = all.map_err(|it| no_json("the arguments", it))?.into_iter();
-        return Ok(all.map(|(name, it)| (name, Given::Json(it))).collect());
+        let all = all
+            .map_err(|error| no_json("the arguments", error))?
+            .into_iter();
+        return Ok(all.map(|(name, raw)| (name, Given::Json(raw))).collect());
     }
     let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
     let (name, value) = pair.ok_or_else(|| CallError::Word(text.clone()))?;
@@ -174,7 +180,7 @@ fn members(Word { text, kept }: Word) -> Result<Vec<(String, Given)>, CallError>
         (Some(name), Some(kept)) => (name, Given::Json(kept)),
         (Some(name), None) => (
             name,
-            Given::Json(json(value).map_err(|it| no_json(name, it))?),
+            Given::Json(json(value).map_err(|error| no_json(name, error))?),
         ),
         (None, Some(kept)) => (name, Given::Kept(kept)),
         (None, None) => (name, Given::Text(value.to_owned())),
@@ -189,9 +195,9 @@ impl Given {
             Self::Json(value) => value.clone(),
             Self::Kept(kept) => {
                 let value = value_of(kept);
-                // One method may answer an id as a number that another takes as text.
+                // One method may return an id as a number while another accepts it as a string.
                 let may_convert = value.is_number() || value.is_string();
-                match may_convert && shape.is_some_and(|it| it.check(&value).is_err()) {
+                match may_convert && shape.is_some_and(|shape| shape.check(&value).is_err()) {
                     true => typed(&text_of(kept), shape),
                     false => kept.clone(),
                 }
@@ -200,20 +206,21 @@ impl Given {
     }
 }
 
-/// Text stays text where the type takes it. Where that takes anything, what reads as JSON is that.
+/// Converts text to a JSON string if the declared type accepts that string. Otherwise, or if the type is "any", parses
+/// the text as JSON and falls back to a string.
 fn typed(text: &str, shape: Option<&Type>) -> Box<RawValue> {
-    let takes_text = |it: &Type| *it != Type::default() && it.check(&text.into()).is_ok();
+    let takes_text = |shape: &Type| *shape != Type::default() && shape.check(&text.into()).is_ok();
     let value = json(text).ok().filter(|_| !shape.is_some_and(takes_text));
     value.unwrap_or_else(|| string(text))
 }
 
-/// JSON as it is written, if a node can read it.
+/// Checks that a node could parse the JSON, and returns it verbatim.
 fn json(text: &str) -> Result<Box<RawValue>, serde_json::Error> {
     serde_json::from_slice::<Value>(&well_formed(text.as_bytes()))?;
     serde_json::from_str(text)
 }
 
-/// A value for checks of types. Its numbers may be rounded.
+/// Parses JSON for type checking only, because numbers may be rounded.
 fn value_of(raw: &RawValue) -> Value {
     let value = serde_json::from_slice(&well_formed(raw.get().as_bytes()));
     value.unwrap_or_else(|_| raw.get().into())
@@ -317,7 +324,10 @@ mod tests {
     #[test]
     fn wrong_words_are_named() {
         for (line, said) in [
-            ("add count=many", "add: `count` is \"many\": expected integer"),
+            (
+                "add count=many",
+                "add: `count` is \"many\": expected integer",
+            ),
             ("add id=$job.no", "add: `id` is null: expected string"),
             ("add id=1 id=2", "id is given twice"),
             (

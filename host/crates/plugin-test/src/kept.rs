@@ -1,35 +1,35 @@
-//! Answers that have a name, and `$NAME.field`, with which a later line uses them.
+//! Script variables: `NAME = call ...` saves a result, and `$NAME.field` refers to it.
 
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
 use crate::escape::escape;
-use crate::history::brief;
+use crate::history::excerpt;
 use crate::invocation::CallError;
 
-/// Words that begin a step, and so name no answer: `apply = 5` is a command.
+/// Keywords that cannot be variable names. For example, `apply = 5` is a command.
 const STEPS: [&str; 6] = ["apply", "query", "snapshot", "restore", "wait", "fill"];
 
-/// The answers that earlier lines have kept. They stay JSON as it was written, so no number is rounded.
+/// The variables that earlier lines have set. Values are stored as raw JSON, so numbers are not rounded.
 #[derive(Debug, Clone, Default)]
 pub struct Kept(BTreeMap<String, Option<Box<RawValue>>>);
 
-/// `$NAME`, `$NAME.field[0]` or `${NAME.field}`.
+/// A reference to a variable: `$NAME`, `$NAME.field[0]` or `${NAME.field}`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reference<'a> {
     pub(crate) written: &'a str,
     name: &'a str,
-    /// What follows the name.
+    /// The field and index accesses after the name.
     path: &'a str,
 }
 
-/// What a text is, into which answers are inserted.
+/// The syntax of the text into which variables are substituted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// A text of a script, with its escapes.
+    /// Script text with backslash escapes.
     Text,
-    /// A text of a script whose objects and lists are JSON.
+    /// Script text in which objects and lists are JSON.
     Mixed,
     /// Like `Mixed`, but without escapes.
     Typed,
@@ -37,7 +37,7 @@ pub(crate) enum Form {
 }
 
 impl Kept {
-    /// Takes `NAME =` off the beginning of a line.
+    /// Splits a line into the variable of an optional `NAME =` prefix and the rest.
     pub fn split(line: &str) -> (Option<&str>, &str) {
         let named = line.strip_prefix('$').unwrap_or(line);
         let (name, rest) = named.split_at(word_length(named));
@@ -49,15 +49,16 @@ impl Kept {
         }
     }
 
-    /// Keeps an answer, in place of any other of that name. One that is no JSON is a string.
+    /// Sets a variable. A reply that is not valid JSON is stored as a string.
     pub fn keep(&mut self, name: &str, reply: &[u8]) {
         let reply = String::from_utf8_lossy(reply);
         let value = serde_json::from_str(&reply).unwrap_or_else(|_| string(&reply));
         self.0.insert(name.to_owned(), Some(value));
     }
 
-    /// Notes a name whose answer has not come yet. Each part of it is `1`, so that lines can be checked before they run.
-    pub(crate) fn announce(&mut self, name: &str) {
+    /// Declares a variable without a value. References to it evaluate to `1`, so that lines can be checked before they
+    /// run.
+    pub(crate) fn declare(&mut self, name: &str) {
         self.0.insert(name.to_owned(), None);
     }
 
@@ -68,31 +69,31 @@ impl Kept {
             return Ok(RawValue::from_string("1".into()).expect("invariant: that is JSON"));
         };
         let steps = reference.path.split(['.', '[', ']']);
-        for step in steps.filter(|it| !it.is_empty()) {
+        for step in steps.filter(|step| !step.is_empty()) {
             value = part(value, step).ok_or_else(|| CallError::NoPart {
                 reference: reference.written.to_owned(),
                 part: step.to_owned(),
-                value: brief(value.get().as_bytes()),
+                value: excerpt(value.get().as_bytes()),
             })?;
         }
         Ok(value.to_owned())
     }
 
-    /// A command with the answers that it names, for a shell that has no escapes.
+    /// Substitutes variables into a command from an interactive shell, which has no script escapes.
     ///
     /// # Errors
-    /// It names a part that an answer lacks.
+    /// Fails if a reference names a field or item that does not exist.
     pub fn command(&self, text: &str) -> Result<String, CallError> {
         self.insert(text, Form::Typed)
     }
 
-    /// The text with the answers that it names. A `$` before another name is only itself, unless JSON has no place for it.
+    /// Substitutes variables into `text`. An undefined `$NAME` stays literal, except where it would be invalid JSON.
     pub(crate) fn insert(&self, text: &str, form: Form) -> Result<String, CallError> {
         let (mut done, mut rest, mut nesting) = (String::new(), text, Nesting::new(form));
         while let Some(letter) = rest.chars().next() {
             let is_needed = form == Form::Json && !nesting.is_in_string;
-            let reference =
-                Reference::read(rest).filter(|it| is_needed || self.0.contains_key(it.name));
+            let reference = Reference::read(rest)
+                .filter(|reference| is_needed || self.0.contains_key(reference.name));
             let Some(reference) = reference else {
                 nesting.take(letter);
                 done.push(letter);
@@ -104,7 +105,7 @@ impl Kept {
                 done.pop();
                 done.push_str(reference.written);
             } else {
-                done.push_str(&nesting.spell(&self.get(reference)?));
+                done.push_str(&nesting.encode(&self.get(reference)?));
             }
         }
         Ok(done)
@@ -112,7 +113,7 @@ impl Kept {
 }
 
 impl<'a> Reference<'a> {
-    /// The one with which a text begins.
+    /// Parses the reference at the start of `text`.
     pub(crate) fn read(text: &'a str) -> Option<Self> {
         let rest = text.strip_prefix('$')?;
         let (inner, signs) = match rest.strip_prefix('{') {
@@ -129,14 +130,14 @@ impl<'a> Reference<'a> {
     }
 }
 
-/// Where a letter of a text stands in the JSON around it.
+/// Tracks the JSON context while text is scanned character by character.
 #[derive(Debug)]
 pub(crate) struct Nesting {
     form: Form,
-    /// Lists and objects that are open.
+    /// The number of open lists and objects.
     pub(crate) depth: usize,
     pub(crate) is_in_string: bool,
-    /// The last letter was a backslash that changes the next one.
+    /// Whether the previous character was an unescaped backslash.
     is_escaped: bool,
 }
 
@@ -168,8 +169,8 @@ impl Nesting {
         self.form == Form::Json || self.depth > 0
     }
 
-    /// A value as it has to be written here.
-    fn spell(&self, value: &RawValue) -> String {
+    /// Formats and escapes a value for the current context.
+    fn encode(&self, value: &RawValue) -> String {
         if self.is_in_string {
             let quoted = string(&text_of(value));
             return quoted.get()[1..quoted.get().len() - 1].to_owned();
@@ -182,7 +183,7 @@ impl Nesting {
     }
 }
 
-/// A string without its quotes, and any other value as JSON.
+/// Returns the contents of a JSON string, or the JSON text of any other value.
 pub(crate) fn text_of(value: &RawValue) -> String {
     serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
 }
@@ -191,7 +192,7 @@ pub(crate) fn string(text: &str) -> Box<RawValue> {
     serde_json::value::to_raw_value(text).expect("invariant: each text is a string of JSON")
 }
 
-/// A field of an object, or an item of a list.
+/// Looks up an object's field or a list's item.
 fn part<'a>(value: &'a RawValue, step: &str) -> Option<&'a RawValue> {
     if let Ok(mut fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(value.get()) {
         return fields.remove(step);
@@ -200,9 +201,10 @@ fn part<'a>(value: &'a RawValue, step: &str) -> Option<&'a RawValue> {
     items.get(step.parse::<usize>().ok()?).copied()
 }
 
-/// Whether an answer, a method or a parameter can be called so.
+/// Returns whether `text` is a valid name for a variable, method or parameter.
 pub(crate) fn is_name(text: &str) -> bool {
-    word_length(text) == text.len() && text.starts_with(|it: char| !it.is_ascii_digit())
+    word_length(text) == text.len()
+        && text.starts_with(|character: char| !character.is_ascii_digit())
 }
 
 fn word_length(text: &str) -> usize {
@@ -210,7 +212,7 @@ fn word_length(text: &str) -> usize {
     text.bytes().take_while(is_of_word).count()
 }
 
-/// The length of a word with each `.field` and `[0]` behind it.
+/// Returns the length of a name together with its `.field` and `[0]` suffixes.
 fn path_length(text: &str) -> usize {
     let step = |rest: &str| {
         let length = word_length(rest.get(1..)?);

@@ -1,8 +1,8 @@
-//! Proves a plugin fit to be replicated, without a cluster.
+//! Implements `coracle test`, which looks for replication bugs in a plugin without a cluster.
 //!
-//! A [`Script`] is played once to see its answers. Then the same commands are given again in every way in which a cluster
-//! may give them: after a restore, in groups, with queries in between, with ten times the state. Wherever the outcome differs, that
-//! is a [`Flaw`].
+//! A [`Script`] runs once to record its outcomes. Its calls are then replayed under conditions that occur in a cluster:
+//! after a restore, in batches, with interleaved queries, and with ten times the state. Each unexpected difference is
+//! reported as a [`Flaw`].
 
 mod answer;
 mod checks;
@@ -19,7 +19,7 @@ mod script;
 mod states;
 mod subject;
 mod timers;
-mod typed; // what a schema says of results, events and arguments
+mod typed;
 
 pub use checks::{Check, Finding, examine, examine_joined};
 pub use flaw::{Flaw, Rule, Values};

@@ -1,4 +1,4 @@
-//! The messages that a machine has sent, until they are answered.
+//! Queues a machine's sent messages until they are answered.
 
 use std::collections::BTreeMap;
 
@@ -9,29 +9,30 @@ use coracle_contract::{
 use coracle_driver::links::{DEFAULT_QUEUE_BYTES, MESSAGE_OVERHEAD};
 
 use crate::flaw::{Flaw, Rule};
-use crate::history::brief;
-use crate::timers::unfit;
+use crate::history::excerpt;
+use crate::timers::schema_mismatch;
 
-/// Most bytes of messages that are kept, over all links.
+/// The maximum total size of the queued messages on all links.
 pub(crate) const MAX_BYTES: u64 = DEFAULT_QUEUE_BYTES;
 
-/// The queues of all links. Every link exists, and none makes a command wait, or a `fill` would not grow the state.
+/// The message queues of all links. Any link name is accepted. There is no backpressure, which would prevent a `fill`
+/// from growing the state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outbox {
-    /// By link and number. None is empty.
+    /// The messages by link and sequence number. Empty queues are removed.
     queues: BTreeMap<String, BTreeMap<u64, Message>>,
-    /// Those whose answer was refused. A node keeps it for the next build.
+    /// The messages whose callbacks failed. A node retries these after an upgrade.
     dormant: Vec<Sent>,
     sent: u64,
     bytes: u64,
     is_overrun: bool,
 }
 
-/// A message with its place.
+/// A queued message with its link and sequence number.
 #[derive(Debug, Clone)]
 pub(crate) struct Sent {
     pub(crate) link: String,
-    /// How many were sent before it, on any link.
+    /// The number of messages sent earlier, on any link.
     pub(crate) number: u64,
     pub(crate) message: Message,
 }
@@ -43,7 +44,7 @@ pub(crate) struct Receipt {
     pub(crate) answer: MessageAnswer,
 }
 
-/// What a message counts toward [`MAX_BYTES`].
+/// Returns the size that a message counts toward [`MAX_BYTES`].
 pub(crate) fn size(message: &Message) -> u64 {
     MESSAGE_OVERHEAD + message.size() as u64
 }
@@ -61,15 +62,17 @@ impl Sent {
         self.message.callback.as_ref()
     }
 
-    /// The command of the timer that brings this answer, if the message wants it.
+    /// Returns the callback's timer command, or `None` if no callback is registered for the answer's outcome.
     pub(crate) fn timer(&self, answer: &MessageAnswer) -> Option<Vec<u8>> {
-        let callback = self.callback().filter(|it| it.takes(answer.outcome))?;
+        let callback = self
+            .callback()
+            .filter(|callback| callback.takes(answer.outcome))?;
         Some(callback.timer(&self.link, &format!("msg_{:032x}", self.number), answer))
     }
 }
 
 impl Outbox {
-    /// Queues a message that has passed [`Message::check`], or forgets it if there is no room.
+    /// Queues a message that has passed [`Message::check`], or drops it if the outbox is full.
     pub(crate) fn push(&mut self, message: &Message) {
         self.sent += 1;
         if self.bytes + size(message) > MAX_BYTES {
@@ -77,7 +80,7 @@ impl Outbox {
             return;
         }
         self.bytes += size(message);
-        // A copy, or it would keep all that the guest has answered.
+        // Copy the bytes, because a slice would keep the guest's whole output buffer alive.
         let copy = Message {
             link: Bytes::copy_from_slice(&message.link),
             command: Bytes::copy_from_slice(&message.command),
@@ -90,17 +93,17 @@ impl Outbox {
             .insert(self.sent - 1, copy);
     }
 
-    /// The number of the next message.
+    /// Returns the sequence number of the next message.
     pub(crate) fn sent(&self) -> u64 {
         self.sent
     }
 
-    /// Whether a message was forgotten.
+    /// Returns whether a message was dropped because the outbox was full.
     pub(crate) fn is_overrun(&self) -> bool {
         self.is_overrun
     }
 
-    /// The links on which messages wait.
+    /// Returns the links that have queued messages.
     pub(crate) fn links(&self) -> impl Iterator<Item = &str> {
         self.queues.keys().map(String::as_str)
     }
@@ -109,10 +112,12 @@ impl Outbox {
         Some(Sent::new(link, self.queues.get(link)?.first_key_value()?))
     }
 
-    /// Those that wait, from this number on.
+    /// Returns the queued messages whose sequence numbers are at least `number`.
     pub(crate) fn since(&self, number: u64) -> impl Iterator<Item = Sent> {
         let queues = self.queues.iter();
-        queues.flat_map(move |(link, queue)| queue.range(number..).map(|it| Sent::new(link, it)))
+        queues.flat_map(move |(link, queue)| {
+            queue.range(number..).map(|entry| Sent::new(link, entry))
+        })
     }
 
     pub(crate) fn remove(&mut self, sent: &Sent) {
@@ -124,23 +129,23 @@ impl Outbox {
         }
     }
 
-    /// Keeps a message that was just removed, because the method of its answer has not succeeded.
+    /// Retains a removed message whose callback failed.
     pub(crate) fn keep_dormant(&mut self, sent: Sent) {
         self.bytes += size(&sent.message);
         self.dormant.push(sent);
     }
 
-    /// The flaw of a machine with this schema, if it cannot take an answer that is still owed.
-    pub(crate) fn stranded(&self, schema: Option<&Schema>) -> Option<Flaw> {
+    /// Returns a flaw if a pending message's callback is missing from `schema` or does not match it.
+    pub(crate) fn check_handlers(&self, schema: Option<&Schema>) -> Option<Flaw> {
         let answer = MessageAnswer::because(MessageOutcome::Unknown, "");
         let mut owed = self.since(0).chain(self.dormant.iter().cloned());
         owed.find_map(|sent| {
             let timer = sent.timer(&answer)?;
             let why = match schema.filter(|_| takes_answers(schema, &timer)) {
-                Some(schema) => unfit(schema, &timer)?,
+                Some(schema) => schema_mismatch(schema, &timer)?,
                 None => "there is no such timer method".to_owned(),
             };
-            let (command, method) = (brief(&sent.message.command), brief(method_of(&timer)));
+            let (command, method) = (excerpt(&sent.message.command), excerpt(method_of(&timer)));
             let detail = format!("The answer to `{command}` goes to `{method}`: {why}");
             Some(Flaw::of(Rule::CallbackGone, detail))
         })
@@ -191,14 +196,14 @@ mod tests {
         outbox.push(&message("a", "deposit {}"));
         let sent = outbox.oldest("a").expect("a message");
         outbox.remove(&sent);
-        assert_eq!(outbox.stranded(None), None);
+        assert_eq!(outbox.check_handlers(None), None);
         outbox.keep_dormant(sent);
         let fits = |kind: &str, name: &str| {
             let params = format!(r#"[{{"name":"answer"}},{{"name":"{name}"}}]"#);
             let text =
                 format!(r#"{{"methods":[{{"name":"refund","kind":"{kind}","params":{params}}}]}}"#);
             let schema = Schema::decode(text.as_bytes()).expect("a schema");
-            outbox.stranded(Some(&schema)).is_none()
+            outbox.check_handlers(Some(&schema)).is_none()
         };
         assert!(fits("timer", "amount"));
         assert!(!fits("timer", "sum") && !fits("command", "amount"));

@@ -1,18 +1,18 @@
-//! The commands and queries that lines of a script stand for, once the methods and the earlier answers are known.
+//! Resolves script lines to commands and queries, using the schema and the current variables.
 
 use std::sync::Arc;
 
 use coracle_contract::{MethodKind, Schema};
 
-use crate::escape::{Known, read};
+use crate::escape::{Extent, read};
 use crate::history::Kind;
 use crate::invocation::{CallError, Invocation};
 use crate::kept::{Form, Kept};
 
-/// What a `fill` replaces by a number.
+/// The placeholder that `fill` replaces with a sequence number.
 pub(crate) const NUMBER: &str = "%n";
 
-/// A line that asks something of the machine, behind its first word.
+/// An `apply`, `query` or `call` line, split into its keyword and the remaining text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) verb: Verb,
@@ -23,12 +23,12 @@ pub(crate) struct Request {
 pub(crate) enum Verb {
     Apply,
     Query,
-    /// Its method says whether it is a command or a query.
+    /// A method call. The schema determines whether it is a command or a query.
     Call,
 }
 
 impl Request {
-    /// What is sent for it.
+    /// Returns the kind of call and the bytes to send.
     pub(crate) fn resolve(
         &self,
         kept: &Kept,
@@ -40,7 +40,7 @@ impl Request {
             Verb::Call => return self.call(kept, schema.ok_or(CallError::NoMethods)?),
         };
         let text = kept.insert(&self.text, Form::Mixed)?;
-        Ok((kind, read(&text, Known::All)))
+        Ok((kind, read(&text, Extent::All)))
     }
 
     fn call(&self, kept: &Kept, schema: &Schema) -> Result<(Kind, Vec<u8>), CallError> {
@@ -62,7 +62,7 @@ impl Request {
     }
 }
 
-/// Many commands of one kind, so that the state grows.
+/// A series of numbered commands that grow the state.
 #[derive(Debug, Clone)]
 pub(crate) struct Fill {
     pub(crate) count: u64,
@@ -73,7 +73,7 @@ pub(crate) struct Fill {
 
 impl Fill {
     pub(crate) fn new(count: u64, template: &str, kept: Kept, schema: Option<Arc<Schema>>) -> Self {
-        // A command of a machine without methods may begin with any word.
+        // For a machine without methods, `call` is part of the command instead of a keyword.
         let (verb, text) = match Invocation::behind_call(template).filter(|_| schema.is_some()) {
             Some(call) => (Verb::Call, call.to_owned()),
             None => (Verb::Apply, template.to_owned()),
@@ -86,7 +86,7 @@ impl Fill {
         }
     }
 
-    /// A command that stands for all of them.
+    /// Returns a representative command, for validation and reports.
     pub(crate) fn sample(&self) -> Result<Vec<u8>, CallError> {
         match self.request.verb {
             Verb::Call => self.resolve(&self.request.numbered(1)),
@@ -94,7 +94,8 @@ impl Fill {
         }
     }
 
-    /// One that does not fit, although the sample does, is sent as it is written, for the machine to refuse.
+    /// Returns the command with the given number. If it cannot be resolved, returns the raw text for the machine to
+    /// refuse.
     pub(crate) fn command(&self, number: u64) -> Vec<u8> {
         let request = self.request.numbered(number);
         let resolved = self.resolve(&request);

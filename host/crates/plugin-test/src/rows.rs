@@ -1,4 +1,4 @@
-//! Where the rows of two states differ, by paths such as `/orders/7/customer`.
+//! Compares the tables of two states, and reports differences by paths such as `/orders/7/customer`.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +7,22 @@ use coracle_contract::catalog::key::{self, Part};
 use coracle_contract::rows::{Range, Row, Rows, StoreError, TableSummary};
 use serde::de::IgnoredAny;
 
-use crate::history::brief;
+use crate::history::excerpt;
 use crate::states::{Difference, MAX_DIFFERENCES, json_differences, keep};
 
-/// What each table adds up to. An SDK's own notes are left out, because a restore may rewrite them.
+/// Returns a summary of each table, except for internal metadata tables, which a restore may rewrite.
 pub(crate) fn tables(rows: &Rows) -> Vec<TableSummary> {
     let summary = rows.summary().unwrap_or_default();
     summary.visible().cloned().collect()
 }
 
-/// Whether an SDK keeps a table of this name, which may be empty.
+/// Returns whether the catalog lists the table, which may be empty.
 pub(crate) fn is_declared(rows: &Rows, table: &str) -> Result<bool, StoreError> {
     Ok(rows.clone().get(CATALOG, table.as_bytes())?.is_some())
 }
 
-/// The differences of all tables but indexes, which follow from the others. The values of the rows that `second` still has from
-/// `older` are not compared.
+/// Compares all tables except indexes, which are derived data. Rows of `second` that are unchanged from `older` are not
+/// compared by value.
 pub(crate) fn differences(
     first: &Rows,
     second: &Rows,
@@ -31,10 +31,10 @@ pub(crate) fn differences(
     let (both, mut found) = ([first, second].map(tables), Vec::new());
     let is_known =
         |name: &str| Ok::<_, StoreError>(is_declared(first, name)? || is_declared(second, name)?);
-    for name in BTreeSet::from_iter(both.iter().flatten().map(|it| it.name.as_str())) {
+    for name in BTreeSet::from_iter(both.iter().flatten().map(|table| table.name.as_str())) {
         let [one, other] = both
             .each_ref()
-            .map(|all| all.iter().find(|it| it.name == name));
+            .map(|all| all.iter().find(|table| table.name == name));
         let is_index = name
             .split_once('.')
             .map_or(Ok(false), |(table, _)| is_known(table))?;
@@ -44,8 +44,8 @@ pub(crate) fn differences(
         if one.is_some() && other.is_some() {
             compare_table(name, is_known(name)?, [first, second, older], &mut found)?;
         } else {
-            let [was, would_be] =
-                [one, other].map(|it| it.map(|it| format!("a table (rows: {})", it.rows())));
+            let [was, would_be] = [one, other]
+                .map(|entry| entry.map(|table| format!("a table (rows: {})", table.rows())));
             let at = format!("/{name}");
             keep(&mut found, Difference { at, was, would_be });
         }
@@ -62,9 +62,9 @@ fn compare_table(
     let [mut first, mut second, mut older] = all.map(Rows::clone);
     let mut add = |key: &[u8], both: [Option<&Row>; 2]| {
         let parts = parts_of(key).filter(|_| has_parts);
-        let at = format!("/{name}/{}", parts.unwrap_or_else(|| brief(key)));
-        for it in of_row(at, both.map(|it| it.map(Row::value))) {
-            keep(found, it);
+        let at = format!("/{name}/{}", parts.unwrap_or_else(|| excerpt(key)));
+        for entry in of_row(at, both.map(|row| row.map(Row::value))) {
+            keep(found, entry);
         }
         found.len() <= MAX_DIFFERENCES
     };
@@ -80,7 +80,7 @@ fn compare_table(
     })
 }
 
-/// Gives the rows of a table to `take`, for as long as that answers true.
+/// Calls `take` for each row of a table until it returns `false`.
 fn each(
     rows: &mut Rows,
     table: &str,
@@ -94,7 +94,7 @@ fn each(
     last.map(drop)
 }
 
-/// Two values with other bytes, field by field if they are JSON.
+/// Compares two versions of a row, field by field if they are JSON.
 fn of_row(at: String, values: [Option<&[u8]>; 2]) -> Vec<Difference> {
     if let [Some(one), Some(other)] = values {
         let is_json = |value: &[u8]| serde_json::from_slice::<IgnoredAny>(value).is_ok();
@@ -106,15 +106,15 @@ fn of_row(at: String, values: [Option<&[u8]>; 2]) -> Vec<Difference> {
             return fields;
         }
     }
-    let [was, would_be] = values.map(|it| it.map(brief));
+    let [was, would_be] = values.map(|value| value.map(excerpt));
     vec![Difference { at, was, would_be }]
 }
 
-/// The parts of a key that an SDK has written, with commas between them.
+/// Formats a key as comma-separated parts, or returns `None` if it is not in the SDKs' key encoding.
 fn parts_of(key: &[u8]) -> Option<String> {
     let parts = key::decode(key).into_iter().map(|part| match part {
-        Part::String(text) => Some(brief(text.as_bytes())),
-        Part::Bytes(bytes) => Some(brief(&bytes)),
+        Part::String(text) => Some(excerpt(text.as_bytes())),
+        Part::Bytes(bytes) => Some(excerpt(&bytes)),
         Part::Raw(_) => None,
         other => Some(other.to_string()),
     });
@@ -147,7 +147,7 @@ mod tests {
 
     fn paths(first: &Rows, second: &Rows, older: &Rows) -> Vec<String> {
         let found = differences(first, second, older).unwrap();
-        found.into_iter().map(|it| it.at).collect()
+        found.into_iter().map(|difference| difference.at).collect()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A script: commands and queries with the answers that are expected.
+//! Parses test scripts, which list commands and queries with their expected outcomes.
 
 mod expected;
 mod messages;
@@ -6,31 +6,31 @@ mod messages;
 pub(crate) use self::expected::Expected;
 use self::expected::MARKS;
 pub(crate) use self::messages::{Join, receipt, response};
-use crate::escape::{Known, read, unescape};
+use crate::escape::{Extent, read, unescape};
 use crate::history::{Call, Kind};
 use crate::invocation::{CallError, Invocation};
 use crate::kept::Kept;
 use crate::request::{NUMBER, Request, Verb};
 
-/// Most lines that a script may have.
+/// The maximum number of lines in a script.
 const MAX_LINES: usize = 100_000;
 
-/// Most commands that a `fill` may make.
+/// The maximum number of commands in a `fill`.
 const MAX_FILL: u64 = 1_000_000;
 
-/// Most machines that a script may join.
+/// The maximum number of machines that a script may join.
 const MAX_JOINED: usize = 16;
 
-/// The number of the machine that is tested. The others follow in the order in which they were joined.
+/// The index of the machine under test. Joined machines follow in order.
 pub(crate) const TESTED: usize = 0;
 
-/// Most seconds that a `wait` lets pass.
+/// The maximum duration of a `wait`, in seconds.
 const MAX_WAIT: u64 = u32::MAX as u64;
 
-/// The units of a `wait`, with their seconds.
+/// The unit suffixes of a `wait`, with their lengths in seconds.
 const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
 
-/// The steps of a test, from top to bottom.
+/// A parsed test script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Script {
     pub(crate) steps: Vec<Step>,
@@ -38,52 +38,52 @@ pub struct Script {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// Its line, from 1.
+    /// The 1-based line number.
     pub(crate) line: usize,
     pub(crate) action: Action,
-    /// The number of its machine.
+    /// The index of the machine that runs the step.
     pub(crate) on: usize,
-    /// The name under which later lines use its answer.
-    pub(crate) keeps: Option<String>,
+    /// The variable in which the result is saved.
+    pub(crate) variable: Option<String>,
     pub(crate) expected: Option<Expected>,
-    /// All of its events, if the script names them.
+    /// The complete list of expected events, or `None` if events are not checked.
     pub(crate) events: Option<Vec<Expected>>,
-    /// All of its messages, if the script names them.
+    /// The complete list of expected messages, or `None` if messages are not checked.
     pub(crate) sends: Option<Vec<Expected>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
     Ask(Request),
-    /// Saves the state; its bytes are the answer.
+    /// Saves the state. The snapshot is the step's result.
     Snapshot,
-    /// Goes on in a new instance from the last snapshot.
+    /// Saves the state and continues in a new instance restored from it.
     Restore,
-    /// Lets so many seconds pass, in which timers fire.
+    /// Advances the clock by this many seconds and fires due timers.
     Wait(u64),
-    /// So many commands of this kind.
+    /// Applies a command template this many times.
     Fill(u64, String),
-    /// Answers a message as the rest of its line says, which may use earlier answers.
+    /// Answers a message. Holds the rest of the line, which may contain variables.
     Answer(String),
     Join(Join),
-    /// Carries the messages between the joined machines.
+    /// Delivers the messages between joined machines.
     Deliver,
 }
 
-/// A line of a script that cannot be understood.
+/// A parse error and its location in the script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {what}")]
 pub struct ScriptError {
-    /// Its number, from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// What is wrong with it.
+    /// The kind of error.
     pub what: Mistake,
 }
 
-/// What can be wrong with a line.
+/// The kind of a script parse error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Mistake {
-    /// The line begins with no known word.
+    /// The line starts with an unknown keyword.
     #[error(
         "{0:?} is no step: there are call METHOD NAME=VALUE, apply, query, snapshot, restore, wait SECONDS and fill NUMBER COMMAND, and for messages answer, join, on and deliver"
     )]
@@ -93,15 +93,15 @@ pub enum Mistake {
         "an expected answer begins with \"= \", an expected refusal with \"! \", the topic of a \"not yet\" with \"? \", an event with \"~ \", a message with \"> \""
     )]
     Expected,
-    /// An answer without anything that it answers.
+    /// An expected result does not follow a step that has a result.
     #[error("this is an answer to nothing: it must follow a call, an apply, a query or a snapshot")]
     Orphan,
-    /// An event behind a step that has none.
+    /// An expected event does not follow a step that can emit events.
     #[error(
         "this is an event of nothing: it must follow a call, an apply, a wait, a restore, an answer or a deliver"
     )]
     OrphanEvent,
-    /// A message behind a step that has none.
+    /// An expected message does not follow a step that can send messages.
     #[error(
         "nothing sends this: it must follow a call, an apply, a wait, a restore, an answer or a deliver"
     )]
@@ -111,40 +111,40 @@ pub enum Mistake {
         "want `answer LINK` and one of: ok [JSON], refused REASON, failed, unknown, or a hook's STATUS [BODY]"
     )]
     Answer,
-    /// An `answer` with a result that no method could return.
+    /// The result in an `answer` is not valid JSON.
     #[error("the result is no JSON, in which a text needs quotes: {0}")]
     NoJson(String),
-    /// A `join` without a name that a link can have.
+    /// A `join` has a missing or invalid link name.
     #[error(
         "want `join LINK [FILE.wasm] [as NAME]`, with names of letters, digits, `_`, `-` and `.`"
     )]
     Join,
-    /// A `join` too many.
+    /// A `join` repeats a name or exceeds the limit on joined machines.
     #[error("{0} cannot be joined: a script joins each name once, and {MAX_JOINED} at most")]
     Joined(String),
-    /// A step that needs a joined machine.
+    /// A step needs a machine that has not been joined.
     #[error("no earlier line joins a machine for this step: write `join {0}` before")]
     NotJoined(String),
-    /// A number that is missing, or too large.
+    /// A number is missing or too large.
     #[error("want a number of at most {0} here")]
     Number(u64),
-    /// Too many lines.
+    /// The script has too many lines.
     #[error("a script has at most {MAX_LINES} lines")]
     Long,
-    /// Nothing but comments and blank lines.
+    /// The script has only comments and blank lines.
     #[error(
         "the script ends without a step, so it would prove nothing: write one, like `call METHOD` or `apply COMMAND`"
     )]
     Empty,
-    /// A `call` that no machine could take.
+    /// A `call` has invalid syntax or uses an undefined variable.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// A `wait` with something else than a time.
+    /// A `wait` has an invalid duration.
     #[error(
         "{0:?}: want a number of whole seconds, or a time such as 90s, 15m, 2h or 7d, of at most {MAX_WAIT} seconds"
     )]
     Time(String),
-    /// A name for what gives no answer.
+    /// A variable is assigned from a step that has no result.
     #[error(
         "there is no answer to keep as `{0}`: only a call, an apply or a query that succeeds has one"
     )]
@@ -152,10 +152,10 @@ pub enum Mistake {
 }
 
 impl Script {
-    /// Reads a script, and checks all of it that does not depend on the machine.
+    /// Parses a script, and validates everything that does not depend on the machine.
     ///
     /// # Errors
-    /// [`ScriptError`] names the first line that cannot be understood.
+    /// Returns a [`ScriptError`] for the first invalid line.
     pub fn parse(text: &str) -> Result<Self, ScriptError> {
         let (mut reader, mut lines) = (Reader::default(), text.lines().zip(1..));
         while let Some((text, line)) = lines.next() {
@@ -163,12 +163,12 @@ impl Script {
             if line > MAX_LINES {
                 return Err(failed(Mistake::Long));
             }
-            let mut text = with_plain_blanks(text);
-            let mut goes_on = is_call(&text) && is_continued(&text);
-            while goes_on && let Some((next, _)) = lines.next() {
+            let mut text = normalize_spaces(text);
+            let mut continues = is_call(&text) && is_continued(&text);
+            while continues && let Some((next, _)) = lines.next() {
                 text.pop();
                 text.push_str(next);
-                goes_on = is_continued(next);
+                continues = is_continued(next);
             }
             reader.take(line, &text).map_err(failed)?;
         }
@@ -177,15 +177,17 @@ impl Script {
             let (line, what) = (text.lines().count().max(1), Mistake::Empty);
             return Err(ScriptError { line, what });
         }
-        // What sends JSON with its own escapes expects it so, too.
-        let may_be_former = steps.iter().all(|step| step.action.is_as_formerly());
+        // Accept legacy escaping in expectations only if no request relies on the current escaping rules.
+        let may_be_former = steps
+            .iter()
+            .all(|step| step.action.matches_legacy_escaping());
         for expected in steps.iter_mut().filter_map(|step| step.expected.as_mut()) {
             expected.former.take_if(|_| !may_be_former);
         }
         Ok(Self { steps })
     }
 
-    /// The files of the plugins that it joins, as it names them.
+    /// Returns the paths of the joined plugins, as written in the script.
     pub fn files(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|step| match &step.action {
             Action::Join(join) => join.file.as_deref(),
@@ -194,10 +196,11 @@ impl Script {
     }
 }
 
-/// Where the first blank of a line is a no-break space, it was copied from a web page, and all of them stand for spaces.
-fn with_plain_blanks(line: &str) -> String {
-    let first = line.chars().find(|it| it.is_whitespace());
-    match first.filter(|it| !it.is_ascii()) {
+/// If a line's first whitespace character is not ASCII, replaces all its occurrences with spaces. Text copied from a
+/// web page often has no-break spaces.
+fn normalize_spaces(line: &str) -> String {
+    let first = line.chars().find(|character| character.is_whitespace());
+    match first.filter(|character| !character.is_ascii()) {
         Some(blank) => line.replace(blank, " "),
         None => line.to_owned(),
     }
@@ -210,7 +213,7 @@ fn is_call(line: &str) -> bool {
     }
 }
 
-/// Takes `on NAME` off the beginning of a step.
+/// Splits a step into the machine of an optional `on NAME` prefix and the rest.
 fn split_on(text: &str) -> (Option<&str>, &str) {
     let ("on", rest) = first_word(text) else {
         return (None, text);
@@ -221,21 +224,21 @@ fn split_on(text: &str) -> (Option<&str>, &str) {
 
 /// Whether a line ends in a backslash that is not escaped.
 fn is_continued(line: &str) -> bool {
-    line.bytes().rev().take_while(|it| *it == b'\\').count() % 2 == 1
+    line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// Only one blank belongs to the word: further ones are part of a command.
+/// Splits at the first whitespace character. Any further whitespace is preserved as part of the command.
 fn first_word(text: &str) -> (&str, &str) {
     text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }
 
-/// The steps of the lines so far.
+/// The state of the script parser.
 #[derive(Default)]
 struct Reader {
     steps: Vec<Step>,
     names: Kept,
     joined: Vec<String>,
-    /// There was a `call`, so the machine has methods.
+    /// Whether an earlier line used `call`, which implies that the machine has methods.
     has_methods: bool,
 }
 
@@ -250,7 +253,7 @@ impl Reader {
         }
         let (name, text) = Kept::split(text);
         let (machine, text) = split_on(text);
-        let on = machine.map_or(Ok(TESTED), |it| self.number_of(it))?;
+        let on = machine.map_or(Ok(TESTED), |name| self.number_of(name))?;
         let action = self.action(text).map_err(|mistake| match mistake {
             Mistake::Unknown(_) if is_indented && name.is_none() => Mistake::Expected,
             other => other,
@@ -259,13 +262,13 @@ impl Reader {
             if !matches!(action, Action::Ask(_)) {
                 return Err(Mistake::NothingToKeep(name.to_owned()));
             }
-            self.names.announce(name);
+            self.names.declare(name);
         }
         self.steps.push(Step {
             line,
             action,
             on,
-            keeps: name.map(str::to_owned),
+            variable: name.map(str::to_owned),
             expected: None,
             events: None,
             sends: None,
@@ -274,7 +277,7 @@ impl Reader {
     }
 
     fn number_of(&self, machine: &str) -> Result<usize, Mistake> {
-        let place = self.joined.iter().position(|it| it == machine);
+        let place = self.joined.iter().position(|name| name == machine);
         Ok(1 + place.ok_or_else(|| Mistake::NotJoined(machine.to_owned()))?)
     }
 
@@ -295,8 +298,8 @@ impl Reader {
                 '~' => &mut step.ok_or(Mistake::OrphanEvent)?.events,
                 _ => &mut step.ok_or(Mistake::OrphanSend)?.sends,
             };
-            // The sign alone says that there is none.
-            let event = Some(expected).filter(|it| it.open || !it.text.is_empty());
+            // A marker with no text expects no events or messages.
+            let event = Some(expected).filter(|event| event.open || !event.text.is_empty());
             all.get_or_insert_default().extend(event);
             return Ok(());
         }
@@ -305,7 +308,7 @@ impl Reader {
             .last_mut()
             .filter(|step| step.is_answered(expected.mark));
         let step = step.ok_or(Mistake::Orphan)?;
-        if let Some(name) = step.keeps.as_ref().filter(|_| expected.mark != '=') {
+        if let Some(name) = step.variable.as_ref().filter(|_| expected.mark != '=') {
             return Err(Mistake::NothingToKeep(name.clone()));
         }
         step.expected = Some(expected);
@@ -328,13 +331,13 @@ impl Reader {
             "query" => ask(Verb::Query),
             "snapshot" => Action::Snapshot,
             "restore" => Action::Restore,
-            // Shells call it `sleep`.
+            // Accept `sleep` as an alias, as in shells.
             "wait" | "sleep" => Action::Wait(seconds(rest)?),
             "fill" => self.fill(rest)?,
             "answer" => receipt(rest, &self.names).map(|_| Action::Answer(rest.to_owned()))?,
             "join" => self.join(rest)?,
             "deliver" if self.joined.is_empty() => return Err(Mistake::NotJoined("LINK".into())),
-            "deliver" if rest.trim_start().starts_with(|it| it != '#') => {
+            "deliver" if rest.trim_start().starts_with(|character| character != '#') => {
                 return Err(Mistake::Unknown(text.to_owned()));
             }
             "deliver" => Action::Deliver,
@@ -346,7 +349,7 @@ impl Reader {
         let (count, template) = first_word(text.trim_start());
         let count = count.parse().ok().filter(|count| *count <= MAX_FILL);
         let count = count.ok_or(Mistake::Number(MAX_FILL))?;
-        // Without methods it would be a command like any other.
+        // For a machine without methods, `call` is part of the command instead of a keyword.
         if let Some(call) = Invocation::behind_call(template).filter(|_| self.has_methods) {
             Invocation::parse(&call.replace(NUMBER, "1"), &self.names)?;
         }
@@ -354,23 +357,23 @@ impl Reader {
     }
 }
 
-/// Those of a `wait`, which may have a comment behind it.
+/// Parses the duration of a `wait` as seconds, ignoring a trailing comment.
 fn seconds(text: &str) -> Result<u64, Mistake> {
     let time = text.split_once('#').map_or(text, |(time, _)| time).trim();
     let with_unit = |(unit, seconds): &(char, u64)| Some((time.strip_suffix(*unit)?, *seconds));
     let (number, unit) = UNITS.iter().find_map(with_unit).unwrap_or((time, 1));
     let number = number.trim_end().parse::<u64>().ok();
-    let seconds = number.and_then(|it| it.checked_mul(unit));
-    let seconds = seconds.filter(|it| *it <= MAX_WAIT);
+    let seconds = number.and_then(|number| number.checked_mul(unit));
+    let seconds = seconds.filter(|seconds| *seconds <= MAX_WAIT);
     seconds.ok_or_else(|| Mistake::Time(time.to_owned()))
 }
 
 impl Action {
-    /// Whether its line would mean the same if escapes counted in JSON too.
-    fn is_as_formerly(&self) -> bool {
+    /// Returns whether the line means the same under the legacy rules, which also decoded script escapes inside JSON.
+    fn matches_legacy_escaping(&self) -> bool {
         match self {
             Self::Ask(Request { verb, text }) => {
-                *verb != Verb::Call && unescape(text.as_bytes()) == read(text, Known::All)
+                *verb != Verb::Call && unescape(text.as_bytes()) == read(text, Extent::All)
             }
             _ => true,
         }
@@ -378,11 +381,11 @@ impl Action {
 }
 
 impl Step {
-    /// A call that its line makes.
+    /// Creates a call with this step's line number.
     pub(crate) fn call(&self, kind: Kind, text: impl Into<Vec<u8>>) -> Call {
         Call {
             line: Some(self.line),
-            ..Call::made(kind, text)
+            ..Call::generated(kind, text)
         }
     }
 
@@ -394,7 +397,7 @@ impl Step {
         }
     }
 
-    /// Whether the step can have an answer with this sign, and none is expected yet.
+    /// Returns whether an expected outcome with this marker may be added to the step.
     fn is_answered(&self, mark: char) -> bool {
         let has_one = match self.action {
             Action::Ask(_) | Action::Snapshot => true,
@@ -409,7 +412,7 @@ impl Step {
 mod tests {
     use super::*;
 
-    /// What a step sends to a machine without methods.
+    /// Returns the bytes that a step sends to a machine without methods.
     fn sent(step: &Step) -> Vec<u8> {
         let Action::Ask(request) = &step.action else {
             panic!("{step:?}");
@@ -458,7 +461,7 @@ mod tests {
         for name in ["answer", "join", "on", "deliver"] {
             let text = format!("join b\n{name} = on b call \\\n take\n  >\nanswer l ok ${name}");
             let step = &Script::parse(&text).expect(name).steps[1];
-            assert_eq!((step.keeps.as_deref(), step.on), (Some(name), 1));
+            assert_eq!((step.variable.as_deref(), step.on), (Some(name), 1));
             assert_eq!((&step.sends, &step.events), (&Some(vec![]), &None));
         }
     }

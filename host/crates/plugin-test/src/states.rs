@@ -1,4 +1,4 @@
-//! What the differences between two states mean to a test. The code of the node's plans finds them.
+//! Compares states and classifies their differences, using the same comparison as the node's upgrade plans.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,18 @@ use coracle_driver::fsm::{ValueDifference, compare_states};
 
 use crate::rows;
 
-/// Most differences between two states that are kept. Beyond them only a loss is looked for.
+/// The maximum number of differences recorded between two states. One data loss may be recorded beyond this limit.
 pub(crate) const MAX_DIFFERENCES: usize = 100_000;
 
-/// A path, such as `/users/ann/name`, and the beginning of what each state has there.
+/// A path, such as `/users/ann/name`, with an excerpt of each state's value at that path.
 pub(crate) type Difference = ValueDifference<String, String>;
 
-/// What a machine is restored from.
+/// The complete saved state of a machine.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
-    /// Its portable snapshot.
+    /// The snapshot that the plugin wrote.
     pub(crate) bytes: Vec<u8>,
-    /// None if its plugin can have no tables.
+    /// The table rows, or `None` if the plugin does not use tables.
     pub(crate) rows: Option<Rows>,
 }
 
@@ -29,19 +29,19 @@ impl State {
     }
 }
 
-/// Tables are compared by their sums, so no row is read.
+/// Compares tables by checksum, without reading any rows.
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes && rows::tables(&self.rows()) == rows::tables(&other.rows())
     }
 }
 
-/// Those of the snapshots, and then those of the rows. A map that has become a table makes none.
+/// Returns the differences between the snapshots, then between the rows. A map that became a table is not a difference.
 pub(crate) fn differences(first: &State, second: &State) -> Result<Vec<Difference>, Fault> {
     differences_since(first, second, &State::default())
 }
 
-/// The [`differences`] without the values of the rows that `second` still has from `older`.
+/// Like [`differences`], but ignores the values of rows in `second` that are unchanged from `older`.
 pub(crate) fn differences_since(
     first: &State,
     second: &State,
@@ -50,68 +50,74 @@ pub(crate) fn differences_since(
     let (mut all, later) = (Vec::new(), second.rows());
     let of_rows = rows::differences(&first.rows(), &later, &older.rows());
     let mut of_rows = of_rows.map_err(|error| Fault::from(&error))?;
-    for it in json_differences(&first.bytes, &second.bytes) {
-        let is_table = rows::is_declared(&later, it.at.trim_start_matches('/'));
+    for difference in json_differences(&first.bytes, &second.bytes) {
+        let is_table = rows::is_declared(&later, difference.at.trim_start_matches('/'));
         match is_table.map_err(|error| Fault::from(&error))? {
-            true => of_rows.retain(|table| table.at != it.at),
-            false => all.push(it),
+            true => of_rows.retain(|table| table.at != difference.at),
+            false => all.push(difference),
         }
     }
     all.append(&mut of_rows);
     Ok(all)
 }
 
-/// None unless both are JSON. The order of items makes none.
+/// Compares two JSON values, ignoring item order. Returns an empty list if either is not JSON.
 pub(crate) fn json_differences(first: &[u8], second: &[u8]) -> Vec<Difference> {
     let mut all = Vec::new();
-    compare_states(first, second, &mut |it| keep(&mut all, it));
+    compare_states(first, second, &mut |difference| keep(&mut all, difference));
     all
 }
 
-/// Adds a difference within [`MAX_DIFFERENCES`]. One more place is for a loss, which other differences must not hide.
-pub(crate) fn keep(all: &mut Vec<Difference>, it: Difference) {
-    if all.len() < MAX_DIFFERENCES + usize::from(is_gone(&it)) {
-        all.push(it);
+/// Records a difference, up to [`MAX_DIFFERENCES`]. One extra slot ensures that other differences cannot hide data
+/// loss.
+pub(crate) fn keep(all: &mut Vec<Difference>, difference: Difference) {
+    if all.len() < MAX_DIFFERENCES + usize::from(is_gone(&difference)) {
+        all.push(difference);
     }
 }
 
-fn is_gone(it: &Difference) -> bool {
+fn is_gone(difference: &Difference) -> bool {
     let has_parts = |value: &str| value.starts_with(['[', '{']) && value.len() > "[]".len();
-    it.would_be.is_none() || it.was.as_deref().is_some_and(has_parts)
+    difference.would_be.is_none() || difference.was.as_deref().is_some_and(has_parts)
 }
 
-/// The first place whose value is gone, or whose parts are.
+/// Returns the first path whose value or contents were removed.
 pub(crate) fn gone(differences: &[Difference]) -> Option<&str> {
-    differences.iter().find(|it| is_gone(it)).map(|it| &*it.at)
+    differences
+        .iter()
+        .find(|difference| is_gone(difference))
+        .map(|difference| &*difference.at)
 }
 
-/// The places that only the second state has.
+/// Returns the paths that exist only in the second state.
 pub(crate) fn added(differences: &[Difference]) -> impl Iterator<Item = &str> {
-    let added = differences.iter().filter(|it| it.was.is_none());
-    added.map(|it| &*it.at)
+    let added = differences
+        .iter()
+        .filter(|difference| difference.was.is_none());
+    added.map(|difference| &*difference.at)
 }
 
-/// The first value that was changed, of those at which there are `later` differences too.
-pub(crate) fn spoilt<'a>(
+/// Returns the first changed value whose path also occurs in `later`.
+pub(crate) fn first_corrupted<'a>(
     changes: &'a [Difference],
     later: &[Difference],
 ) -> Option<&'a Difference> {
-    let later: BTreeSet<_> = later.iter().map(|it| &it.at).collect();
-    let mut changed = changes.iter().filter(|it| it.was.is_some());
-    changed.find(|it| later.contains(&it.at))
+    let later: BTreeSet<_> = later.iter().map(|difference| &difference.at).collect();
+    let mut changed = changes.iter().filter(|change| change.was.is_some());
+    changed.find(|change| later.contains(&change.at))
 }
 
-/// Whether two states are known to be the same in all values that `known` has a place for.
+/// Returns whether two states definitely agree at every path that exists in `known`.
 pub(crate) fn agree(known: &State, one: &State, other: &State) -> Result<bool, Fault> {
     let grown = [differences(known, one)?, differences(known, other)?];
-    let new: BTreeSet<_> = grown.iter().flat_map(|it| added(it)).collect();
+    let new: BTreeSet<_> = grown.iter().flat_map(|found| added(found)).collect();
     let between = differences(one, other)?;
     if between.len() >= MAX_DIFFERENCES {
         return Ok(false);
     }
     Ok(between.iter().all(|Difference { at, .. }| {
         let mut above = at.match_indices('/').map(|(end, _)| &at[..end]);
-        new.contains(at.as_str()) || above.any(|it| new.contains(it))
+        new.contains(at.as_str()) || above.any(|ancestor| new.contains(ancestor))
     }))
 }
 
@@ -131,9 +137,9 @@ mod tests {
             (r#"{"~#set":[{"~#tuple":[@]}]}"#, "/0/0"),
             (r#"[{"~#ref":0},{"~#ref":0},{"~#ref":"root"}]"#, "/0"),
         ] {
-            let state = |it: &str| {
-                let inner = container.replace('@', it);
-                format!("{{\"x\":{inner}}}\n{{\"~#state\":1,\"shared\":[{it}]}}")
+            let state = |value: &str| {
+                let inner = container.replace('@', value);
+                format!("{{\"x\":{inner}}}\n{{\"~#state\":1,\"shared\":[{value}]}}")
             };
             let (old, new) = (state(r#"{"a":1,"b":2}"#), state(r#"{"a":1}"#));
             assert_eq!(gone(&between(&old, &new)), Some(&*format!("/x{path}/b")));
@@ -144,11 +150,11 @@ mod tests {
     #[test]
     fn a_loss_is_found_beside_deep_values_and_half_a_surrogate_pair() {
         let deep = format!("{}{}", "[".repeat(300), "]".repeat(300));
-        for beside in [&*deep, r#""\ud800""#, "1e400"] {
-            let state = |bids: &str| format!(r#"{{"x":{beside}{bids}}}"#);
+        for format_difference in [&*deep, r#""\ud800""#, "1e400"] {
+            let state = |bids: &str| format!(r#"{{"x":{format_difference}{bids}}}"#);
             for left in ["", r#","bids":null"#] {
                 let found = between(&state(r#","bids":[5]"#), &state(left));
-                assert_eq!(gone(&found), Some("/bids"), "{beside}{left}");
+                assert_eq!(gone(&found), Some("/bids"), "{format_difference}{left}");
             }
         }
     }
@@ -166,9 +172,12 @@ mod tests {
     #[test]
     fn a_changed_value_is_spoilt_only_if_it_stays_wrong() {
         let rounded = between(r#"{"id":100000000000000000001}"#, r#"{"id":1e20}"#);
-        assert_eq!(spoilt(&rounded, &rounded).map(|it| &*it.at), Some("/id"));
+        assert_eq!(
+            first_corrupted(&rounded, &rounded).map(|change| &*change.at),
+            Some("/id")
+        );
         let elsewhere = between(r#"{"calls":1}"#, r#"{"calls":2}"#);
-        assert_eq!(spoilt(&rounded, &elsewhere), None);
+        assert_eq!(first_corrupted(&rounded, &elsewhere), None);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A state machine that runs alone: the same calls as in a cluster, with a clock, a log index and timers of its own.
+//! Runs a state machine without a cluster, simulating the clock, log index, timers and message queues.
 
 use std::iter::repeat_n;
 use std::sync::Arc;
@@ -12,27 +12,27 @@ use coracle_runtime::Plugin;
 use crate::answer::{Answer, Change};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::guest::Guest;
-use crate::history::brief;
+use crate::history::excerpt;
 use crate::outbox::{Outbox, Receipt, Sent};
 use crate::states::State;
 use crate::timers::{Timer, Timers};
 
-/// When the first command is given: seconds since 1970.
-pub(crate) const BEGIN: u64 = 1_700_000_000;
+/// The simulated start time, in seconds since the Unix epoch.
+pub(crate) const START_SECONDS: u64 = 1_700_000_000;
 
-/// In the nanoseconds of an entry's time.
+/// One second in nanoseconds, the unit of log entry times.
 pub(crate) const SECOND: u64 = 1_000_000_000;
 
-/// Most timers that fire in one step.
+/// The maximum number of timers that fire in one step.
 const MAX_FIRED: usize = 100_000;
 
-/// Most timers that fire behind the end of a script, and for how long.
-const OUTLOOK: (usize, u64) = (2_000, 366 * 86_400 * SECOND);
+/// The maximum number of timers to fire after the script ends, and the time span to simulate for them.
+const LOOKAHEAD: (usize, u64) = (2_000, 366 * 86_400 * SECOND);
 
-/// Most refusals of timers for which one instance compares its states.
+/// The maximum number of refused timers per instance that are checked for state changes.
 const MAX_AUDITS: u32 = 16;
 
-/// What a machine is told of its members.
+/// The simulated membership passed to `on_members`.
 const MEMBERS: &str = r#"{"index":0,"learners":[],"voters":[1,2,3],"witnesses":[]}"#;
 
 /// A plugin with its limits and settings, ready to be started.
@@ -42,14 +42,14 @@ pub struct Lab {
     pub(crate) spec: MachineSpec,
 }
 
-/// What a node keeps beside the state. It outlasts instances.
+/// The timers and messages that a node stores outside the plugin. They survive restores and upgrades.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pending {
     pub(crate) timers: Timers,
     pub(crate) outbox: Outbox,
 }
 
-/// One running instance, with what a node keeps for it.
+/// An instance under test, with its pending timers and messages.
 #[derive(Debug)]
 pub(crate) struct Subject {
     guest: Guest,
@@ -58,24 +58,24 @@ pub(crate) struct Subject {
     pending: Pending,
     /// The time of the last call of a method.
     now: u64,
-    /// The last entry, and how many commands and timers it has had: each has random numbers of its own.
+    /// The last log index and the number of calls in that entry. A call's position determines its random numbers.
     last: (u64, u32),
     audits: u32,
 }
 
-/// What an entry of the log says of the world. `variant` makes other random numbers of it.
+/// Returns the environment of a simulated log entry. Each `variant` produces a different random seed.
 pub(crate) fn environment(index: u64, seconds: u64, variant: u8) -> Environment {
     let mut seed = [variant; 32];
     seed[..8].copy_from_slice(&index.to_le_bytes());
     Environment {
         index,
-        time: BEGIN.saturating_add(seconds).saturating_mul(SECOND),
+        time: START_SECONDS.saturating_add(seconds).saturating_mul(SECOND),
         seed,
     }
 }
 
 impl Lab {
-    /// Makes a lab of a plugin that was staged.
+    /// Creates a test configuration for a staged plugin.
     pub fn new(plugin: Plugin, spec: MachineSpec) -> Self {
         Self { plugin, spec }
     }
@@ -84,20 +84,21 @@ impl Lab {
         self.plugin.schema().map(|schema| &**schema)
     }
 
-    /// Whether the host calls a method of it when it begins.
-    pub(crate) fn has_hooks(&self) -> bool {
-        self.schema().is_some_and(|it| !hooks(it).is_empty())
+    /// Returns whether the plugin has lifecycle methods, such as `on_start`.
+    pub(crate) fn has_lifecycle_methods(&self) -> bool {
+        self.schema()
+            .is_some_and(|schema| !lifecycle_calls(schema).is_empty())
     }
 
-    /// As after the creation of an fsm: the methods that the host calls then are due.
+    /// Starts an instance as for a new fsm. The lifecycle calls are scheduled but have not run yet.
     pub(crate) fn begin(&self) -> Result<Subject, Fault> {
         let first = environment(0, 0, 0);
         let mut subject = self.subject(&first, None, Pending::default())?;
-        subject.set_hooks(&first);
+        subject.schedule_lifecycle_calls(&first);
         Ok(subject)
     }
 
-    /// As a replica that goes on from a snapshot, which has the timers and messages beside the state.
+    /// Starts an instance from a saved state and its pending timers and messages.
     pub(crate) fn restore(
         &self,
         state: &State,
@@ -125,8 +126,8 @@ impl Lab {
     }
 }
 
-/// The calls that the host makes when a plugin begins.
-fn hooks(schema: &Schema) -> Vec<String> {
+/// Returns the lifecycle calls that the host makes when a plugin starts.
+fn lifecycle_calls(schema: &Schema) -> Vec<String> {
     let all = [
         (ON_START, ON_START.to_owned()),
         (ON_MEMBERS, format!("{ON_MEMBERS} {MEMBERS}")),
@@ -137,7 +138,7 @@ fn hooks(schema: &Schema) -> Vec<String> {
 }
 
 impl Subject {
-    /// A command, and the timers that it has set for at once.
+    /// Applies a command, then fires the timers that are immediately due.
     pub(crate) fn apply(
         &mut self,
         at: &Environment,
@@ -151,7 +152,7 @@ impl Subject {
         Ok(answer)
     }
 
-    /// Several commands in one call, as a busy cluster gives them. No timer fires.
+    /// Applies a batch of commands, as a busy cluster does, without firing timers.
     pub(crate) fn apply_group(
         &mut self,
         at: &Environment,
@@ -164,7 +165,8 @@ impl Subject {
         }
         let first = self.enter(at, commands.len());
         let mut answers = Vec::with_capacity(commands.len());
-        // Those that were undone, each behind the commands that have to be called again for it. The last is next.
+        // A stack of rolled-back commands. A rollback also undoes the earlier commands of the same call, so they must
+        // run again before the stacked outcome is recorded.
         let mut undone: Vec<(usize, Ending)> = Vec::new();
         while answers.len() < commands.len() {
             let done = answers.len();
@@ -198,7 +200,7 @@ impl Subject {
         origin: Origin,
     ) -> Result<Vec<Returned>, Fault> {
         let returned = self.guest.call(at, frame(commands), origin)?;
-        for effect in returned.iter().flat_map(|it| &it.effects) {
+        for effect in returned.iter().flat_map(|call| &call.effects) {
             if let Effect::Send(message) = effect
                 && let Err(error) = message.check(self.schema.as_deref())
             {
@@ -211,7 +213,8 @@ impl Subject {
         Ok(returned)
     }
 
-    /// Answers the oldest message of a link. A check that varies the script may find none, and nothing happens then.
+    /// Answers the oldest message on a link. Does nothing if the queue is empty, as it can be when a check varies the
+    /// script.
     pub(crate) fn settle(&mut self, at: &Environment, receipt: &Receipt) -> Result<Answer, Fault> {
         match self.pending.outbox.oldest(&receipt.link) {
             Some(sent) => self.answer(at, sent, &receipt.answer),
@@ -219,7 +222,7 @@ impl Subject {
         }
     }
 
-    /// Answers a message: calls its callback, and the timers which that has set for at once.
+    /// Answers a message: runs its callback, then fires the timers that are immediately due.
     pub(crate) fn answer(
         &mut self,
         at: &Environment,
@@ -232,22 +235,22 @@ impl Subject {
             return Ok(answer);
         };
         let (fired, flaw) = self.call_timer(at, &Timer::at_once(command.into(), at.time))?;
-        answer.mishap = flaw.map(Box::new);
+        answer.timer_flaw = flaw.map(Box::new);
         match fired {
-            // Nobody sees its result.
+            // A callback's return value is discarded.
             Some(fired) if fired.is_ok() => {
                 answer.add(fired.changes().iter().cloned());
                 self.fire_all(at, &mut answer)?;
             }
             fired => {
-                answer.ending = fired.map_or(answer.ending, |it| it.ending);
+                answer.ending = fired.map_or(answer.ending, |fired| fired.ending);
                 self.pending.outbox.keep_dormant(sent);
             }
         }
         Ok(answer)
     }
 
-    /// Notes that an entry has so many more calls, and answers how many it had.
+    /// Reserves positions for `calls` more calls in a log entry, and returns the first position.
     fn enter(&mut self, at: &Environment, calls: usize) -> u32 {
         let (index, before) = self.last;
         let before = if index == at.index { before } else { 0 };
@@ -256,7 +259,7 @@ impl Subject {
         before
     }
 
-    /// Takes the effects of a call that is not undone.
+    /// Applies the effects of a call that was not rolled back.
     fn keep(&mut self, returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
         for effect in &returned.effects {
             if let Some(schema) = self.schema.as_ref().filter(|schema| schema.timers_by_value) {
@@ -282,7 +285,7 @@ impl Subject {
             });
         }
         let mut answer = Answer::from(returned.ending);
-        answer.still = match answer.ending {
+        answer.unchanged_rule = match answer.ending {
             Ending::Ok(_) => None,
             Ending::Refused(_) | Ending::NotYet(_) => Some(Rule::ChecksFirst),
             Ending::BadCall(_) => Some(Rule::RefusedWrites),
@@ -291,42 +294,49 @@ impl Subject {
         Ok(answer)
     }
 
-    fn set_hooks(&mut self, at: &Environment) {
-        for call in self.schema.as_deref().map(hooks).unwrap_or_default() {
+    fn schedule_lifecycle_calls(&mut self, at: &Environment) {
+        for call in self
+            .schema
+            .as_deref()
+            .map(lifecycle_calls)
+            .unwrap_or_default()
+        {
             self.pending.timers.set(call.as_bytes(), at.time);
         }
     }
 
-    /// Makes the calls that follow a creation, an upgrade and the restore of a user.
+    /// Runs the lifecycle calls that follow a creation, an upgrade or a user-initiated restore.
     pub(crate) fn start(&mut self, at: &Environment) -> Result<Answer, Fault> {
-        self.set_hooks(at);
+        self.schedule_lifecycle_calls(at);
         self.wait(at)
     }
 
-    /// Lets time pass until that of this entry. Each timer fires at its own time.
+    /// Advances the clock to the entry's time, firing each timer at its due time.
     pub(crate) fn wait(&mut self, at: &Environment) -> Result<Answer, Fault> {
         let mut answer = Answer::empty();
         self.fire_all(at, &mut answer)?;
         Ok(answer)
     }
 
-    /// What is wrong with the timers and answers that are still to come, if anything is. It is of no use afterwards.
-    pub(crate) fn outlook(&mut self) -> Result<Option<Flaw>, Fault> {
-        let unfit = self.schema.as_ref();
-        if let Some((command, why)) = unfit.and_then(|it| self.pending.timers.first_unfit(it)) {
-            return Ok(Some(mishap(Rule::TimerGone, command, &why)));
+    /// Checks the pending timers and callbacks by simulating the future. The instance must not be used afterwards.
+    pub(crate) fn check_pending(&mut self) -> Result<Option<Flaw>, Fault> {
+        let schema_mismatch = self.schema.as_ref();
+        if let Some((command, why)) =
+            schema_mismatch.and_then(|schema| self.pending.timers.first_mismatch(schema))
+        {
+            return Ok(Some(timer_flaw(Rule::TimerGone, command, &why)));
         }
-        if let Some(flaw) = self.pending.outbox.stranded(self.schema.as_deref()) {
+        if let Some(flaw) = self.pending.outbox.check_handlers(self.schema.as_deref()) {
             return Ok(Some(flaw));
         }
-        let (most, span) = OUTLOOK;
+        let (max_timers, span) = LOOKAHEAD;
         let at = Environment {
             time: self.now.saturating_add(span),
             ..environment(self.last.0 + 1, 0, 0)
         };
         let mut answer = Answer::empty();
-        match self.fire(&at, most, &mut answer) {
-            Ok(()) => Ok(answer.mishap.map(|flaw| *flaw)),
+        match self.fire(&at, max_timers, &mut answer) {
+            Ok(()) => Ok(answer.timer_flaw.map(|flaw| *flaw)),
             Err(fault @ Fault::Failed { .. }) => Ok(Some(Flaw::of(Rule::Limit, fault.to_string()))),
             Err(fault) => Err(fault),
         }
@@ -341,44 +351,45 @@ impl Subject {
             .is_some_and(|next| next <= at.time)
         {
             let detail = format!("{MAX_FIRED} have fired, and more are due.");
-            answer.mishap = Some(Box::new(Flaw::of(Rule::Endless, detail)));
+            answer.timer_flaw = Some(Box::new(Flaw::of(Rule::Endless, detail)));
         }
         Ok(())
     }
 
-    /// Fires so many timers at most, of those that are due by the time of this entry.
+    /// Fires a limited number of the timers that are due by the entry's time.
     pub(crate) fn fire(
         &mut self,
         until: &Environment,
-        most: usize,
+        max_timers: usize,
         answer: &mut Answer,
     ) -> Result<(), Fault> {
-        for _ in 0..most {
+        for _ in 0..max_timers {
             let Some((ready, timer)) = self.pending.timers.pop(until.time) else {
                 break;
             };
             let time = ready.max(self.now);
             let (fired, flaw) = self.call_timer(&Environment { time, ..*until }, &timer)?;
             let is_ok = fired.as_ref().is_some_and(Answer::is_ok);
-            // An upgrade takes more slices than a creation, which is no difference between the builds.
+            // Do not record index backfills: an upgrade needs more steps than a creation, even for identical builds.
             if is_ok && timer.fills_indexes() {
                 continue;
             }
             let command = timer.command;
             answer.add([Change::Fired { command, is_ok }]);
             answer.add(fired.iter().flat_map(Answer::changes).cloned());
-            answer.mishap = answer.mishap.take().or(flaw.map(Box::new));
+            answer.timer_flaw = answer.timer_flaw.take().or(flaw.map(Box::new));
         }
         Ok(())
     }
 
-    /// What came of a timer unless it has trapped, and what is wrong with it. As on a node, it stops nothing else.
+    /// Fires a timer, and returns its outcome (`None` after a trap) and any flaw. As on a node, a trap affects only
+    /// this timer.
     fn call_timer(
         &mut self,
         at: &Environment,
         timer: &Timer,
     ) -> Result<(Option<Answer>, Option<Flaw>), Fault> {
-        // The random numbers of other timers must not depend on how many slices an index takes.
+        // The random numbers of other timers must not depend on the number of backfill steps.
         let calls = usize::from(!timer.fills_indexes());
         let origin = Origin::of_timer(self.enter(at, calls), timer.due);
         let command = &timer.command;
@@ -386,12 +397,15 @@ impl Subject {
             Ok(returned) => only(returned)?,
             Err(fault @ Fault::Failed { .. }) => {
                 self.guest.undo()?;
-                return Ok((None, Some(mishap(Rule::Timer, command, &fault.to_string()))));
+                return Ok((
+                    None,
+                    Some(timer_flaw(Rule::Timer, command, &fault.to_string())),
+                ));
             }
             Err(fault) => return Err(fault),
         };
         let mut flaw = match &returned.ending {
-            Ending::BadCall(why) => Some(mishap(Rule::TimerGone, command, &brief(why))),
+            Ending::BadCall(why) => Some(timer_flaw(Rule::TimerGone, command, &excerpt(why))),
             _ => None,
         };
         match returned.ending {
@@ -402,7 +416,7 @@ impl Subject {
         Ok((Some(returned.ending.into()), flaw))
     }
 
-    /// The flaw of a timer that has just refused with nothing to undo, if it has changed the state.
+    /// Checks that a `checks_first` timer that has just refused left the state unchanged.
     fn audit(&mut self, at: &Environment, command: &[u8]) -> Result<Option<Flaw>, Fault> {
         if self.audits == MAX_AUDITS {
             return Ok(None);
@@ -413,11 +427,11 @@ impl Subject {
         let before = self.guest.snapshot(at)?;
         Ok((before != after).then(|| Flaw {
             values: Some(Values::of_change(&before, &after)),
-            ..mishap(Rule::ChecksFirst, command, "it did not succeed")
+            ..timer_flaw(Rule::ChecksFirst, command, "it did not succeed")
         }))
     }
 
-    /// Whether the machine must get its commands one by one.
+    /// Returns whether the plugin cannot receive batches, because it uses the `caller` interface without methods.
     pub(crate) fn is_called_singly(&self) -> bool {
         self.schema.is_none() && self.guest.asks_caller()
     }
@@ -427,7 +441,7 @@ impl Subject {
         if let (Ending::Refused(error), true) = (&answer.ending, self.schema.is_some()) {
             answer.ending = Ending::of_query(error.clone());
         }
-        answer.still = Some(Rule::QueryWrites);
+        answer.unchanged_rule = Some(Rule::QueryWrites);
         Ok(answer)
     }
 
@@ -448,9 +462,9 @@ impl Subject {
     }
 }
 
-/// The flaw of a timer.
-pub(crate) fn mishap(rule: Rule, command: &[u8], why: &str) -> Flaw {
-    Flaw::of(rule, format!("The timer `{}`: {why}", brief(command)))
+/// Creates a flaw that names a timer.
+pub(crate) fn timer_flaw(rule: Rule, command: &[u8], why: &str) -> Flaw {
+    Flaw::of(rule, format!("The timer `{}`: {why}", excerpt(command)))
 }
 
 fn frame(commands: &[&[u8]]) -> Vec<u8> {

@@ -10,23 +10,24 @@ use serde_json::Map;
 
 use crate::subject::SECOND;
 
-/// What each timer counts toward the limit `timer_bytes`, beside its command.
+/// The bytes that each timer counts toward the `timer_bytes` limit, in addition to its command.
 const OVERHEAD: u64 = 128;
 
-/// So many timers may set each other for at once before a second passes. On a node time passes by itself.
+/// After this many timers have set each other with no delay, the next is postponed by a second. Otherwise the chain
+/// might never end, because simulated time does not advance by itself.
 const MAX_DEPTH: u32 = 100;
 
-/// A timer that is set.
+/// A pending timer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Timer {
     pub(crate) command: Bytes,
     pub(crate) due: u64,
-    /// How many timers have set each other for at once, up to this one.
+    /// The number of timers that led to this timer by setting each other with no delay.
     depth: u32,
 }
 
 impl Timer {
-    /// One that fires without having been in the table.
+    /// Creates a timer to fire immediately, without queueing it.
     pub(crate) fn at_once(command: Bytes, now: u64) -> Self {
         Self {
             command,
@@ -40,10 +41,10 @@ impl Timer {
     }
 }
 
-/// When a timer fires, and how many were set before it.
+/// A timer's sort key: its firing time, then its sequence number.
 type Place = (u64, u64);
 
-/// The table. It outlasts instances, as that of a node does.
+/// The queue of pending timers. As on a node, it survives the replacement of an instance.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Timers {
     places: BTreeMap<Bytes, Place>,
@@ -62,11 +63,11 @@ impl Timers {
         self.bytes
     }
 
-    /// Takes an effect of a call at the time `now`. `by`: the timer that was called.
+    /// Applies an effect that sets or cancels a timer. `by` is the timer whose method produced the effect, if any.
     pub(crate) fn take(&mut self, effect: &Effect, now: u64, by: Option<&Timer>) {
         match effect {
             Effect::Set { due, command } => {
-                // An index is ready before the next step, however many rows it has.
+                // Never postpone a backfill, so that an index of any size is ready before the next step.
                 let by = by.filter(|by| *due <= now && !by.fills_indexes());
                 let depth = by.map_or(0, |by| by.depth + 1);
                 match depth {
@@ -93,14 +94,14 @@ impl Timers {
         }
     }
 
-    /// Sets a timer of the host for `now`.
+    /// Schedules a lifecycle call for `now`.
     pub(crate) fn set(&mut self, command: &[u8], now: u64) {
         self.insert(command, now, now, 0);
     }
 
     fn insert(&mut self, command: &[u8], due: u64, ready: u64, depth: u32) {
         self.cancel(command);
-        // A copy, or it would keep all that the guest has answered.
+        // Copy the bytes, because a slice would keep the guest's whole output buffer alive.
         let command = Bytes::copy_from_slice(command);
         if let Some(index) = &mut self.by_value {
             index.insert(&command);
@@ -126,12 +127,12 @@ impl Timers {
         }
     }
 
-    /// When the first one fires.
+    /// Returns the firing time of the earliest timer.
     pub(crate) fn next(&self) -> Option<u64> {
         self.pending.keys().next().map(|(ready, _)| *ready)
     }
 
-    /// Removes the first one if it fires by this time, and answers when that is.
+    /// Removes the earliest timer if it is due by `until`, and returns it with its firing time.
     pub(crate) fn pop(&mut self, until: u64) -> Option<(u64, Timer)> {
         let ready = self.next().filter(|ready| *ready <= until)?;
         let (_, timer) = self.pending.pop_first()?;
@@ -139,21 +140,21 @@ impl Timers {
         Some((ready, timer))
     }
 
-    /// The first one that a machine with this schema cannot take, and why.
-    pub(crate) fn first_unfit(&self, schema: &Schema) -> Option<(&Bytes, String)> {
+    /// Returns the first timer command that does not match `schema`, and the reason.
+    pub(crate) fn first_mismatch(&self, schema: &Schema) -> Option<(&Bytes, String)> {
         let mut all = self.pending.values();
-        all.find_map(|it| Some((&it.command, unfit(schema, &it.command)?)))
+        all.find_map(|timer| Some((&timer.command, schema_mismatch(schema, &timer.command)?)))
     }
 }
 
-/// Why a machine with this schema cannot take a timer, if so.
-pub(crate) fn unfit(schema: &Schema, command: &[u8]) -> Option<String> {
+/// Returns the reason that a timer command does not match `schema`, if there is one.
+pub(crate) fn schema_mismatch(schema: &Schema, command: &[u8]) -> Option<String> {
     let name = method_of(command);
     let method = schema.method(name);
-    let Some(method) = method.filter(|it| it.kind != MethodKind::Query) else {
+    let Some(method) = method.filter(|method| method.kind != MethodKind::Query) else {
         return Some("there is no such method".to_owned());
     };
-    // What is no object is for the machine to judge.
+    // Arguments that are not a JSON object are left for the machine to validate.
     let arguments = match &command[name.len()..] {
         [] => Map::new(),
         text => serde_json::from_slice(&coracle_contract::well_formed(text)).ok()?,
@@ -224,7 +225,7 @@ mod tests {
         let why = |command: &str| {
             let mut timers = Timers::default();
             timers.set(command.as_bytes(), 1);
-            timers.first_unfit(&schema).map(|(_, why)| why)
+            timers.first_mismatch(&schema).map(|(_, why)| why)
         };
         assert_eq!(why(r#"ring {"id":1}"#), None);
         for gone in ["rang {}", "get {}"] {

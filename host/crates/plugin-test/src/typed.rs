@@ -1,14 +1,14 @@
-//! What the schema of a machine with methods tells a test: what its steps must give, and what its methods take.
+//! Checks results and events against a machine's schema, and generates sample arguments from it.
 
 use coracle_contract::{Effect, Ending, Method, Primitive, Schema, Type, method_of};
 use serde_json::{Map, Value};
 
 use crate::answer::{Answer, Change};
 use crate::flaw::{Flaw, Rule};
-use crate::history::{Call, Kind, brief};
+use crate::history::{Call, Kind, excerpt};
 
-/// The flaw of a step whose result or events are not of their declared types, which generated clients trust.
-pub(crate) fn mistyped(schema: &Schema, call: &Call, answer: &Answer) -> Option<Flaw> {
+/// Returns a flaw if a step's result or events do not have their declared types, which generated clients rely on.
+pub(crate) fn type_flaw(schema: &Schema, call: &Call, answer: &Answer) -> Option<Flaw> {
     let is_call = matches!(call.kind, Kind::Command | Kind::Query);
     let method = schema.method(method_of(&call.text)).filter(|_| is_call);
     let result = match (method, &answer.ending) {
@@ -22,17 +22,17 @@ pub(crate) fn mistyped(schema: &Schema, call: &Call, answer: &Answer) -> Option<
         let declared = schema
             .events
             .iter()
-            .filter(|it| match it.topic.ends_with('/') {
-                true => topic.starts_with(it.topic.as_bytes()),
-                false => topic == it.topic.as_bytes(),
+            .filter(|event| match event.topic.ends_with('/') {
+                true => topic.starts_with(event.topic.as_bytes()),
+                false => topic == event.topic.as_bytes(),
             });
-        let declared = declared.max_by_key(|it| it.topic.len())?;
-        let what = format!("The event on `{}`", brief(topic));
+        let declared = declared.max_by_key(|event| event.topic.len())?;
+        let what = format!("The event on `{}`", excerpt(topic));
         mismatch(&declared.shape, data, &what)
     };
     let event = || answer.changes().iter().find_map(of_event);
-    let flaw = result.map(|it| Flaw::of(Rule::Answer, it));
-    let flaw = flaw.or_else(|| event().map(|it| Flaw::of(Rule::Events, it)))?;
+    let flaw = result.map(|detail| Flaw::of(Rule::Answer, detail));
+    let flaw = flaw.or_else(|| event().map(|detail| Flaw::of(Rule::Events, detail)))?;
     let call = Some(call.clone());
     Some(Flaw { call, ..flaw })
 }
@@ -50,11 +50,11 @@ fn mismatch(shape: &Type, json: &[u8], what: &str) -> Option<String> {
     })
 }
 
-/// Arguments that fit a method, and name nothing that a state is likely to have.
+/// Generates well-typed arguments that are unlikely to identify anything in the state.
 pub(crate) fn arguments(method: &Method) -> Map<String, Value> {
     let params = method.params.iter().flatten();
     params
-        .map(|it| (it.name.clone(), sample(&it.shape)))
+        .map(|param| (param.name.clone(), sample(&param.shape)))
         .collect()
 }
 
@@ -77,7 +77,7 @@ fn sample(shape: &Type) -> Value {
         Some(Primitive::Object) => {
             let fields = shape.properties.iter();
             fields
-                .map(|(name, it)| (name.clone(), sample(it)))
+                .map(|(name, field)| (name.clone(), sample(field)))
                 .collect()
         }
     }
@@ -99,7 +99,12 @@ mod tests {
         let mut answer = Answer::from(Ending::Ok(reply.into()));
         let (topic, data) = (topic.into(), data.into());
         answer.add([Change::Effect(Effect::Emit { topic, data })]);
-        mistyped(&schema(), &Call::made(Kind::Command, "buy {}"), &answer)?.detail
+        type_flaw(
+            &schema(),
+            &Call::generated(Kind::Command, "buy {}"),
+            &answer,
+        )?
+        .detail
     }
 
     #[test]

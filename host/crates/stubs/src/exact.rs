@@ -1,4 +1,4 @@
-//! The shapes that only clients with exact types have: sets, keys of any simple type, and integers by their range.
+//! Support for `--exact-types`, which adds sets, non-string map keys and range-dependent integer types.
 
 use coracle_contract::Type;
 use serde_json::Number;
@@ -9,7 +9,7 @@ use crate::native::Format;
 /// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
-/// Whether a float holds every value of an integer type.
+/// Returns whether an `f64` can represent every value of an integer type.
 pub(crate) fn fits_float(integer: &Type) -> bool {
     [&integer.minimum, &integer.maximum].iter().all(|bound| {
         let bound = bound.as_ref().and_then(Number::as_i64);
@@ -28,7 +28,7 @@ impl Shape {
             | Self::Integers(_)
             | Self::Number
             | Self::Text
-            | Self::Words(_)
+            | Self::Strings(_)
             | Self::Enum(_)
             | Self::Native(_) => true,
             _ => false,
@@ -40,9 +40,9 @@ impl Model {
     /// Whether the values of a key's shape are strings in JSON. Other keys are JSON text within a string.
     pub(crate) fn is_string(&self, key: &Shape) -> bool {
         match key {
-            Shape::Enum(at) => self.enums[*at].has_words(),
+            Shape::Enum(at) => self.enums[*at].has_strings(),
             Shape::Native(format) => !matches!(format, Format::Nanoseconds | Format::BigInt),
-            _ => matches!(key, Shape::Text | Shape::Words(_)),
+            _ => matches!(key, Shape::Text | Shape::Strings(_)),
         }
     }
 }

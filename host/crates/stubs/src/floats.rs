@@ -1,4 +1,4 @@
-//! Finds the floats among a method's arguments. Go and JavaScript need help to send a large float unaltered.
+//! Finds the floats among a method's arguments. Go and JavaScript would otherwise encode a large float as an integer.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use coracle_contract::{Parameter, Primitive, Type};
 
 use crate::native::Format;
 
-/// The kinds of numbers that a value and its parts may be, in any alternative of a union.
+/// A tree that records where a type allows floats, across all alternatives of any union.
 #[derive(Debug, Default)]
 pub(crate) struct Floats {
     allows_float: bool,
-    /// An integer or a decimal, whose digits must not change.
+    /// Whether the value may be an integer or a decimal, whose digits must not change.
     allows_other_number: bool,
     /// The fields of records and the items of tuples.
     pub(crate) named: BTreeMap<String, Self>,

@@ -1,4 +1,4 @@
-//! Go: structs, and a type with the methods, laid out as gofmt would.
+//! Generates Go clients, formatted as gofmt would format them.
 
 mod native;
 
@@ -9,15 +9,15 @@ use crate::model::{Field, Method, Model, Record, Shape};
 use crate::names::{Scope, pascal, snake};
 use crate::text::{joined, one_line, quoted};
 
-/// What a package cannot be called, or not if it is to be imported beside the library.
+/// Reserved package names: Go keywords, `init`, and the name of the client library.
 const PACKAGES: &str = "break case chan const continue coracle default defer else fallthrough for func go goto if \
     import init interface map package range return select struct switch type var";
 
-/// What the file declares. A type of the schema that begins like those of tuples gets a prefix.
+/// The names that every generated file declares. Schema types that resemble `TupleN` are also renamed, with a prefix.
 const TYPES: &str = "Connect Event List Map New Watcher";
 const TUPLE: &str = "Tuple";
 
-/// What the type has, and names for which `go vet` wants other signatures.
+/// Reserved method names: the client's own methods, and those for which `go vet` requires specific signatures.
 const MEMBERS: &str = "Close Watch Format GobDecode GobEncode MarshalJSON MarshalXML ReadByte ReadFrom ReadRune \
     Scan Seek UnmarshalJSON UnmarshalXML UnreadByte UnreadRune WriteByte WriteTo";
 
@@ -28,23 +28,23 @@ struct Writer<'a> {
     model: &'a Model,
     class: String,
     enums: Vec<String>,
-    /// Whether `math/big` is to be imported.
+    /// Whether the file needs to import `math/big`.
     has_big: Cell<bool>,
-    /// None for one whose fields cannot be named in tags. It is a map.
+    /// The type name of each record, or `None` if its field names are invalid in struct tags and it becomes a map.
     records: Vec<Option<String>>,
-    /// What converts each record, if anything has to.
+    /// The converter expression of each record, or `None` if it needs no conversion.
     forms: Vec<Option<String>>,
     /// The lengths of the tuples that were used.
     tuples: RefCell<BTreeSet<usize>>,
 }
 
 pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
-    let wish = package.map_or_else(|| snake(model.short_name()).replace('_', ""), snake);
+    let preferred = package.map_or_else(|| snake(model.short_name()).replace('_', ""), snake);
     let mut packages = Scope::new(PACKAGES);
     if package.is_none() {
         packages.take("main");
     }
-    let package = packages.take(&wish);
+    let package = packages.take(&preferred);
     let more = if model.is_native {
         native::RESERVED
     } else {
@@ -53,15 +53,20 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
     let exact = if model.is_exact { "JSONMap" } else { "" };
     let mut file = Scope::new(&format!("{TYPES} {more} {exact}"));
     let class = file.take(&type_name(model.short_name()));
-    let names = file.take_all(model.records.iter().map(|it| type_name(&it.name)));
+    let names = file.take_all(model.records.iter().map(|record| type_name(&record.name)));
     let records = model.records.iter().zip(names);
     let mut writer = Writer {
         records: records
-            .map(|(it, name)| has_tags(it).then_some(name))
+            .map(|(record, name)| has_tags(record).then_some(name))
             .collect(),
         model,
         class,
-        enums: file.take_all(model.enums.iter().map(|it| type_name(&it.name))),
+        enums: file.take_all(
+            model
+                .enums
+                .iter()
+                .map(|definition| type_name(&definition.name)),
+        ),
         has_big: Cell::default(),
         forms: Vec::new(),
         tuples: RefCell::default(),
@@ -88,7 +93,7 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
         parts.extend(name.as_ref().map(|name| writer.record(name, record)));
     }
     let mut members = Scope::new(MEMBERS);
-    let names = members.take_all(model.methods.iter().map(|it| pascal(&it.name)));
+    let names = members.take_all(model.methods.iter().map(|method| pascal(&method.name)));
     for (method, name) in model.methods.iter().zip(&names) {
         let arguments = match method.params.as_deref() {
             None => Some("map[string]any".into()),
@@ -109,7 +114,7 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
         let name = members.take(&pascal(&format!("watch {topic}")));
         parts.push(writer.watch(&name, topic, shape));
     }
-    let topics = joined(model.topics.keys().map(|it| quoted(it)), ", ");
+    let topics = joined(model.topics.keys().map(|topic| quoted(topic)), ", ");
     let target = match model.is_native {
         true => "&converted{&event.Data, topicForms[topic]}",
         false => "&event.Data",
@@ -134,15 +139,17 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
 fn type_name(text: &str) -> String {
     let name = pascal(text);
     let rest = name.strip_prefix(TUPLE);
-    match rest.is_some_and(|it| it.starts_with(|it: char| it.is_ascii_digit())) {
+    match rest.is_some_and(|rest| rest.starts_with(|character: char| character.is_ascii_digit())) {
         true => format!("X{name}"),
         false => name,
     }
 }
 
 fn has_tags(record: &Record) -> bool {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.$@:/".contains(it);
-    let fits = |it: &Field| !["", "-"].contains(&&*it.name) && it.name.chars().all(is_plain);
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "_-.$@:/".contains(character);
+    let fits =
+        |field: &Field| !["", "-"].contains(&&*field.name) && field.name.chars().all(is_plain);
     record.fields.iter().all(fits)
 }
 
@@ -151,20 +158,21 @@ impl Writer<'_> {
         let mut all = BTreeSet::from(["context", "fmt", "slices", "strings"]);
         all.extend(native::IMPORTS.into_iter().filter(|_| self.model.is_native));
         all.extend(self.has_big.get().then_some("math/big"));
-        let all = joined(all.into_iter().map(|it| format!("\t\"{it}\"\n")), "");
+        let all = joined(all.into_iter().map(|path| format!("\t\"{path}\"\n")), "");
         format!("import (\n{all}\n\tcoracle \"coracle.dev/client\"\n)\n")
     }
 
-    /// `sent`: nil must not become null, as a plain slice or map would.
+    /// Returns the Go type of a shape. If `sent` is set, uses collection types that encode nil as empty instead of
+    /// null.
     fn annotation(&self, shape: &Shape, sent: bool) -> String {
-        let inner = |it| self.annotation(it, sent);
+        let inner = |part| self.annotation(part, sent);
         match shape {
             Shape::Any | Shape::Null => "any".into(),
             Shape::Boolean => "bool".into(),
             Shape::Integer { unsigned: true, .. } => "uint64".into(),
             Shape::Integer { .. } | Shape::Integers(_) => "int64".into(),
             Shape::Number => "float64".into(),
-            Shape::Text | Shape::Words(_) => "string".into(),
+            Shape::Text | Shape::Strings(_) => "string".into(),
             Shape::Enum(at) => self.enums[*at].clone(),
             Shape::Native(format) => self.native(*format).into(),
             Shape::Keyed(key, value) if !self.is_comparable(key) => {
@@ -199,8 +207,9 @@ impl Writer<'_> {
         }
     }
 
-    /// A blank field makes the compiler refuse an unkeyed literal. Without exact types, existing programs may have such
-    /// literals, which are left to `go vet`.
+    /// Generates a record's struct. If its field order differs from the machine's, a blank field prevents unkeyed
+    /// literals. That applies only to exact types, because existing programs may have such literals, which `go vet`
+    /// reports.
     fn record(&self, name: &str, record: &Record) -> String {
         let mut structure = self.structure(name, &record.fields);
         if self.model.is_exact && record.first_moved.is_some() {
@@ -215,7 +224,7 @@ impl Writer<'_> {
     }
 
     fn structure(&self, name: &str, fields: &[Field]) -> String {
-        let names = Scope::default().take_all(fields.iter().map(|it| pascal(&it.name)));
+        let names = Scope::default().take_all(fields.iter().map(|field| pascal(&field.name)));
         let row = |(field, name): (&Field, String)| {
             let mut annotation = self.annotation(&field.shape, true);
             if field.optional && annotation != "any" && !annotation.starts_with('*') {
@@ -229,10 +238,10 @@ impl Writer<'_> {
             )
         };
         let rows: Vec<_> = fields.iter().zip(names).map(row).collect();
-        let names = rows.iter().map(|it| it.0.len()).max().unwrap_or(0);
+        let names = rows.iter().map(|row| row.0.len()).max().unwrap_or(0);
         let types = rows
             .iter()
-            .map(|it| it.1.len())
+            .map(|row| row.1.len())
             .max()
             .unwrap_or(0)
             .min(MAX_COLUMN);
@@ -252,7 +261,7 @@ impl Writer<'_> {
     ) -> String {
         let (declared, sent) = match (arguments, &method.params) {
             (None, _) => (String::new(), "struct{}{}"),
-            (Some(it), None) => (format!("args {it}, "), "Map[any](args)"),
+            (Some(name), None) => (format!("args {name}, "), "Map[any](args)"),
             (Some(name), _) if method.floats.is_empty() => (format!("args {name}, "), "args"),
             (Some(name), _) => (format!("args {name}, "), "coracle.ExactFloats(args)"),
         };
@@ -263,18 +272,19 @@ impl Writer<'_> {
         };
         let (wire, value) = (quoted(&method.name), self.annotation(&method.result, false));
         let params = method.params.as_deref().unwrap_or_default();
-        let sent = self
-            .record_form(params)
-            .map_or_else(|| sent.into(), |it| format!("converted{{{sent}, {it}}}"));
+        let sent = self.record_form(params).map_or_else(
+            || sent.into(),
+            |form| format!("converted{{{sent}, {form}}}"),
+        );
         let form = self.form(&method.result);
         let target = form.map_or_else(
             || "&result".into(),
-            |it| format!("&converted{{&result, {it}}}"),
+            |form| format!("&converted{{&result, {form}}}"),
         );
         let call = |result: &str| format!("f.fsm.{call}(ctx, {wire}, {sent}, {result}, opts...)");
         let doc = match with_index {
             true => format!(
-                "{name} also gives the index that it has seen, from which a watch can go on."
+                "{name} runs the query and also returns the log index from which a watch can continue."
             ),
             false => format!("{name} calls the {kind} {wire}. {}", method.doc),
         };
@@ -305,7 +315,7 @@ impl Writer<'_> {
     fn watch(&self, name: &str, topic: &str, shape: &Shape) -> String {
         let (topic, data) = (quoted(topic), self.annotation(shape, false));
         format!(
-            "// {name} gives the events whose topics begin with {} and rest. It sets from.Topics.\n\
+            "// {name} streams the events whose topics start with {} + rest. It sets from.Topics.\n\
              func (f *{}) {name}(ctx context.Context, rest string, from coracle.WatchOptions) (*Watcher[{data}], error) {{\n\
              \treturn watch[{data}](ctx, f.fsm, {topic}, rest, from)\n}}\n",
             one_line(&topic),
@@ -314,7 +324,7 @@ impl Writer<'_> {
     }
 }
 
-/// A struct that is a list in JSON.
+/// Generates a generic struct that is encoded as a JSON list of `length` items.
 fn tuple(length: usize) -> String {
     let each = |item: &dyn Fn(usize) -> String, by| joined((0..length).map(item), by);
     let width = (length - 1).to_string().len();

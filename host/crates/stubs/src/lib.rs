@@ -1,7 +1,7 @@
-//! Writes the typed methods of an fsm, as one file on top of a client library: what `coracle client` prints.
+//! Generates the typed clients that `coracle client` prints. Each is one source file that wraps a client library.
 //!
-//! A tenant writes the schema, and somebody else runs the file. So each word of a schema reaches the file in one of
-//! three ways: as an identifier from `names`, or as a literal or a comment from `text`.
+//! A schema is untrusted input: a tenant writes it, and someone else may run the generated code. Text from a schema
+//! must therefore pass through `names` for identifiers, or through `text` for literals and comments.
 
 mod exact;
 mod floats;
@@ -17,32 +17,32 @@ use coracle_contract::Schema;
 
 use model::{Model, Types};
 
-/// A client in Python, with a plain class and one for asyncio.
+/// Generates a Python client with a synchronous class and an asyncio class.
 pub fn python(fsm: &str, schema: &Schema) -> String {
     python::write(&Model::new(fsm, schema, Types::Plain))
 }
 
-/// A client in TypeScript.
+/// Generates a TypeScript client.
 pub fn typescript(fsm: &str, schema: &Schema) -> String {
     typescript::write(&Model::new(fsm, schema, Types::Plain))
 }
 
-/// A client in Go. Its package is named after `package`, or else after the fsm.
+/// Generates a Go client. The package name defaults to the name of the fsm.
 pub fn go(fsm: &str, schema: &Schema, package: Option<&str>) -> String {
     go::write(&Model::new(fsm, schema, Types::Plain), package)
 }
 
-/// Like [`python()`], with the language's own types, and events that are typed by topic.
+/// Like [`python()`], with native types such as `datetime`, and an event type for each topic.
 pub fn native_python(fsm: &str, schema: &Schema) -> String {
     python::write(&Model::new(fsm, schema, Types::Native))
 }
 
-/// Like [`typescript()`], with the language's own types, and events that are typed by topic.
+/// Like [`typescript()`], with native types such as `Date`, and an event type for each topic.
 pub fn native_typescript(fsm: &str, schema: &Schema) -> String {
     typescript::write(&Model::new(fsm, schema, Types::Native))
 }
 
-/// Like [`go()`], with the language's own types, and events that are typed by topic.
+/// Like [`go()`], with native types such as `time.Time`, and an event type for each topic.
 pub fn native_go(fsm: &str, schema: &Schema, package: Option<&str>) -> String {
     go::write(&Model::new(fsm, schema, Types::Native), package)
 }
@@ -57,7 +57,8 @@ pub fn exact_typescript(fsm: &str, schema: &Schema) -> String {
     typescript::write(&Model::new(fsm, schema, Types::Exact))
 }
 
-/// Like [`native_go`], with the declared types of map keys. A record whose fields have moved needs a keyed literal.
+/// Like [`native_go`], with the declared types of map keys. A struct whose field order differs from the machine's
+/// requires keyed literals.
 pub fn exact_go(fsm: &str, schema: &Schema, package: Option<&str>) -> String {
     go::write(&Model::new(fsm, schema, Types::Exact), package)
 }

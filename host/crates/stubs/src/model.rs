@@ -1,4 +1,4 @@
-//! A schema as all languages see it: each type is one shape, and each record is there once.
+//! The language-independent model of a schema, with normalized types (*shapes*) and deduplicated records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::names::pascal;
 use crate::native::{Enum, Format};
 use crate::text::{joined, one_line};
 
-/// What is nested deeper has no type: parsers and type checkers have limits of their own.
+/// Types nested deeper than this become "any", to stay within the limits of parsers and type checkers.
 const MAX_DEPTH: usize = 16;
 
 /// How closely a client follows the machine's types. Programs rely on the types of each level, so those never change.
@@ -35,22 +35,22 @@ pub(crate) enum Shape {
     Number,
     Text,
     /// One of these strings.
-    Words(Vec<String>),
+    Strings(Vec<String>),
     /// One of these integers.
     Integers(Vec<i64>),
-    /// By its place in [`Model::enums`].
+    /// An index into [`Model::enums`].
     Enum(usize),
     Native(Format),
     List(Box<Self>),
     Set(Box<Self>),
     Map(Box<Self>),
-    /// A map whose keys are an enum of words, or of a format that [is a key](Format::is_key). With exact types, the
-    /// keys may be of [more shapes](Self::is_key).
+    /// A map whose keys are a string enum, or have a [format that is valid as a key](Format::is_key). Exact types allow
+    /// [more key shapes](Self::is_key).
     Keyed(Box<Self>, Box<Self>),
     Tuple(Vec<Self>),
-    /// By its place in [`Model::records`].
+    /// An index into [`Model::records`].
     Record(usize),
-    /// Two or more, none of which is a union or anything. Null stands last.
+    /// Two or more alternatives, none of which is `Union` or `Any`. `Null` comes last if present.
     Union(Vec<Self>),
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct Field {
 
 #[derive(Debug)]
 pub(crate) struct Record {
-    /// An identifier, which others may have too.
+    /// The preferred identifier, which is not necessarily unique.
     pub(crate) name: String,
     /// The required fields first, and each group in alphabetical order. Existing programs rely on these positions.
     pub(crate) fields: Vec<Field>,
@@ -77,9 +77,9 @@ pub(crate) struct Record {
 pub(crate) struct Method {
     pub(crate) name: String,
     pub(crate) is_query: bool,
-    /// On one line, and perhaps empty.
+    /// The method's documentation on a single line. May be empty.
     pub(crate) doc: String,
-    /// None if it takes any arguments.
+    /// The parameters, or `None` if the method accepts arbitrary arguments.
     pub(crate) params: Option<Vec<Field>>,
     pub(crate) floats: Floats,
     pub(crate) result: Shape,
@@ -88,13 +88,13 @@ pub(crate) struct Method {
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     pub(crate) fsm: String,
-    /// Without it no shape is an enum, native or keyed.
+    /// Whether native types are enabled. Otherwise, no shape is `Enum`, `Native` or `Keyed`.
     pub(crate) is_native: bool,
-    /// Implies `is_native`.
+    /// Whether exact types are enabled. Implies `is_native`.
     pub(crate) is_exact: bool,
     pub(crate) methods: Vec<Method>,
     pub(crate) topics: BTreeMap<String, Shape>,
-    /// Each behind those that it uses.
+    /// The records in dependency order: each follows the records that it uses.
     pub(crate) records: Vec<Record>,
     pub(crate) enums: Vec<Enum>,
     places: BTreeMap<(Option<String>, Vec<Field>), usize>,
@@ -109,7 +109,7 @@ impl Shape {
         }
     }
 
-    /// `T`, if this is `T` or null.
+    /// Returns `T` if the shape is the union of `T` and null.
     pub(crate) fn nullable(&self) -> Option<&Self> {
         match self {
             Self::Union(all) if all.get(1) == Some(&Self::Null) => all.first(),
@@ -117,15 +117,15 @@ impl Shape {
         }
     }
 
-    /// Whether one would have to look deep into a value to know which alternative it is.
+    /// Returns whether the shape is a union whose alternatives can only be distinguished by inspecting nested values.
     pub(crate) fn is_ambiguous(&self) -> bool {
         let Self::Union(each) = self else {
             return false;
         };
         let count = |test: fn(&&Self) -> bool| each.iter().filter(test).count();
-        let lists = count(|it| matches!(it, Self::List(_) | Self::Set(_) | Self::Tuple(_)));
-        let maps = count(|it| matches!(it, Self::Map(_) | Self::Keyed(..)));
-        lists > 1 || maps > 0 && maps + count(|it| matches!(it, Self::Record(_))) > 1
+        let lists = count(|shape| matches!(shape, Self::List(_) | Self::Set(_) | Self::Tuple(_)));
+        let maps = count(|shape| matches!(shape, Self::Map(_) | Self::Keyed(..)));
+        lists > 1 || maps > 0 && maps + count(|shape| matches!(shape, Self::Record(_))) > 1
     }
 
     /// Whether the JSON of a float, which may be an integer or a string such as `"NaN"`, could also be of this shape.
@@ -135,7 +135,7 @@ impl Shape {
             Self::Integer { .. }
                 | Self::Integers(_)
                 | Self::Text
-                | Self::Words(_)
+                | Self::Strings(_)
                 | Self::Enum(_)
                 | Self::Native(_)
         )
@@ -148,11 +148,11 @@ impl Shape {
         };
         let all = Vec::from_iter(all.flat_map(flat).collect::<BTreeSet<_>>());
         let distinct = |shape: &Self| match shape {
-            Self::Native(format) => format.among(&all),
+            Self::Native(format) => format.shape_in_union(&all),
             other => other.clone(),
         };
         let mut all = Vec::from_iter(all.iter().map(distinct).collect::<BTreeSet<_>>());
-        all.sort_by_key(|it| *it == Self::Null);
+        all.sort_by_key(|shape| *shape == Self::Null);
         match all.len() {
             _ if all.contains(&Self::Any) => Self::Any,
             0 | 1 => all.pop().unwrap_or(Self::Any),
@@ -172,7 +172,7 @@ impl Shape {
                 _ => others.push(Self::Any),
             }
         }
-        others.extend((!words.is_empty()).then(|| Self::Words(Vec::from_iter(words))));
+        others.extend((!words.is_empty()).then(|| Self::Strings(Vec::from_iter(words))));
         others.extend((!integers.is_empty()).then(|| Self::Integers(Vec::from_iter(integers))));
         Self::union(others.into_iter())
     }
@@ -189,10 +189,10 @@ impl Model {
         for method in schema.public() {
             let name = &method.name;
             let params = method.params.as_ref().map(|all| {
-                let field = |it: &coracle_contract::Parameter| Field {
-                    name: it.name.clone(),
-                    shape: model.shape(&it.shape, &format!("{name} {}", it.name), 0),
-                    optional: it.optional,
+                let field = |param: &coracle_contract::Parameter| Field {
+                    name: param.name.clone(),
+                    shape: model.shape(&param.shape, &format!("{name} {}", param.name), 0),
+                    optional: param.optional,
                 };
                 all.iter().map(field).collect()
             });
@@ -213,15 +213,15 @@ impl Model {
         model
     }
 
-    /// The name of the fsm without its tenant.
+    /// Returns the name of the fsm without its tenant.
     pub(crate) fn short_name(&self) -> &str {
         self.fsm.rsplit('/').next().unwrap_or_default()
     }
 
-    /// The first line of a file, without the mark of a comment. Linters and code review tools know its form.
+    /// Returns the text of the standard "Code generated" header, which linters and code review tools recognize.
     pub(crate) fn origin(&self, language: &str) -> String {
         let mut fsm = self.fsm.clone();
-        fsm.retain(|it| it.is_ascii_alphanumeric() || "/_-".contains(it));
+        fsm.retain(|character| character.is_ascii_alphanumeric() || "/_-".contains(character));
         let flag = if self.is_exact {
             " --exact-types"
         } else if self.is_native {
@@ -232,36 +232,46 @@ impl Model {
         format!("Code generated by `coracle client {fsm} --lang {language}{flag}`. DO NOT EDIT.")
     }
 
-    /// The declared topics, each before those that it begins with. So the first that fits an event has its type.
+    /// Returns the declared topics with each topic before its prefixes, so the first match is the most specific.
     pub(crate) fn narrowest_first(&self) -> impl Iterator<Item = (&String, &Shape)> {
         self.topics.iter().rev()
     }
 
-    /// What tells a record from the other alternatives of a union: its required fields, with their values if those are few.
-    pub(crate) fn marks(&self, record: usize, quoted: fn(&str) -> String) -> Vec<(String, String)> {
+    /// Returns the fields that identify a record in a union: its required fields, with the allowed values of any enums.
+    pub(crate) fn discriminators(
+        &self,
+        record: usize,
+        quoted: fn(&str) -> String,
+    ) -> Vec<(String, String)> {
         let mark = |field: &Field| {
             let shape = match &field.shape {
                 Shape::Enum(at) => &self.enums[*at].plain,
                 other => other,
             };
             let values = match shape {
-                Shape::Words(all) => joined(all.iter().map(|it| quoted(it)), ", "),
+                Shape::Strings(all) => joined(all.iter().map(|word| quoted(word)), ", "),
                 Shape::Integers(all) => joined(all.iter().map(i64::to_string), ", "),
                 _ => String::new(),
             };
             (quoted(&field.name), format!("[{values}]"))
         };
         let fields = self.records[record].fields.iter();
-        fields.filter(|it| !it.optional).map(mark).collect()
+        fields.filter(|field| !field.optional).map(mark).collect()
     }
 
-    /// A list of its other fields, which tell it from records with the same [marks](Self::marks).
+    /// Returns a list literal of a record's optional fields, which distinguish records with equal [marks](Self::discriminators).
     pub(crate) fn optional_names(&self, record: usize, quoted: fn(&str) -> String) -> String {
-        let fields = self.records[record].fields.iter().filter(|it| it.optional);
-        format!("[{}]", joined(fields.map(|it| quoted(&it.name)), ", "))
+        let fields = self.records[record]
+            .fields
+            .iter()
+            .filter(|field| field.optional);
+        format!(
+            "[{}]",
+            joined(fields.map(|field| quoted(&field.name)), ", ")
+        )
     }
 
-    /// The formats in a shape, at any depth.
+    /// Returns the formats that occur in a shape at any depth.
     pub(crate) fn formats(&self, shape: &Shape) -> BTreeSet<Format> {
         match shape {
             Shape::Native(format) => [*format].into(),
@@ -270,7 +280,7 @@ impl Model {
                 self.formats(inner)
             }
             Shape::Tuple(each) | Shape::Union(each) => {
-                each.iter().flat_map(|it| self.formats(it)).collect()
+                each.iter().flat_map(|part| self.formats(part)).collect()
             }
             Shape::Record(at) => self.records[*at].formats.clone(),
             _ => BTreeSet::new(),
@@ -314,14 +324,14 @@ impl Model {
         }
     }
 
-    /// `place` names a record that has no title.
+    /// Converts a schema type to a shape. `place` describes where it is used, to name a record or enum without a title.
     fn shape(&mut self, of: &Type, place: &str, depth: usize) -> Shape {
         let is_set = self.is_exact && of.is_set == Some(true);
         let has_format = self.is_native && of.any_of.is_empty() && !is_set;
         if let Some(format) = Format::of(of).filter(|_| has_format) {
             return Shape::Native(format);
         }
-        let mut inner = |it: &Type| self.shape(it, place, depth + 1);
+        let mut inner = |part: &Type| self.shape(part, place, depth + 1);
         match of.primitive {
             _ if depth > MAX_DEPTH => Shape::Any,
             _ if !of.values.is_empty() => self.choice(of, place),
@@ -371,7 +381,7 @@ impl Model {
         }))
     }
 
-    /// The shape of a map's keys, if they are more than text.
+    /// Returns the shape of a map's keys, or `None` if they are treated as plain strings.
     fn key(&mut self, map: &Type, place: &str, depth: usize) -> Option<Shape> {
         if self.is_exact {
             let key = map.keys.as_ref().or(map.property_names.as_ref())?;
@@ -383,7 +393,7 @@ impl Model {
             Some(format) => format.is_key().then_some(Shape::Native(format)),
             None if key.values.iter().all(Value::is_string) => {
                 Some(self.choice(key, &format!("{place} key")))
-                    .filter(|it| matches!(it, Shape::Enum(_)))
+                    .filter(|shape| matches!(shape, Shape::Enum(_)))
             }
             None => None,
         }
@@ -398,10 +408,10 @@ impl Model {
             optional: !required.contains(field),
         };
         let mut fields: Vec<_> = of.properties.iter().map(field).collect();
-        fields.sort_by_key(|it| it.optional);
+        fields.sort_by_key(|field| field.optional);
         let formats = fields
             .iter()
-            .flat_map(|it| self.formats(&it.shape))
+            .flat_map(|field| self.formats(&field.shape))
             .collect();
         let mut pairs = fields.iter().zip(of.declared_order());
         let first_moved = pairs.position(|(field, declared)| field.name != declared);

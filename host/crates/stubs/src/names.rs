@@ -1,21 +1,22 @@
-//! Identifiers: of ASCII letters, digits and `_`, with a letter first, and each only once in its scope.
+//! Generates identifiers that are unique in their scope, start with a letter, and contain only ASCII letters, digits
+//! and `_`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most characters that an identifier takes from a title, a field or a topic.
+/// The maximum length of an identifier derived from a title, field or topic.
 const MAX_NAME: usize = 64;
 
-/// The identifiers that are taken in one place.
+/// The identifiers in use in one scope of the generated code.
 #[derive(Debug, Default)]
 pub(crate) struct Scope<'a> {
     outer: Option<&'a Self>,
     taken: BTreeSet<String>,
-    /// The clashes that each wish has had, so that many equal ones do not try the same endings again.
+    /// The number of collisions for each preferred name, so that used suffixes are not tried again.
     clashes: BTreeMap<String, usize>,
 }
 
 impl<'a> Scope<'a> {
-    /// One in which these words, with spaces between them, are taken.
+    /// Creates a scope in which the space-separated words in `reserved` are unavailable.
     pub(crate) fn new(reserved: &str) -> Self {
         Self {
             taken: reserved.split_whitespace().map(str::to_owned).collect(),
@@ -23,7 +24,7 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// A scope within this one, which hides none of its names.
+    /// Creates a nested scope whose names cannot shadow those of this scope.
     pub(crate) fn inner(&'a self, reserved: &str) -> Self {
         Self {
             outer: Some(self),
@@ -31,24 +32,35 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Takes this name, or else `name_`, `name_2` and so on.
-    pub(crate) fn take(&mut self, wish: &str) -> String {
-        let mut name = wish.to_owned();
+    /// Reserves and returns the first available of `name`, `name_`, `name_2` and so on.
+    pub(crate) fn take(&mut self, preferred: &str) -> String {
+        let mut name = preferred.to_owned();
         while !self.try_take(&name) {
-            let clashes = self.clashes.entry(wish.to_owned()).or_default();
+            let clashes = self.clashes.entry(preferred.to_owned()).or_default();
             *clashes += 1;
             name = match clashes {
-                1 => format!("{wish}_"),
-                _ => format!("{wish}_{clashes}"),
+                1 => format!("{preferred}_"),
+                _ => format!("{preferred}_{clashes}"),
             };
         }
         name
     }
 
-    /// Takes several. One that has to give way takes no name that another has asked for.
-    pub(crate) fn take_all(&mut self, wishes: impl Iterator<Item = String>) -> Vec<String> {
-        let tried: Vec<_> = wishes.map(|it| (self.try_take(&it), it)).collect();
-        let name = |(got, wish): (bool, String)| if got { wish } else { self.take(&wish) };
+    /// Reserves several names. Exact names are assigned first, so that a suffixed name cannot displace one of them.
+    pub(crate) fn take_all(
+        &mut self,
+        preferred_names: impl Iterator<Item = String>,
+    ) -> Vec<String> {
+        let tried: Vec<_> = preferred_names
+            .map(|name| (self.try_take(&name), name))
+            .collect();
+        let name = |(got, preferred): (bool, String)| {
+            if got {
+                preferred
+            } else {
+                self.take(&preferred)
+            }
+        };
         tried.into_iter().map(name).collect()
     }
 
@@ -57,24 +69,24 @@ impl<'a> Scope<'a> {
     }
 
     fn has(&self, name: &str) -> bool {
-        self.taken.contains(name) || self.outer.is_some_and(|it| it.has(name))
+        self.taken.contains(name) || self.outer.is_some_and(|outer| outer.has(name))
     }
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|it: char| !it.is_ascii_alphanumeric());
-    words.filter(|it| !it.is_empty())
+    let words = text.split(|character: char| !character.is_ascii_alphanumeric());
+    words.filter(|word| !word.is_empty())
 }
 
 fn finished(mut name: String, first: char) -> String {
-    if !name.starts_with(|it: char| it.is_ascii_alphabetic()) {
+    if !name.starts_with(|character: char| character.is_ascii_alphabetic()) {
         name.insert(0, first);
     }
     name.truncate(MAX_NAME);
     name
 }
 
-/// Such as `dead_letters`. Capitals stay, so that a name is that of the schema wherever it can be.
+/// Joins words with underscores, as in `dead_letters`. Case is preserved, to match the schema where possible.
 pub(crate) fn snake(text: &str) -> String {
     let mut name = words(text).collect::<Vec<_>>().join("_");
     if text.ends_with('_') {
@@ -83,32 +95,34 @@ pub(crate) fn snake(text: &str) -> String {
     finished(name, 'x')
 }
 
-/// Such as `DeadLetters`.
+/// Converts text to Pascal case, as in `DeadLetters`.
 pub(crate) fn pascal(text: &str) -> String {
     let capital = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
     finished(words(text).map(capital).collect(), 'X')
 }
 
-/// Such as `deadLetters`.
+/// Converts text to camel case, as in `deadLetters`.
 pub(crate) fn camel(text: &str) -> String {
     let mut name = pascal(text);
     name[..1].make_ascii_lowercase();
     name
 }
 
-/// Such as `InTransit`, also for `IN_TRANSIT`.
+/// Converts an enum member to Pascal case. For example, `IN_TRANSIT` becomes `InTransit`.
 pub(crate) fn member(text: &str) -> String {
-    match text.contains(|it: char| it.is_ascii_lowercase()) {
+    match text.contains(|character: char| character.is_ascii_lowercase()) {
         true => pascal(text),
         false => pascal(&text.to_ascii_lowercase()),
     }
 }
 
-/// Such as `IN_TRANSIT`, also for `InTransit`.
+/// Converts text to upper snake case. For example, `InTransit` becomes `IN_TRANSIT`.
 pub(crate) fn constant(text: &str) -> String {
     let mut parted = String::new();
     for letter in text.chars() {
-        if letter.is_ascii_uppercase() && parted.ends_with(|it: char| it.is_ascii_lowercase()) {
+        if letter.is_ascii_uppercase()
+            && parted.ends_with(|previous: char| previous.is_ascii_lowercase())
+        {
             parted.push('_');
         }
         parted.push(letter);
@@ -137,8 +151,8 @@ mod tests {
 
     #[test]
     fn a_name_that_gives_way_displaces_no_other() {
-        let wishes = ["wait", "wait_", "job", "job"].map(str::to_owned);
-        let names = Scope::new("wait").take_all(wishes.into_iter());
+        let preferred_names = ["wait", "wait_", "job", "job"].map(str::to_owned);
+        let names = Scope::new("wait").take_all(preferred_names.into_iter());
         assert_eq!(names, ["wait_2", "wait_", "job", "job_"]);
     }
 }

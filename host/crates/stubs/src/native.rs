@@ -1,4 +1,4 @@
-//! The values for which languages have types of their own, and how a schema shows them (docs/reference/contract.md).
+//! Recognizes the schema types that map to native types, such as times, UUIDs and enums (docs/contract.md).
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use crate::model::Shape;
 
-/// Digits behind the seconds of a time whose machine names no limit.
+/// The number of fractional-second digits in a time whose schema does not specify a precision.
 pub(crate) const ALL_DIGITS: u8 = 9;
 
-/// What a value stands for, and how it is written in JSON.
+/// The meaning and JSON encoding of a value that has a native type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Format {
-    /// RFC 3339, with at most so many digits behind the seconds.
+    /// An RFC 3339 time with at most this many fractional-second digits.
     Time(u8),
     /// Rust's `SystemTime`.
     SinceEpoch,
@@ -29,16 +29,16 @@ pub(crate) enum Format {
     BigInt,
 }
 
-/// Words or integers that have a type of their own.
+/// An enumeration of strings or integers.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Enum {
-    /// An identifier, which others may have too.
+    /// The preferred identifier, which is not necessarily unique.
     pub(crate) name: String,
-    /// The name is the author's. Otherwise only a language without literal types uses it.
+    /// Whether the schema names the enum. A generated name is used only in languages without literal types.
     pub(crate) has_title: bool,
-    /// [`Shape::Words`] or [`Shape::Integers`].
+    /// The underlying shape: [`Shape::Strings`] or [`Shape::Integers`].
     pub(crate) plain: Shape,
-    /// Any text that names each, and its value.
+    /// The unsanitized name and the value of each member.
     pub(crate) members: Vec<(String, Value)>,
 }
 
@@ -69,7 +69,7 @@ impl Format {
         })
     }
 
-    /// Whether Python and Go both take it as the key of a map.
+    /// Returns whether both Python and Go support the format as a map key.
     pub(crate) fn is_key(self) -> bool {
         matches!(
             self,
@@ -77,40 +77,43 @@ impl Format {
         )
     }
 
-    /// Its shape among the alternatives of a union: as JSON has it, if it could be taken for another one.
-    pub(crate) fn among(self, all: &[Shape]) -> Shape {
+    /// Returns the shape to use in the union `all`: the plain JSON type if the format is ambiguous there, or else the
+    /// native type.
+    pub(crate) fn shape_in_union(self, all: &[Shape]) -> Shape {
         let own = Shape::Native(self);
-        let mut others = all.iter().filter(|it| ![&own, &Shape::Null].contains(it));
-        let is_number = |it: &Shape| {
+        let mut others = all
+            .iter()
+            .filter(|shape| ![&own, &Shape::Null].contains(shape));
+        let is_number = |shape: &Shape| {
             matches!(
-                it,
+                shape,
                 Shape::Integer { .. } | Shape::Integers(_) | Shape::Number
             )
         };
         let is_spelled =
-            |it: &Shape| matches!(it, Shape::Words(_) | Shape::Enum(_) | Shape::Native(_));
+            |shape: &Shape| matches!(shape, Shape::Strings(_) | Shape::Enum(_) | Shape::Native(_));
         let integer = Shape::Integer {
             unsigned: false,
             fits_float: false,
         };
         let (clashes, plain) = match self {
             Self::Time(_) | Self::Date | Self::Decimal | Self::Uuid => (
-                others.any(|it| {
+                others.any(|other| {
                     [
                         &Shape::Text,
                         &Shape::Native(Self::Base64),
                         &Shape::Native(Self::Seconds),
                     ]
-                    .contains(&it)
+                    .contains(&other)
                 }),
                 Shape::Text,
             ),
             Self::Base64 => (
-                others.any(|it| *it == Shape::Text || is_spelled(it)),
+                others.any(|other| *other == Shape::Text || is_spelled(other)),
                 Shape::Text,
             ),
             Self::Seconds => (
-                others.any(|it| *it == Shape::Text || is_spelled(it) || is_number(it)),
+                others.any(|other| *other == Shape::Text || is_spelled(other) || is_number(other)),
                 Shape::Text,
             ),
             Self::Nanoseconds | Self::BigInt => (others.next().is_some(), integer),
@@ -123,23 +126,26 @@ impl Format {
     }
 }
 
-/// An author's own `Duration` is unlikely to have just the bounds of a `u32` too.
+/// Returns whether `nanos` is a `u32`, which distinguishes Rust's `Duration` from most user-defined types of that name.
 fn has_nanos(described: &Type) -> bool {
-    described.properties.get("nanos").is_some_and(|it| {
-        it.primitive == Some(Primitive::Integer) && it.maximum == Some(u32::MAX.into())
+    described.properties.get("nanos").is_some_and(|nanos| {
+        nanos.primitive == Some(Primitive::Integer) && nanos.maximum == Some(u32::MAX.into())
     })
 }
 
 impl Enum {
-    /// None for a lone literal, such as the tag of a record, and for values of several kinds.
+    /// Builds an enum. Returns `None` for mixed value types, or for a single untitled literal such as a record's tag.
     pub(crate) fn of(described: &Type, name: String, plain: &Shape) -> Option<Self> {
         let has_title = described.title.is_some();
-        let is_uniform = matches!(plain, Shape::Words(_) | Shape::Integers(_));
+        let is_uniform = matches!(plain, Shape::Strings(_) | Shape::Integers(_));
         if !is_uniform || !has_title && described.values.len() < 2 {
             return None;
         }
         let member = |(at, value): (usize, &Value)| {
-            let given = described.value_names.as_ref().and_then(|it| it.get(at));
+            let given = described
+                .value_names
+                .as_ref()
+                .and_then(|names| names.get(at));
             let own = || {
                 value
                     .as_str()
@@ -158,7 +164,7 @@ impl Enum {
         })
     }
 
-    pub(crate) fn has_words(&self) -> bool {
-        matches!(self.plain, Shape::Words(_))
+    pub(crate) fn has_strings(&self) -> bool {
+        matches!(self.plain, Shape::Strings(_))
     }
 }

@@ -1,4 +1,4 @@
-//! Python: dataclasses, a plain class and one for asyncio.
+//! Generates Python clients, with dataclasses, a synchronous class and an asyncio class.
 
 mod native;
 
@@ -9,13 +9,13 @@ use crate::model::{Field, Method, Model, Record, Shape};
 use crate::names::{Scope, pascal, snake};
 use crate::text::{joined, quoted};
 
-/// Keywords, and what the file uses. Its other names begin with `_`, as none from a schema does.
+/// Python keywords and the names that the generated file uses. Its other names start with `_`, so they cannot collide.
 const RESERVED: &str = "False None True and as assert async await break class continue def del elif else except \
     finally for from global if import in is lambda nonlocal not or pass raise return try while with yield self \
     Any AsyncWatch Callable EllipsisType Event Generic Literal NamedTuple Result TypeVar Watch \
     builtins coracle_client dataclass object tuple";
 
-/// Names of types that a method, a field or a parameter may hide.
+/// The built-in types that a method, field or parameter may shadow.
 const BUILTINS: [&str; 8] = [
     "bool", "bytes", "dict", "float", "int", "list", "set", "str",
 ];
@@ -25,8 +25,9 @@ const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclass
 
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
-/// The option of a query or command that gives way to a parameter of its name, which programs pass already.
-fn yielding(method: &Method) -> &'static str {
+/// Returns the call option that is renamed if a parameter has the same name. Existing programs already pass that
+/// parameter.
+fn renamable_option(method: &Method) -> &'static str {
     if method.is_query {
         "wait"
     } else {
@@ -37,27 +38,27 @@ fn yielding(method: &Method) -> &'static str {
 struct Writer<'a> {
     model: &'a Model,
     records: Vec<String>,
-    /// None for one without a title, which is a `Literal`.
+    /// The class name of each enum, or `None` for an untitled enum, which becomes a `Literal`.
     enums: Vec<Option<String>>,
-    hidden: BTreeSet<String>,
+    shadowed: BTreeSet<String>,
 }
 
-/// How the two classes differ.
-struct Habit {
+/// The syntax that differs between the synchronous class and the asyncio class.
+struct CallStyle {
     prefix: &'static str,
     def: &'static str,
     wait: &'static str,
     class: &'static str,
 }
 
-const HABITS: [Habit; 2] = [
-    Habit {
+const CALL_STYLES: [CallStyle; 2] = [
+    CallStyle {
         prefix: "",
         def: "def",
         wait: "",
         class: include_str!("python/class.txt"),
     },
-    Habit {
+    CallStyle {
         prefix: "Async",
         def: "async def",
         wait: "await ",
@@ -74,25 +75,25 @@ pub(crate) fn write(model: &Model) -> String {
     let exact = if model.is_exact { "TypeError" } else { "" };
     let mut file = Scope::new(&format!("{RESERVED} {more} {exact}"));
     let class = pascal(model.short_name());
-    let classes = HABITS.map(|it| file.take(&format!("{}{class}", it.prefix)));
-    let fields = model.records.iter().flat_map(|it| &it.fields);
+    let classes = CALL_STYLES.map(|style| file.take(&format!("{}{class}", style.prefix)));
+    let fields = model.records.iter().flat_map(|record| &record.fields);
     let params = model
         .methods
         .iter()
-        .flat_map(|it| it.params.iter().flatten());
-    let members = fields.chain(params).map(|it| &it.name);
-    let members = members.chain(model.methods.iter().map(|it| &it.name));
+        .flat_map(|method| method.params.iter().flatten());
+    let members = fields.chain(params).map(|field| &field.name);
+    let members = members.chain(model.methods.iter().map(|method| &method.name));
     let writer = Writer {
         model,
-        records: file.take_all(model.records.iter().map(|it| it.name.clone())),
+        records: file.take_all(model.records.iter().map(|record| record.name.clone())),
         enums: model
             .enums
             .iter()
-            .map(|it| it.has_title.then(|| file.take(&it.name)))
+            .map(|definition| definition.has_title.then(|| file.take(&definition.name)))
             .collect(),
-        hidden: members.map(|it| snake(it)).collect(),
+        shadowed: members.map(|name| snake(name)).collect(),
     };
-    let topics = joined(model.topics.keys().map(|it| quoted(it)), ", ");
+    let topics = joined(model.topics.keys().map(|topic| quoted(topic)), ", ");
     let (imports, conversions) = match model.is_native {
         true => (
             native::IMPORTS,
@@ -119,8 +120,8 @@ pub(crate) fn write(model: &Model) -> String {
     parts.extend(writer.enums());
     let records = model.records.iter().zip(&writer.records);
     parts.extend(records.map(|(record, name)| writer.record(record, name, &file)));
-    let classes = classes.iter().zip(&HABITS);
-    parts.extend(classes.map(|(name, habit)| writer.class(name, habit, &file)));
+    let classes = classes.iter().zip(&CALL_STYLES);
+    parts.extend(classes.map(|(name, style)| writer.class(name, style, &file)));
     parts.extend([include_str!("python/tail.txt").to_owned(), conversions]);
     if model.is_exact {
         parts.push(include_str!("python/exact.txt").to_owned());
@@ -130,14 +131,14 @@ pub(crate) fn write(model: &Model) -> String {
 
 impl Writer<'_> {
     fn builtin(&self, name: &str) -> String {
-        match BUILTINS.contains(&name) && self.hidden.contains(name) {
+        match BUILTINS.contains(&name) && self.shadowed.contains(name) {
             true => format!("builtins.{name}"),
             false => name.to_owned(),
         }
     }
 
     fn annotation(&self, shape: &Shape) -> String {
-        let all = |all: &[Shape], by| joined(all.iter().map(|it| self.annotation(it)), by);
+        let all = |all: &[Shape], by| joined(all.iter().map(|part| self.annotation(part)), by);
         match shape {
             Shape::Any => "Any".into(),
             Shape::Null => "None".into(),
@@ -145,8 +146,11 @@ impl Writer<'_> {
             Shape::Integer { .. } => self.builtin("int"),
             Shape::Number => self.builtin("float"),
             Shape::Text => self.builtin("str"),
-            Shape::Words(all) => {
-                format!("Literal[{}]", joined(all.iter().map(|it| quoted(it)), ", "))
+            Shape::Strings(all) => {
+                format!(
+                    "Literal[{}]",
+                    joined(all.iter().map(|word| quoted(word)), ", ")
+                )
             }
             Shape::Integers(all) => {
                 format!("Literal[{}]", joined(all.iter().map(i64::to_string), ", "))
@@ -180,7 +184,7 @@ impl Writer<'_> {
         }
     }
 
-    /// A function that makes this of JSON; none if JSON has the form already.
+    /// Returns a Python function that converts parsed JSON to the shape, or `None` if no conversion is needed.
     fn reader(&self, shape: &Shape) -> Option<String> {
         match shape {
             Shape::Enum(at) => Some(format!("_member({})", self.enums[*at].as_ref()?)),
@@ -192,16 +196,16 @@ impl Writer<'_> {
             }
             Shape::Keyed(key, value) => Some(format!(
                 "_keyed({}, {})",
-                self.some_reader(key),
-                self.some_reader(value)
+                self.reader_or_identity(key),
+                self.reader_or_identity(value)
             )),
             Shape::Set(item) if self.is_hashable(item) => {
-                Some(format!("_set({})", self.some_reader(item)))
+                Some(format!("_set({})", self.reader_or_identity(item)))
             }
             Shape::List(item) | Shape::Set(item) => Some(format!("_list({})", self.reader(item)?)),
             Shape::Map(value) => Some(format!("_map({})", self.reader(value)?)),
             Shape::Tuple(items) => {
-                let readers = items.iter().map(|it| self.some_reader(it));
+                let readers = items.iter().map(|item| self.reader_or_identity(item));
                 Some(format!("_tuple({})", joined(readers, ", ")))
             }
             Shape::Record(at) => Some(format!("{}._read", self.records[*at])),
@@ -213,32 +217,32 @@ impl Writer<'_> {
         }
     }
 
-    fn some_reader(&self, shape: &Shape) -> String {
+    fn reader_or_identity(&self, shape: &Shape) -> String {
         self.reader(shape).unwrap_or_else(|| "_same".into())
     }
 
-    /// Records are told apart by their fields, and by the words in them, as those of a tagged union.
+    /// Returns the reader of a union. Records are distinguished by their field names and tag values.
     fn union_reader(&self, each: &[Shape]) -> Option<String> {
         let case = |shape: &Shape| {
             let (rank, test) = match shape {
                 Shape::Record(at) => {
-                    let marks = self.model.marks(*at, quoted).into_iter();
-                    let marks: Vec<_> = marks
+                    let discriminators = self.model.discriminators(*at, quoted).into_iter();
+                    let discriminators: Vec<_> = discriminators
                         .map(|(name, values)| format!("{name}: {values}"))
                         .collect();
                     let optional = self.model.optional_names(*at, quoted);
-                    let test = format!("_has({{{}}}, {optional})", marks.join(", "));
-                    (marks.len(), test)
+                    let test = format!("_has({{{}}}, {optional})", discriminators.join(", "));
+                    (discriminators.len(), test)
                 }
                 Shape::Map(_) | Shape::Keyed(..) => (0, "_has({})".into()),
                 _ => (0, "_is_list".into()),
             };
             Some((Reverse(rank), format!("({test}, {})", self.reader(shape)?)))
         };
-        // The readers of these leave other values alone.
+        // Scalar readers pass other values through unchanged, so they can be chained.
         let (leaves, others): (Vec<_>, Vec<_>) = each
             .iter()
-            .partition(|it| matches!(it, Shape::Enum(_) | Shape::Native(_) | Shape::Number));
+            .partition(|shape| matches!(shape, Shape::Enum(_) | Shape::Native(_) | Shape::Number));
         let mut cases: Vec<_> = others.into_iter().filter_map(case).collect();
         cases.sort();
         let cases = joined(cases.into_iter().map(|(_, case)| case), ", ");
@@ -261,25 +265,26 @@ impl Writer<'_> {
         }
     }
 
-    /// As a parameter or a field, and its value to be sent, in which `...` stands for none.
+    /// Returns the declaration of a parameter or field, and the dictionary entry that sends it. `...` marks an omitted
+    /// value.
     fn declared(&self, field: &Field, name: &str, owner: &str) -> (String, String) {
         let (annotation, key) = (self.annotation(&field.shape), quoted(&field.name));
         let (rest, value) = match (field.optional, field.shape.allows_null()) {
             (false, _) => ("", format!("{owner}{name}")),
             (true, false) => (" | None = None", format!("_given({owner}{name})")),
-            // Null need not mean what a parameter has by default.
+            // An explicit null may differ from the parameter's default, so `None` cannot mean "omitted".
             (true, true) if owner.is_empty() => (" | EllipsisType = ...", name.to_owned()),
             (true, true) => (" = None", format!("_given({owner}{name})")),
         };
         (
             format!("{name}: {annotation}{rest}"),
-            format!("{key}: {}", self.spelled(field, value)),
+            format!("{key}: {}", self.encode_field(field, value)),
         )
     }
 
     fn record(&self, record: &Record, class: &str, file: &Scope<'_>) -> String {
-        let wishes = record.fields.iter().map(|it| snake(&it.name));
-        let names = file.inner("mro staticmethod").take_all(wishes);
+        let preferred_names = record.fields.iter().map(|field| snake(&field.name));
+        let names = file.inner("mro staticmethod").take_all(preferred_names);
         let (mut fields, mut read, mut sent) = (String::new(), Vec::new(), Vec::new());
         for (at, (field, name)) in record.fields.iter().zip(&names).enumerate() {
             if record.first_moved == Some(at) {
@@ -313,15 +318,15 @@ impl Writer<'_> {
         )
     }
 
-    fn class(&self, class: &str, habit: &Habit, file: &Scope<'_>) -> String {
+    fn class(&self, class: &str, style: &CallStyle, file: &Scope<'_>) -> String {
         let mut members = file.inner("close watch");
         let methods = &self.model.methods;
-        let names = members.take_all(methods.iter().map(|it| snake(&it.name)));
+        let names = members.take_all(methods.iter().map(|method| snake(&method.name)));
         let (events, make) = match self.model.is_native {
             true => ("Events", "_typed"),
             false => ("Watch[Any]", "None, _same"),
         };
-        let own = habit
+        let own = style
             .class
             .replace("$events", events)
             .replace("$make", make);
@@ -332,51 +337,57 @@ impl Writer<'_> {
         let own = own.replace("$class", class);
         let mut parts = vec![own.replace("$fsm", &quoted(&self.model.fsm))];
         for (method, name) in methods.iter().zip(&names) {
-            parts.push(self.method(method, name, false, habit, file));
+            parts.push(self.method(method, name, false, style, file));
             if method.is_query {
                 let name = members.take(&format!("{name}_at"));
-                parts.push(self.method(method, &name, true, habit, file));
+                parts.push(self.method(method, &name, true, style, file));
             }
         }
-        let [text, int, float] = ["str", "int", "float"].map(|it| self.builtin(it));
+        let [text, int, float] = ["str", "int", "float"].map(|name| self.builtin(name));
         for (topic, shape) in &self.model.topics {
             let name = members.take(&snake(&format!("watch {topic}")));
-            let (topic, watch) = (quoted(topic), format!("{}Watch", habit.prefix));
+            let (topic, watch) = (quoted(topic), format!("{}Watch", style.prefix));
             parts.push(format!(
                 "    def {name}(self, rest: {text} = \"\", *, after: {text} | None = None, \
                  index: {int} | None = None, patience: {float} = _NO_LIMIT) -> {watch}[{}]:\n{}        \
                  return {watch}(self._fsm.watch({topic} + rest, after=after, index=index, patience=patience), {topic}, {})\n",
                 self.annotation(shape),
-                docstring(&format!("The events whose topics begin with {topic} and `rest`.")),
-                self.some_reader(shape),
+                docstring(&format!("Streams the events whose topics start with {topic} + `rest`.")),
+                self.reader_or_identity(shape),
             ));
         }
         parts.join("\n")
     }
 
-    /// The parameters of a method with a `*` among them, the dictionary of its arguments, and what its [`yielding`] option is called.
+    /// Returns a method's parameter declarations including `*`, its argument dictionary, and the name of its
+    /// [`renamable_option`] option.
     fn parameters(&self, method: &Method, file: &Scope<'_>) -> (Vec<String>, String, String) {
         let Some(params) = &method.params else {
             let any = self.annotation(&Shape::Map(Shape::Any.into()));
             let declared = vec![format!("arguments: {any} | None = None"), "*".into()];
-            return (declared, "arguments or {}".into(), yielding(method).into());
+            return (
+                declared,
+                "arguments or {}".into(),
+                renamable_option(method).into(),
+            );
         };
         let options = match method.is_query {
             true => QUERY_OPTIONS.join(" "),
             false => "wait".into(),
         };
-        let wishes = params.iter().map(|it| snake(&it.name));
+        let preferred_names = params.iter().map(|param| snake(&param.name));
         let mut scope = file.inner(&options);
-        let names = scope.take_all(wishes);
+        let names = scope.take_all(preferred_names);
         let each = params.iter().zip(&names);
-        let (mut declared, sent): (Vec<_>, Vec<_>) =
-            each.map(|(it, name)| self.declared(it, name, "")).unzip();
-        let required = params.iter().take_while(|it| !it.optional).count();
+        let (mut declared, sent): (Vec<_>, Vec<_>) = each
+            .map(|(param, name)| self.declared(param, name, ""))
+            .unzip();
+        let required = params.iter().take_while(|param| !param.optional).count();
         declared.insert(required, "*".into());
         (
             declared,
             format!("{{{}}}", sent.join(", ")),
-            scope.take(yielding(method)),
+            scope.take(renamable_option(method)),
         )
     }
 
@@ -385,7 +396,7 @@ impl Writer<'_> {
         method: &Method,
         name: &str,
         with_index: bool,
-        habit: &Habit,
+        style: &CallStyle,
         file: &Scope<'_>,
     ) -> String {
         let (mut declared, arguments, option) = self.parameters(method, file);
@@ -395,22 +406,25 @@ impl Writer<'_> {
             declared.push(format!("{option}: {} = 0.0", self.builtin("float")));
             (
                 "query",
-                joined(QUERY_OPTIONS.map(|it| format!("{it}={it}")), ", "),
+                joined(
+                    QUERY_OPTIONS.map(|option| format!("{option}={option}")),
+                    ", ",
+                ),
             )
         } else {
             declared.push(format!("wait: {} = 0.0", self.builtin("float")));
             declared.push(format!("{option}: {} | None = None", self.builtin("str")));
             ("command", "wait=wait".into())
         };
-        let options = format!("{options}, {}={option}", yielding(method));
-        let Habit { def, wait, .. } = habit;
+        let options = format!("{options}, {}={option}", renamable_option(method));
+        let CallStyle { def, wait, .. } = style;
         let call = format!("({}, _json({arguments}), {options})", quoted(&method.name));
         let result = self.annotation(&method.result);
         let (result, doc, body) = if with_index {
             let value = self.read(&method.result, "_at.value");
             (
                 format!("Result[{result}]"),
-                "The same with the index that it has seen, from which a watch can go on.",
+                "Runs the query and also returns the log index from which a watch can continue.",
                 format!(
                     "_at = {wait}self._fsm.query_at{call}\n        return Result({value}, _at.index)"
                 ),

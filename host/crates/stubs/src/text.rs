@@ -1,11 +1,11 @@
-//! Text of a schema as a literal or a comment, which it cannot end.
+//! Escapes untrusted schema text for use in string literals and comments.
 
 use std::fmt::Write as _;
 
 use coracle_contract::printable;
 use serde_json::Value;
 
-/// A string literal of Python and Go, in ASCII.
+/// Returns an ASCII string literal that is valid in Python and Go.
 pub(crate) fn quoted(text: &str) -> String {
     literal(text, |code| match code {
         ..0x1_0000 => format!("\\u{code:04x}"),
@@ -13,12 +13,12 @@ pub(crate) fn quoted(text: &str) -> String {
     })
 }
 
-/// A string literal of TypeScript, in ASCII.
+/// Returns an ASCII string literal for TypeScript.
 pub(crate) fn script_quoted(text: &str) -> String {
     literal(text, |code| format!("\\u{{{code:x}}}"))
 }
 
-/// A word or an integer as a literal.
+/// Formats a string or an integer as a literal.
 pub(crate) fn scalar(value: &Value, quoted: fn(&str) -> String) -> String {
     value.as_str().map_or_else(|| value.to_string(), quoted)
 }
@@ -35,11 +35,11 @@ fn literal(text: &str, escape: fn(u32) -> String) -> String {
     literal + "\""
 }
 
-/// Text on one line. Tools take orders from the beginning of a comment, so words of our own must stand before it.
+/// Collapses text to one printable line. Do not start a comment with the result, because tools read directives there.
 pub(crate) fn one_line(text: &str) -> String {
     // Go refuses a byte order mark even in a comment.
-    let words = text.split(|it: char| it.is_whitespace() || it == '\u{feff}');
-    let words: Vec<_> = words.filter(|it| !it.is_empty()).collect();
+    let words = text.split(|character: char| character.is_whitespace() || character == '\u{feff}');
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
     printable(&words.join(" ")).into_owned()
 }
 

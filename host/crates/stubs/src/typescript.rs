@@ -1,4 +1,5 @@
-//! TypeScript: interfaces and a class. Arguments are one object, so no name of a parameter can clash.
+//! Generates TypeScript clients. Arguments are passed as one object, so parameter names cannot collide with other
+//! names.
 
 mod exact;
 mod native;
@@ -8,18 +9,18 @@ use crate::model::{Field, Method, Model, Shape};
 use crate::names::{Scope, camel, pascal};
 use crate::text::{joined, script_quoted as quoted};
 
-/// What the file uses, and what a class may not be called.
+/// The type names that the generated file uses, or that are not valid class names.
 const TYPES: &str = "AsyncGenerator AsyncIterable Event NonNullable Object Omit Parameters Promise Symbol \
     CommandOptions QueryOptions WatchOptions";
 
-/// What the class has, and what JavaScript calls by itself.
+/// Reserved method names: the client's own methods, and those that JavaScript calls implicitly.
 const MEMBERS: &str = "close constructor hasOwnProperty isPrototypeOf propertyIsEnumerable then toJSON \
     toLocaleString toString valueOf watch";
 
 struct Writer<'a> {
     model: &'a Model,
     records: Vec<String>,
-    /// None for one without a title, which is written out.
+    /// The type name of each enum, or `None` for an untitled enum, which is inlined as a union of literals.
     enums: Vec<Option<String>>,
 }
 
@@ -34,11 +35,11 @@ pub(crate) fn write(model: &Model) -> String {
     let class = file.take(&pascal(model.short_name()));
     let writer = Writer {
         model,
-        records: file.take_all(model.records.iter().map(|it| it.name.clone())),
+        records: file.take_all(model.records.iter().map(|record| record.name.clone())),
         enums: model
             .enums
             .iter()
-            .map(|it| it.has_title.then(|| file.take(&it.name)))
+            .map(|definition| definition.has_title.then(|| file.take(&definition.name)))
             .collect(),
     };
     let head = include_str!("typescript/head.txt");
@@ -46,7 +47,10 @@ pub(crate) fn write(model: &Model) -> String {
     parts.extend(writer.enums());
     for (record, name) in model.records.iter().zip(&writer.records) {
         let fields = record.fields.iter();
-        let fields = joined(fields.map(|it| format!("  {};\n", writer.field(it))), "");
+        let fields = joined(
+            fields.map(|field| format!("  {};\n", writer.field(field))),
+            "",
+        );
         parts.push(format!("export interface {name} {{\n{fields}}}\n"));
     }
     if model.methods.iter().any(|method| !method.floats.is_empty()) {
@@ -68,7 +72,7 @@ pub(crate) fn write(model: &Model) -> String {
             .replace("$fsm", &quoted(&model.fsm)),
     );
     let mut members = Scope::new(MEMBERS);
-    let names = members.take_all(model.methods.iter().map(|it| camel(&it.name)));
+    let names = members.take_all(model.methods.iter().map(|method| camel(&method.name)));
     for (method, name) in model.methods.iter().zip(&names) {
         parts.push(writer.method(method, name, false));
         if method.is_query {
@@ -81,11 +85,11 @@ pub(crate) fn write(model: &Model) -> String {
         parts.push(format!(
             "{}  {name}(rest = \"\", options?: Omit<WatchOptions, \"topics\">): AsyncGenerator<Event<{data}>> & _Start {{\n    \
              return this.#watch({topic}, rest, options);\n  }}\n",
-            comment(&format!("The events whose topics begin with {topic} and `rest`.")),
+            comment(&format!("Streams the events whose topics start with {topic} + `rest`.")),
         ));
     }
     if !model.topics.is_empty() {
-        let topics = joined(model.topics.keys().map(|it| quoted(it)), ", ");
+        let topics = joined(model.topics.keys().map(|topic| quoted(topic)), ", ");
         parts.push(include_str!("typescript/watch.txt").replace("$topics", &topics));
     }
     parts.join("\n") + "}\n"
@@ -93,7 +97,7 @@ pub(crate) fn write(model: &Model) -> String {
 
 impl Writer<'_> {
     fn annotation(&self, shape: &Shape) -> String {
-        let all = |all: &[Shape], by| joined(all.iter().map(|it| self.annotation(it)), by);
+        let all = |all: &[Shape], by| joined(all.iter().map(|part| self.annotation(part)), by);
         match shape {
             Shape::Any => "unknown".into(),
             Shape::Null => "null".into(),
@@ -101,12 +105,12 @@ impl Writer<'_> {
             _ if self.is_wide(shape) => "number | bigint".into(),
             Shape::Integer { .. } | Shape::Number => "number".into(),
             Shape::Text => "string".into(),
-            Shape::Words(all) => joined(all.iter().map(|it| quoted(it)), " | "),
+            Shape::Strings(all) => joined(all.iter().map(|word| quoted(word)), " | "),
             Shape::Integers(all) => joined(all.iter().map(i64::to_string), " | "),
             Shape::Set(item) => format!("Set<{}>", self.annotation(item)),
             Shape::List(item) if self.is_wide(item) => format!("({})[]", self.annotation(item)),
             Shape::List(item) => match **item {
-                Shape::Words(_) | Shape::Integers(_) | Shape::Enum(_) | Shape::Union(_) => {
+                Shape::Strings(_) | Shape::Integers(_) | Shape::Enum(_) | Shape::Union(_) => {
                     format!("({})[]", self.annotation(item))
                 }
                 _ => format!("{}[]", self.annotation(item)),
@@ -131,11 +135,13 @@ impl Writer<'_> {
     }
 
     fn field(&self, field: &Field) -> String {
-        let is_word = field.name.starts_with(|it: char| it.is_ascii_alphabetic())
+        let is_word = field
+            .name
+            .starts_with(|character: char| character.is_ascii_alphabetic())
             && field
                 .name
                 .chars()
-                .all(|it| it.is_ascii_alphanumeric() || it == '_');
+                .all(|character| character.is_ascii_alphanumeric() || character == '_');
         let name = if is_word {
             field.name.clone()
         } else {
@@ -150,8 +156,8 @@ impl Writer<'_> {
             None => ("args: { [name: string]: unknown } = {}, ".into(), "args"),
             Some([]) => (String::new(), "{}"),
             Some(params) => {
-                let fields = joined(params.iter().map(|it| self.field(it)), "; ");
-                let default = if params.iter().all(|it| it.optional) {
+                let fields = joined(params.iter().map(|param| self.field(param)), "; ");
+                let default = if params.iter().all(|param| param.optional) {
                     " = {}"
                 } else {
                     ""
@@ -162,7 +168,7 @@ impl Writer<'_> {
         let params = method.params.as_deref().unwrap_or_default();
         let mut arguments = self
             .record_form(params)
-            .map_or_else(|| arguments.into(), |it| format!("{it}.write(args)"));
+            .map_or_else(|| arguments.into(), |form| format!("{form}.write(args)"));
         if !method.floats.is_empty() {
             arguments = format!(
                 "_exactFloats({arguments}, {})",
@@ -178,7 +184,8 @@ impl Writer<'_> {
             true => (
                 "queryAt",
                 format!("{{ value: {value}; index: number }}"),
-                "The same with the index that it has seen, from which a watch can go on.".into(),
+                "Runs the query and also returns the log index from which a watch can continue."
+                    .into(),
             ),
             false => (kind, value, format!("The {kind} {wire}. {}", method.doc)),
         };
@@ -197,7 +204,7 @@ impl Writer<'_> {
     }
 }
 
-/// A literal of the type `_Floats` in `floats.txt`.
+/// Generates a literal of the type `_Floats` in `floats.txt`.
 fn float_places(floats: &Floats) -> String {
     let others = floats.others.as_deref().filter(|others| !others.is_empty());
     let mut members = Vec::from_iter(floats.is_float().then(|| "float: true".to_owned()));
@@ -211,7 +218,7 @@ fn float_places(floats: &Floats) -> String {
     format!("{{ {} }}", members.join(", "))
 }
 
-/// A tag such as `@deprecated` counts anywhere in a comment.
+/// Formats a JSDoc comment. `@` is escaped because tags such as `@deprecated` take effect anywhere in a comment.
 fn comment(line: &str) -> String {
     format!(
         "  /** {} */\n",

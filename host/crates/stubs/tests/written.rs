@@ -1,4 +1,4 @@
-//! What is written for a schema with every shape, with keywords for names, and with text that looks like code.
+//! Tests client generation for a schema with every shape, keywords as names, and text that looks like code.
 
 use coracle_contract::Schema;
 use serde_json::{Value, json};
@@ -141,7 +141,7 @@ fn a_format_changes_a_type_only_on_request() {
     let mut noted = plain.clone();
     noted["additionalProperties"]["format"] = "date-time".into();
     noted["propertyNames"] = json!({"type": "string", "format": "uuid"});
-    let [plain, noted] = [plain, noted].map(|it| described(&json!([]), &it));
+    let [plain, noted] = [plain, noted].map(|shape| described(&json!([]), &shape));
     assert_eq!(all("shop", &plain), all("shop", &noted));
     has(
         &coracle_stubs::native_python("shop", &noted),

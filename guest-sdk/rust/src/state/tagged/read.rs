@@ -1,4 +1,4 @@
-//! Reads the tagged form.
+//! Deserializes the legacy binary snapshot format.
 
 use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Error as _, Visitor};
@@ -7,7 +7,7 @@ use super::{
     BYTES, END, Error, F32, F64, FALSE, LIST, MAP, NONE, SIGNED, SOME, TEXT, TRUE, UNIT, UNSIGNED,
 };
 
-/// The value at the beginning of these bytes, and what follows it.
+/// Deserializes one value, and returns it with the remaining bytes.
 pub(in crate::state) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), Error> {
     let mut reader = Reader(bytes);
     Ok((T::deserialize(&mut reader)?, reader.0))
@@ -51,7 +51,7 @@ impl<'de> Reader<'de> {
         str::from_utf8(self.bytes()?).map_err(Error::custom)
     }
 
-    /// Ends a list or map of which `value` was made.
+    /// Consumes the `END` tag of a list or map, and returns `value`.
     fn close<T>(&mut self, value: T) -> Result<T, Error> {
         match self.take(1)? {
             [END] => Ok(value),
@@ -77,7 +77,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
             SOME => visitor.visit_some(self),
             FALSE => visitor.visit_bool(false),
             TRUE => visitor.visit_bool(true),
-            // Most visitors know no numbers of 128 bits.
+            // Most visitors do not support 128-bit integers.
             UNSIGNED => match self.number::<u128>()? {
                 number if number > u64::MAX.into() => visitor.visit_u128(number),
                 number => visitor.visit_u64(number as u64),
@@ -94,8 +94,12 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
             F64 => visitor.visit_f64(f64::from_bits(self.number()?)),
             TEXT => visitor.visit_borrowed_str(self.text()?),
             BYTES => visitor.visit_borrowed_bytes(self.bytes()?),
-            LIST => visitor.visit_seq(&mut *self).and_then(|it| self.close(it)),
-            MAP => visitor.visit_map(&mut *self).and_then(|it| self.close(it)),
+            LIST => visitor
+                .visit_seq(&mut *self)
+                .and_then(|value| self.close(value)),
+            MAP => visitor
+                .visit_map(&mut *self)
+                .and_then(|value| self.close(value)),
             tag => Err(Error::custom(format!("no value begins with {tag}"))),
         }
     }
@@ -211,7 +215,7 @@ impl<'de> de::VariantAccess<'de> for &mut Reader<'de> {
     }
 }
 
-/// The members of a struct with this name and these fields.
+/// Reads a struct's members and rejects unknown fields. Holds the reader, the struct's name and its field names.
 struct Fields<'a, 'de>(&'a mut Reader<'de>, &'a str, &'a [&'a str]);
 
 impl<'de> de::MapAccess<'de> for Fields<'_, 'de> {

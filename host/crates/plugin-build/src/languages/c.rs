@@ -1,4 +1,4 @@
-//! C and C++, both compiled by Zig, which brings a C library for WebAssembly along.
+//! Builds C and C++ plugins with Zig, which includes a C library for WebAssembly.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::reproducible::line_tables;
 use crate::tool::run;
 use crate::{BuildError, Language};
 
-/// C.
+/// The project files and toolchain for C.
 pub(crate) const C: Language = Language {
     name: "c",
     main: "main.c",
@@ -25,7 +25,7 @@ pub(crate) const C: Language = Language {
     },
 };
 
-/// C++.
+/// The project files and toolchain for C++.
 pub(crate) const CPP: Language = Language {
     name: "cpp",
     main: "main.cpp",
@@ -41,10 +41,10 @@ pub(crate) const CPP: Language = Language {
     },
 };
 
-/// What would go on in silence otherwise, and ends the call.
+/// Sanitizers that turn otherwise silent undefined behaviour into a trap.
 const CHECKED: &str = "-fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,local-bounds,null";
 
-/// C has no manifest that names a program. A project that was created before 0.4.0 is named after its folder.
+/// Reads the name from `plugin-name.txt`, since C has no manifest. Projects from before 0.4.0 use the directory's name.
 fn plugin_name(folder: &Path) -> String {
     let text = std::fs::read_to_string(folder.join("plugin-name.txt")).unwrap_or_default();
     match text.trim_start_matches('\u{feff}').trim() {
@@ -69,7 +69,7 @@ fn build(folder: &Path, compiler: &str, arguments: &[&str]) -> Result<Vec<u8>, B
     // These checks and the assertions of libc++ would otherwise store the absolute paths of the compiler's headers.
     zig.arg("-fsanitize-undefined-strip-path-components=-1");
     zig.args(["-D__FILE__=__FILE_NAME__", "-Wno-builtin-macro-redefined"]);
-    // Errors in how a macro is used are not explained by what is in it.
+    // A macro's expansion rarely helps to explain an error in its use.
     zig.arg("-fmacro-backtrace-limit=1");
     run(COMPILER.name, zig.args(arguments).arg("-o").arg(&module))?;
     let module = std::fs::read(&module).map_err(BuildError::file("read", &module))?;

@@ -1,4 +1,4 @@
-//! Go.
+//! Builds Go plugins.
 
 use std::path::Path;
 
@@ -11,12 +11,12 @@ static COMPILER: Tool = Tool {
     name: "go",
     calls: &[&["go"]],
     probe: &["version"],
-    fits: |said| release(said) >= [1, 24],
+    is_supported: |printed| release(printed) >= [1, 24],
     wanted: Some("1.24 or later"),
     install: "conda install -c conda-forge go, or get Go 1.24 or later from https://go.dev/dl",
 };
 
-/// Go.
+/// The project files and toolchain for Go.
 pub(crate) const GO: Language = Language {
     name: "go",
     main: "main.go",

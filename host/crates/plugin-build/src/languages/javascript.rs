@@ -1,4 +1,4 @@
-//! JavaScript and TypeScript.
+//! Builds JavaScript and TypeScript plugins.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ static NODE: Tool = Tool {
     name: "node",
     calls: &[&["node"]],
     probe: &["--version"],
-    fits: |said| release(said) >= [20, 0],
+    is_supported: |printed| release(printed) >= [20, 0],
     wanted: Some("20 or later"),
     install: "apt-get install nodejs npm (20 or later), or see https://nodejs.org",
 };
@@ -22,7 +22,7 @@ static NPM: Tool = Tool {
     name: "npm",
     calls: &[&["npm"]],
     probe: &["--version"],
-    fits: |_| true,
+    is_supported: |_| true,
     wanted: None,
     install: "apt-get install npm",
 };
@@ -31,18 +31,18 @@ static TYPES: Tool = Tool {
     name: "typescript",
     calls: &[&["tsc"]],
     probe: &["--version"],
-    fits: |_| true,
+    is_supported: |_| true,
     wanted: None,
     install: "npm install --save-dev typescript",
 };
 
-/// The package that makes a component.
+/// The npm package that compiles JavaScript to a component.
 const QUICKJS: &str = "componentize-qjs";
 
-/// The packages that a build needs. A program of the same name on the path is of no use to `build.js`.
+/// The packages that `build.js` imports. Executables of the same names on `PATH` are not sufficient.
 const PACKAGES: [&str; 2] = [QUICKJS, "esbuild"];
 
-/// JavaScript.
+/// The project files and toolchain for JavaScript.
 pub(crate) const JAVASCRIPT: Language = Language {
     name: "javascript",
     main: "main.js",
@@ -139,7 +139,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
     build,
 };
 
-/// TypeScript.
+/// The project files and toolchain for TypeScript.
 pub(crate) const TYPESCRIPT: Language = Language {
     name: "typescript",
     main: "main.ts",
@@ -150,7 +150,7 @@ pub(crate) const TYPESCRIPT: Language = Language {
 fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     install_packages(folder)?;
     if !quick && folder.join(TYPESCRIPT.main).is_file() {
-        // The other tools only leave out the types.
+        // The bundler strips types without checking them.
         run(TYPES.name, &mut TYPES.command(folder)?)?;
     }
     let scratch = crate::tool::scratch()?;
@@ -158,7 +158,8 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
         scratch.path().join("contract.wit"),
         scratch.path().join("out.wasm"),
     );
-    // The script of a newer project takes out what the machine does not use.
+    // Offer only the interfaces that the project's `build.js` knows about. It removes those that the machine does not
+    // use.
     let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
     write(
         &contract,
@@ -183,11 +184,11 @@ fn install_packages(folder: &Path) -> Result<(), BuildError> {
     let missing = || {
         PACKAGES
             .into_iter()
-            .find(|it| installed(folder, it).is_none())
+            .find(|package| installed(folder, package).is_none())
     };
     if missing().is_some() {
         let mut npm = NPM.command(folder)?;
-        // `NODE_ENV=production` would leave them out.
+        // `NODE_ENV=production` would otherwise skip development dependencies.
         npm.args(["install", "--include=dev"]);
         run(
             NPM.name,
@@ -209,7 +210,7 @@ fn install_packages(folder: &Path) -> Result<(), BuildError> {
     }
 }
 
-/// The version of a package that Node finds from this folder.
+/// Returns the version of a package as Node would resolve it from the given directory.
 fn installed(folder: &Path, package: &str) -> Option<String> {
     folder.ancestors().find_map(|folder| {
         let manifest = folder

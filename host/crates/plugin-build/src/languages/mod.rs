@@ -1,4 +1,4 @@
-//! How each language makes a plugin.
+//! The build steps for each plugin language.
 
 pub(crate) mod c;
 pub(crate) mod go;
@@ -7,7 +7,7 @@ pub(crate) mod python;
 pub(crate) mod rust;
 pub(crate) mod zig;
 
-/// The templates of a language, from its folder.
+/// Embeds the named templates from a language's SDK directory.
 macro_rules! templates {
     ($folder:literal $extension:literal $($name:literal)+) => {
         &[$((
@@ -17,7 +17,7 @@ macro_rules! templates {
     };
 }
 
-/// Files of a language's SDK, and where they go in a project.
+/// Embeds SDK files, each given as `"path in the project" = "path in the SDK"`.
 macro_rules! files {
     ($($path:literal = $file:literal)+) => {
         &[$(($path, include_str!(concat!("../../sdk/", $file))),)+]

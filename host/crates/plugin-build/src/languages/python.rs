@@ -1,4 +1,4 @@
-//! Python.
+//! Builds Python plugins.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,18 @@ static COMPONENTIZE: Tool = Tool {
     name: "componentize-py",
     calls: &[&["componentize-py"]],
     probe: &["--version"],
-    fits: |said| release(said) >= [0, 25],
+    is_supported: |printed| release(printed) >= [0, 25],
     wanted: Some("0.25 or later"),
     install: "pip install componentize-py==0.25.1",
 };
 
-/// What finds faults without the compiler, and its exit code if it has found one.
+/// A script that quickly checks a project with the system's Python. It exits with `FOUND` for a definite error.
 const CHECK: &str = include_str!("../../sdk/python/check.py");
 const FOUND: i32 = 3;
 /// The exit code of `CHECK` for an error that the plugin's Python may not have.
 const SUSPECTED: i32 = 4;
 
-/// Python.
+/// The project files and toolchain for Python.
 pub(crate) const PYTHON: Language = Language {
     name: "python",
     main: "main.py",
@@ -135,32 +135,33 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         .arg("-d")
         .arg(scratch.path().join("wit"));
     componentize.args(["-w", "plugin", "componentize", "main", "-p", "."]);
-    for packages in own_packages(folder) {
+    for packages in venv_packages(folder) {
         componentize.arg("-p").arg(packages);
     }
     let recorder = Recorder::install(scratch.path())?;
     componentize.arg("-p").arg(&recorder.folder);
-    // It is written in Rust, whose stack says nothing to anybody here.
+    // componentize-py is written in Rust, and its backtrace would not help a plugin author.
     componentize.env("RUST_BACKTRACE", "0");
     componentize.arg("-o").arg(&output).stdin(Stdio::null());
     let failed = || BuildError::Failed {
         program: COMPONENTIZE.name,
     };
     let ran = componentize.output().map_err(|_| failed())?;
-    let said = [&ran.stdout, &ran.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    let told = format!("{}{}", said[0], for_the_author(&said[1]));
-    // If nobody listens, the outcome is still that of the build.
-    let _ = std::io::stderr().write_all(told.as_bytes());
+    let printed = [&ran.stdout, &ran.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    let diagnostics = format!("{}{}", printed[0], extract_plugin_error(&printed[1]));
+    // A closed stderr must not fail the build.
+    let _ = std::io::stderr().write_all(diagnostics.as_bytes());
     match ran.status.success() {
-        true => byte_lists::freed(finished(&output)?, &version)
-            .and_then(|component| interpreter::mended(component, &version))
+        true => byte_lists::patch_component(finished(&output)?, &version)
+            .and_then(|component| interpreter::patch_component(component, &version))
             .map_err(|error| BuildError::Component(error.to_string()))
             .and_then(|component| recorder.append_digest(component, &[&version, &contract])),
         false => Err(failed()),
     }
 }
 
-/// Whether the machine declares or drops a table. One word alone may well be the author's own.
+/// Returns whether the machine declares or drops a table. Requires both `Table[` and `table(`, because either name
+/// alone could be the author's own.
 fn has_tables(folder: &Path) -> Result<bool, BuildError> {
     if !folder.join("coracle/tables.py").is_file() {
         return Ok(false);
@@ -170,17 +171,17 @@ fn has_tables(folder: &Path) -> Result<bool, BuildError> {
     Ok(declares || mentions(folder, &["(dropped_tables", " dropped_tables="])?)
 }
 
-/// Reports what plain Python finds. Without a Python that can, the compiler finds the same, only later.
+/// Runs `CHECK` and reports its errors. If no suitable Python is installed, the compiler finds the same errors later.
 fn check(folder: &Path) -> Result<(), BuildError> {
-    // The compiler takes its other packages from this very Python.
+    // The compiler also finds packages through this interpreter.
     let mut python = Command::new("python3");
     python.args(["-B", "-P", "-c", CHECK]);
-    python.args(own_packages(folder)).current_dir(folder);
+    python.args(venv_packages(folder)).current_dir(folder);
     match python.stdin(Stdio::null()).output() {
         Ok(ran) if ran.status.code() == Some(FOUND) => {
-            let told = with_remedy(&String::from_utf8_lossy(&ran.stderr));
-            // If nobody listens, the outcome is still that of the check.
-            let _ = std::io::stderr().write_all(told.as_bytes());
+            let diagnostics = with_remedy(&String::from_utf8_lossy(&ran.stderr));
+            // A closed stderr must not hide the result of the check.
+            let _ = std::io::stderr().write_all(diagnostics.as_bytes());
             Err(BuildError::Failed { program: "Python" })
         }
         Ok(ran) if ran.status.code() == Some(SUSPECTED) => {
@@ -196,8 +197,8 @@ fn check(folder: &Path) -> Result<(), BuildError> {
     }
 }
 
-/// The packages of the project's virtual environment. By itself the tool finds only those of the Python that runs it.
-fn own_packages(folder: &Path) -> Vec<PathBuf> {
+/// Returns the `site-packages` directories of the project's `.venv`, which componentize-py does not find by itself.
+fn venv_packages(folder: &Path) -> Vec<PathBuf> {
     let pythons = std::fs::read_dir(folder.join(".venv/lib"));
     let pythons = pythons.into_iter().flatten().flatten();
     let packages = pythons.map(|python| python.path().join("site-packages"));
@@ -206,17 +207,17 @@ fn own_packages(folder: &Path) -> Vec<PathBuf> {
     packages
 }
 
-/// What the author's program has said as it failed, without the tool's own tracebacks before and behind it.
-fn for_the_author(said: &str) -> String {
-    let within = said.split_once("\nAssertionError: ");
+/// Extracts the plugin's error from componentize-py's output, dropping the tool's own tracebacks.
+fn extract_plugin_error(printed: &str) -> String {
+    let within = printed.split_once("\nAssertionError: ");
     let within = within.and_then(|(_, rest)| rest.rsplit_once("\n\nCaused by:"));
     match within.filter(|(program, _)| program.ends_with('\n')) {
         Some((program, _)) => with_remedy(program),
-        None => said.to_owned(),
+        None => printed.to_owned(),
     }
 }
 
-/// What the author's program has said, and what to do if it lacks a module.
+/// Appends a hint to the plugin's error output if a module is missing.
 fn with_remedy(program: &str) -> String {
     let missing = program.rsplit_once("ModuleNotFoundError: No module named '");
     match missing.and_then(|(_, rest)| rest.split(['\'', '.']).next()) {
@@ -225,7 +226,7 @@ fn with_remedy(program: &str) -> String {
     }
 }
 
-/// How to get a module that cannot be imported. It names no package: that of the module's name may be a stranger's.
+/// Returns the hint for a missing module. It suggests no package, because a package with that name may be untrusted.
 fn remedy_for_missing(module: &str) -> String {
     match module {
         "coracle" => {
@@ -245,11 +246,12 @@ fn remedy_for_missing(module: &str) -> String {
     }
 }
 
-/// Whether a module of the author's has one of these words. What is imported must be known before the code runs.
+/// Returns whether the author's modules contain any of `words`. A text search is used because the component's imports
+/// must be chosen before the code runs.
 fn mentions(folder: &Path, words: &[&str]) -> Result<bool, BuildError> {
     for entry in std::fs::read_dir(folder).map_err(BuildError::file("read", folder))? {
         let path = entry.map_err(BuildError::file("read", folder))?.path();
-        let asks = if path.join("__init__.py").is_file() {
+        let is_match = if path.join("__init__.py").is_file() {
             path.file_name() != Some("coracle".as_ref()) && mentions(&path, words)?
         } else {
             let python = path.extension() == Some("py".as_ref());
@@ -257,7 +259,7 @@ fn mentions(folder: &Path, words: &[&str]) -> Result<bool, BuildError> {
                 && std::fs::read_to_string(&path)
                     .is_ok_and(|text| words.iter().any(|word| text.contains(word)))
         };
-        if asks {
+        if is_match {
             return Ok(true);
         }
     }
@@ -278,22 +280,22 @@ mod tests {
     #[test]
     fn the_author_reads_only_what_the_program_has_said() {
         let fault = "main.py, line 3: Shop.total: it needs a value to begin with\n";
-        assert_eq!(for_the_author(&wrapped(fault)), fault);
+        assert_eq!(extract_plugin_error(&wrapped(fault)), fault);
         let own = wrapped("the tool has a fault of its own");
-        assert_eq!(for_the_author(&own), own);
+        assert_eq!(extract_plugin_error(&own), own);
     }
 
     #[test]
     fn a_missing_module_gets_a_remedy_that_guesses_no_package() {
-        let told = |module: &str| {
+        let diagnostics = |module: &str| {
             let error = format!("ModuleNotFoundError: No module named '{module}'\n");
-            for_the_author(&wrapped(&error))
+            extract_plugin_error(&wrapped(&error))
         };
-        assert!(told("shelves.oak").contains("If `shelves` comes from a package"));
-        assert!(told("shelves.oak").ends_with("pip install PACKAGE\n"));
-        assert!(told("coracle").contains("coracle sdk update"));
+        assert!(diagnostics("shelves.oak").contains("If `shelves` comes from a package"));
+        assert!(diagnostics("shelves.oak").ends_with("pip install PACKAGE\n"));
+        assert!(diagnostics("coracle").contains("coracle sdk update"));
         for ours in ["coracle", "coracle.host", "coracle_client"] {
-            assert!(!told(ours).contains("pip"), "{ours}");
+            assert!(!diagnostics(ours).contains("pip"), "{ours}");
         }
     }
 
@@ -304,7 +306,7 @@ mod tests {
             let name = entry.expect("an entry").file_name();
             let path = format!("coracle/{}", name.to_string_lossy());
             let mut known = PYTHON.files.iter().map(|(known, _)| Path::new(known));
-            let listed = known.any(|it| it.starts_with(&path));
+            let listed = known.any(|file| file.starts_with(&path));
             assert!(listed || name == "__pycache__", "{path}");
         }
     }

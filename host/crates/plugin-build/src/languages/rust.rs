@@ -1,4 +1,4 @@
-//! Rust.
+//! Builds Rust plugins.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -16,7 +16,7 @@ static CARGO: Tool = Tool {
     name: "cargo",
     calls: &[&["cargo"]],
     probe: &["--version"],
-    fits: |_| true,
+    is_supported: |_| true,
     wanted: None,
     install: "rustup toolchain install stable",
 };
@@ -25,8 +25,8 @@ static WASM: Tool = Tool {
     name: "rustc for wasm32-wasip2",
     calls: &[&["rustc", "--target", TARGET]],
     probe: &["--print", "target-libdir"],
-    // It names the folder of a target that is not installed, too.
-    fits: |folder| Path::new(folder).is_dir(),
+    // rustc prints the directory even if the target is not installed.
+    is_supported: |folder| Path::new(folder).is_dir(),
     wanted: None,
     install: "rustup target add wasm32-wasip2",
 };
@@ -46,7 +46,7 @@ macro_rules! sdk {
     };
 }
 
-/// Rust.
+/// The project files and toolchain for Rust.
 pub(crate) const RUST: Language = Language {
     name: "rust",
     main: "src/lib.rs",
@@ -74,10 +74,10 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     WASM.command(folder)?;
     let mut cargo = CARGO.command(folder)?;
     cargo.args(["build", "--lib", "--target", TARGET]);
-    // Only cargo knows where its settings put the component.
+    // The output path depends on Cargo's configuration, so read it from Cargo's messages.
     cargo.arg("--message-format=json-render-diagnostics");
     if quick {
-        // Incremental, and still fast enough to be tried.
+        // The dev profile is incremental, and light optimization makes the plugin fast enough for development.
         cargo.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
         cargo.env("CARGO_PROFILE_DEV_DEBUG", "line-tables-only");
     } else {
@@ -92,7 +92,7 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     finished(&file.ok_or(BuildError::NoLibrary)?)
 }
 
-/// The component that a message of cargo names.
+/// Returns the `.wasm` artifact in one of Cargo's JSON messages.
 fn component(message: &str) -> Option<PathBuf> {
     let message: Value = message.parse().ok()?;
     let mut files = message["filenames"]

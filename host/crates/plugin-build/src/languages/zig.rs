@@ -1,4 +1,4 @@
-//! Zig.
+//! Builds Zig plugins.
 
 use std::path::Path;
 
@@ -17,13 +17,13 @@ pub(crate) static COMPILER: Tool = Tool {
         &["python", "-m", "ziglang"],
     ],
     probe: &["version"],
-    // Each release changes the language.
-    fits: |said| release(said) == [0, 17],
+    // Every Zig release has breaking changes, so only one version is supported.
+    is_supported: |printed| release(printed) == [0, 17],
     wanted: Some("0.17"),
     install: "pip install ziglang==0.17.1",
 };
 
-/// Zig.
+/// The project files and toolchain for Zig.
 pub(crate) const ZIG: Language = Language {
     name: "zig",
     main: "main.zig",

@@ -14,7 +14,7 @@ const RECORD_FILE: &str = "inputs.txt";
 
 /// Records the files that one build reads.
 pub(crate) struct Recorder {
-    /// The build must add this folder to Python's search path.
+    /// The directory that the build must add to Python's search path.
     pub(crate) folder: PathBuf,
 }
 

@@ -24,7 +24,7 @@ pub struct UpdateOptions {
     pub allow_downgrade: bool,
 }
 
-/// An atomic change to the project's folder.
+/// An atomic change to the project's directory.
 #[derive(Debug)]
 pub(super) enum Step<'a> {
     Write { path: &'a str, text: String },
@@ -36,7 +36,7 @@ impl SdkUpdate {
     /// Checks that the options allow the update.
     ///
     /// # Errors
-    /// The copy is newer, missing, edited, or behind a symbolic link.
+    /// Fails if the copy is behind a symbolic link, or is newer, missing or edited without the corresponding option.
     pub fn check(&self, options: UpdateOptions) -> Result<(), SdkError> {
         if !options.allow_downgrade {
             self.check_not_newer()?;
@@ -62,11 +62,11 @@ impl SdkUpdate {
     /// Updates the project's files.
     ///
     /// # Errors
-    /// Those of [`Self::check`], another update is running, or a file cannot be written.
+    /// Fails if [`Self::check`] fails, another update is running, or a file cannot be written.
     pub fn apply(&self, options: UpdateOptions) -> Result<(), SdkError> {
         self.check(options)?;
         let folder = File::open(&self.folder).map_err(BuildError::file("open", &self.folder))?;
-        // Some network file systems cannot lock a folder, which is no reason to refuse the update.
+        // Some network file systems cannot lock a directory, which is no reason to refuse the update.
         let is_busy = matches!(folder.try_lock(), Err(TryLockError::WouldBlock));
         if is_busy || LockFile::read(&self.folder)? != self.lock {
             return Err(SdkError::Busy(self.folder.clone()));
@@ -148,7 +148,7 @@ impl Step<'_> {
             ),
             Self::Remove { path } => ("remove", path, fs::remove_file(folder.join(path))),
         };
-        // Syncing the folders keeps the steps in order if the machine loses power.
+        // Syncing the directories keeps the steps in order after a power failure.
         let mut parents = Path::new(path).ancestors().skip(1);
         let sync = |()| parents.try_for_each(|parent| File::open(folder.join(parent))?.sync_all());
         result

@@ -1,11 +1,11 @@
-//! Why a project's copy of the SDK cannot be checked or updated.
+//! Errors from checking or updating a project's copy of the SDK.
 
 use std::path::PathBuf;
 
 use super::SdkVersion;
 use crate::BuildError;
 
-/// Why a project's copy of the SDK cannot be checked or updated.
+/// An error from checking or updating a project's copy of the SDK.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SdkError {
@@ -45,7 +45,7 @@ pub enum SdkError {
         .0.display()
     )]
     SymbolicLink(PathBuf),
-    /// A folder or a special file has the name of an SDK file.
+    /// A directory or a special file has the name of an SDK file.
     #[error("{} is not a regular file, but the SDK needs that name. Rename or remove it.", .0.display())]
     NotAFile(PathBuf),
     /// The lock file cannot be parsed.

@@ -21,8 +21,8 @@ pub(super) fn is_sdk_path(path: &str) -> bool {
     stays_inside && (path.starts_with("coracle") || path == "build.js")
 }
 
-/// Ignores a byte order mark, the kind of line ending, and white space at the end of the file.
-/// Lock files and `history.txt` store these digests, so the definition must not change.
+/// Hashes a file, ignoring a byte order mark, the line ending style and trailing whitespace. Lock files and
+/// `history.txt` store these digests, so the definition must not change.
 pub(super) fn digest(contents: &[u8]) -> String {
     let mut digest = format!(
         "{:x}",
@@ -32,7 +32,7 @@ pub(super) fn digest(contents: &[u8]) -> String {
     digest
 }
 
-/// The text of a file without a byte order mark, and with Unix line endings.
+/// Returns a file's text without a byte order mark, and with Unix line endings.
 pub(super) fn normalized(contents: &[u8]) -> String {
     let text = String::from_utf8_lossy(contents);
     text.trim_start_matches('\u{feff}')
@@ -68,7 +68,7 @@ impl GoImport {
         Ok(Self(import.unwrap_or_else(|| DEFAULT_GO_IMPORT.to_owned())))
     }
 
-    /// The digest that a project's file would have with the default import path.
+    /// Returns the digest that a project's file would have with the default import path.
     pub(super) fn digest(&self, contents: &[u8]) -> String {
         digest(
             String::from_utf8_lossy(contents)
@@ -77,7 +77,7 @@ impl GoImport {
         )
     }
 
-    /// An SDK file with the project's import path.
+    /// Rewrites an SDK file to use the project's import path.
     pub(super) fn adapt(&self, text: &str) -> String {
         text.replace(DEFAULT_GO_IMPORT, &self.0)
     }

@@ -196,7 +196,7 @@ impl SdkUpdate {
         self.lock.as_ref()?.unfinished
     }
 
-    /// A project without the SDK may have its own `build.js`.
+    /// Returns whether the project has any SDK file. `build.js` does not count, because it may be the author's own.
     pub(super) fn has_copy(&self) -> bool {
         self.found.keys().any(|path| path != "build.js")
     }

@@ -75,7 +75,7 @@ impl Release {
     }
 }
 
-/// The folder of a language's SDK in `guest-sdk`.
+/// Returns the directory of a language's SDK in `guest-sdk`.
 pub(super) fn sdk_name(language: &str) -> &str {
     match language {
         "typescript" => "javascript",

@@ -1,14 +1,14 @@
-//! The conversion of rows in an upgrade, and the differences between two builds that it explains.
+//! Converts rows for the upgrade check, and identifies the differences that a migration explains.
 
 use std::collections::BTreeSet;
 
 use coracle_contract::{Environment, Fault, migration};
 
-use super::play::of_guest;
+use super::play::plugin_error;
 use crate::states::{self, Difference, MAX_DIFFERENCES, State};
 use crate::subject::{Lab, Pending, SECOND, Subject};
 
-/// How often the rows are converted again to find the fields that depend on the time or on random numbers.
+/// The maximum number of times that a conversion is repeated to find time-dependent or random fields.
 const MAX_REPEATS: u8 = 16;
 
 /// The time between two repeats. It changes every unit from the second to the year.
@@ -66,7 +66,7 @@ impl<'a> Conversion<'a> {
         self.column(difference).is_some()
     }
 
-    /// The converted table and the field of a difference, without the row's key.
+    /// Returns the index of the converted table and the name of the field that contain a difference.
     fn column(&self, Difference { at, .. }: &Difference) -> Option<(usize, String)> {
         let table = self.tables.iter().position(|path| at.starts_with(path))?;
         let field = at[self.tables[table].len()..].rsplit_once('/');
@@ -95,7 +95,7 @@ impl<'a> Conversion<'a> {
             let varying = match again.and_then(|mut subject| subject.snapshot(&self.at)) {
                 Ok(again) => states::differences(converted, &again)?,
                 // A migration need not work at a time that the script never reaches.
-                Err(fault) => of_guest(fault).map(|_| Vec::new())?,
+                Err(fault) => plugin_error(fault).map(|_| Vec::new())?,
             };
             for column in varying.iter().filter_map(|found| self.column(found)) {
                 unexplained.remove(&column);

@@ -1,22 +1,22 @@
-//! Two instances get the same calls, and the rows of one go to the disk after each step. Neither may notice.
+//! Checks that flushing rows to disk does not affect a plugin, by comparing a flushed instance with an unflushed one.
 
 use coracle_contract::{Environment, Fault};
 
-use super::play::of_guest;
+use super::play::plugin_error;
 use super::{Finding, lockstep, places};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::History;
 use crate::subject::{Lab, Subject};
 
-/// Most points at which the rows are flushed. Each waits for the disk.
+/// The maximum number of flushes, each of which waits for the disk.
 const MAX_FLUSHES: usize = 100;
 
 const NAMES: (&str, &str) = ("rows in memory", "rows on disk");
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
-    // The check of restores names such a flaw.
+    // The restore check already reports plugin failures of this kind.
     let skipped = |_| Finding::Skipped("the machine does not go on from its snapshot");
-    compare(lab, history).or_else(|fault| of_guest(fault).map(skipped))
+    compare(lab, history).or_else(|fault| plugin_error(fault).map(skipped))
 }
 
 fn compare(lab: &Lab, history: &History) -> Result<Finding, Fault> {
@@ -32,7 +32,7 @@ fn compare(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         }
         (done, flushes) = (place, flushes + 1);
     }
-    // An export reads every row, and checks it against the sum of its table.
+    // An export reads every row and verifies each table's checksum.
     for chunk in pair[1].snapshot(&history.after(done))?.rows().plain() {
         chunk.map_err(|error| Fault::from(&error))?;
     }
@@ -41,7 +41,8 @@ fn compare(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     )))
 }
 
-/// Compares the states, and flushes the second. Both are restored, since that changes the fuel of later calls.
+/// Compares both states and flushes the second. Both instances are restored, because a restore affects later fuel
+/// usage.
 fn flush(
     lab: &Lab,
     [one, other]: &mut [Subject; 2],

@@ -1,16 +1,16 @@
-//! Gives the commands in groups, as a busy cluster does, and one by one in the same entries of the log.
+//! Checks that commands have the same outcomes whether they are applied individually or in batches.
 
 use coracle_contract::Fault;
 
 use super::Finding;
-use super::play::of_guest;
+use super::play::plugin_error;
 use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Event, History};
 use crate::kept::Kept;
 use crate::subject::Lab;
 
-/// How many commands come together.
+/// The batch sizes to test.
 const SIZES: [usize; 4] = [2, 3, 7, 256];
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
@@ -21,17 +21,17 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     }
     let commands = history.events.iter();
     let commands = commands
-        .filter(|event| event.is_command() || event.keeps.is_some() || event.receipt.is_some());
+        .filter(|event| event.is_command() || event.variable.is_some() || event.receipt.is_some());
     let commands: Vec<&Event> = commands.collect();
     for size in SIZES {
         let groups = groups(&commands, size);
         let alone = run(lab, &groups, true, 0)?;
-        // Each call has random numbers of its own, so an answer that depends on them may differ.
+        // Batching changes the random numbers, so use a second seed to identify the outcomes that may differ.
         let chance = run(lab, &groups, true, 1)?;
         let together = match run(lab, &groups, false, 0) {
             Ok(together) => together,
             Err(fault) => {
-                let detail = of_guest(fault)?;
+                let detail = plugin_error(fault)?;
                 return Ok(Finding::Flawed(vec![Flaw {
                     rule: Rule::Group,
                     call: None,
@@ -46,7 +46,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
             if alone[place] == together[place] || alone[place] != chance[place] {
                 continue;
             }
-            let (first, second) = alone[place].beside(&together[place]);
+            let (first, second) = alone[place].format_difference(&together[place]);
             return Ok(Finding::Flawed(vec![Flaw {
                 rule: Rule::Group,
                 call: Some(event.call.clone()),
@@ -64,12 +64,12 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     )))
 }
 
-/// The commands of one moment, at most `size` of them. A client has an answer before it uses it, so one that is kept ends a
-/// group. A query is one of its own, like the answer to a message.
+/// Splits calls into batches of at most `size` commands with the same time and sender. A command whose result is saved
+/// in a variable ends its batch, because a client would wait for it. Queries and message answers are never batched.
 fn groups<'a>(calls: &'a [&'a Event], size: usize) -> Vec<&'a [&'a Event]> {
     let moments = calls.chunk_by(|one, next| {
         (one.seconds, &one.sender) == (next.seconds, &next.sender)
-            && one.keeps.is_none()
+            && one.variable.is_none()
             && one.is_command()
             && next.is_command()
     });
@@ -78,7 +78,7 @@ fn groups<'a>(calls: &'a [&'a Event], size: usize) -> Vec<&'a [&'a Event]> {
 
 fn run(lab: &Lab, groups: &[&[&Event]], alone: bool, variant: u8) -> Result<Vec<Answer>, Fault> {
     let mut subject = lab.begin()?;
-    // Ids and tickets depend on the entry, so they are not those of the first run.
+    // Ids and tickets depend on the log entry, so the variables of the first run cannot be reused.
     let (mut replies, mut kept) = (Vec::new(), Kept::default());
     for group in groups {
         let mut at = group[0].at(0);
@@ -99,8 +99,8 @@ fn run(lab: &Lab, groups: &[&[&Event]], alone: bool, variant: u8) -> Result<Vec<
         } else {
             replies.extend(subject.apply_group(&at, &caller, &commands)?);
         }
-        if let Some(name) = group.last().and_then(|event| event.keeps.as_ref())
-            && let Some(answer) = replies.last().filter(|it| it.is_ok())
+        if let Some(name) = group.last().and_then(|event| event.variable.as_ref())
+            && let Some(answer) = replies.last().filter(|reply| reply.is_ok())
         {
             kept.keep(name, answer.reply().1);
         }

@@ -1,20 +1,20 @@
-//! Gives odd input, which must be refused or accepted, but not end in a trap.
+//! Checks that unusual input is either accepted or refused, and never causes a trap.
 
 use coracle_contract::{Fault, MAX_TOPIC_BYTES, MethodKind, Schema, method_of};
 use serde_json::{Map, Value};
 
-use super::play::{of_guest, of_timer, rule_of};
-use super::steps::wrote;
+use super::play::{of_timer, plugin_error, rule_of};
+use super::steps::write_flaw;
 use super::{Finding, MAX_FLAWS};
 use crate::flaw::{Flaw, Rule};
 use crate::history::{Call, Event, History, Kind};
 use crate::subject::Lab;
 use crate::typed;
 
-/// Most inputs that are made of those of the script.
-const MAX_MADE: usize = 400;
+/// The maximum number of inputs derived from the script, and also from the schema.
+const MAX_GENERATED: usize = 400;
 
-/// What programs seldom expect.
+/// Inputs that programs often mishandle.
 const ODD: &[&[u8]] = &[
     b"",
     b" ",
@@ -41,16 +41,16 @@ const ODD: &[&[u8]] = &[
     b"{\"a\":",
 ];
 
-/// What a number in an input is replaced by.
+/// Replacements for a number in an input.
 const NUMBERS: [&str; 4] = ["0", "-1", "9223372036854775807", "x"];
 
-/// What each argument of a method is replaced by.
+/// Replacements for each argument of a method.
 const ARGUMENTS: [&str; 7] = ["null", "\"\"", "-1", "0.5", "1e300", "[]", "{}"];
 
-/// What each method is given in the place of its arguments.
+/// Replacements for a method's whole argument object.
 const NO_ARGUMENTS: [&str; 5] = ["", " {}", " null", " {", r#" {"__proto__":1}"#];
 
-/// Depth of the brackets in an input that is nothing else.
+/// The nesting depth of the deeply nested inputs.
 const DEPTH: usize = 10_000;
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
@@ -71,9 +71,9 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         let flaw = match saved {
             Ok((answer, now)) => {
                 let before = std::mem::replace(&mut state, now);
-                let broken = answer.still.filter(|_| before != state);
+                let broken = answer.unchanged_rule.filter(|_| before != state);
                 of_timer(&answer, call.clone())
-                    .or_else(|| broken.map(|rule| wrote(rule, call, &before, &state)))
+                    .or_else(|| broken.map(|rule| write_flaw(rule, call, &before, &state)))
             }
             Err(fault) => {
                 subject = history.replay(lab, count, 0)?;
@@ -82,22 +82,22 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
                     rule: rule_of(&fault, Rule::Input),
                     call: Some(call),
                     values: None,
-                    detail: Some(of_guest(fault)?),
+                    detail: Some(plugin_error(fault)?),
                 })
             }
         };
-        // The first flaw of a kind explains the others.
+        // Report each rule only once, because later violations usually have the same cause.
         flaws.extend(flaw.filter(|flaw| flaws.iter().all(|first| first.rule != flaw.rule)));
         if flaws.len() == MAX_FLAWS {
             break;
         }
     }
-    // What is wrong with the timers of the script itself was said before.
+    // Check the pending timers, unless the script's own timers already fail, which was reported earlier.
     if flaws.is_empty()
-        && let Some(flaw) = subject.outlook()?
-        && history.replay(lab, count, 0)?.outlook()?.is_none()
+        && let Some(flaw) = subject.check_pending()?
+        && history.replay(lab, count, 0)?.check_pending()?.is_none()
     {
-        let call = Some(Call::made(Kind::Wait, "a time after the odd input"));
+        let call = Some(Call::generated(Kind::Wait, "a time after the odd input"));
         flaws.push(Flaw { call, ..flaw });
     }
     Ok(Finding::of(flaws, || {
@@ -110,31 +110,31 @@ fn inputs(history: &History) -> impl Iterator<Item = Call> {
     let long = "a".repeat(64 << 10);
     let odd = ODD.iter().map(|text| text.to_vec());
     let large = deep.into_iter().chain([long]).map(String::into_bytes);
-    let fixed = odd
-        .chain(large)
-        .flat_map(|text| [Kind::Command, Kind::Query].map(|kind| Call::made(kind, text.clone())));
+    let fixed = odd.chain(large).flat_map(|text| {
+        [Kind::Command, Kind::Query].map(|kind| Call::generated(kind, text.clone()))
+    });
     let mut seen = std::collections::BTreeSet::new();
-    let made: Vec<Call> = calls(history)
+    let generated: Vec<Call> = calls(history)
         .flat_map(|call| {
             let texts = altered(&call.text).into_iter();
-            texts.map(|text| Call::made(call.kind, text))
+            texts.map(|text| Call::generated(call.kind, text))
         })
         .filter(|call| seen.insert((call.kind, call.text.clone())))
-        .take(MAX_MADE)
+        .take(MAX_GENERATED)
         .collect();
-    fixed.chain(made)
+    fixed.chain(generated)
 }
 
-/// The commands and queries of the script.
+/// Returns the script's commands and queries.
 fn calls(history: &History) -> impl Iterator<Item = &Call> {
     let calls = history.events.iter().map(|event| &event.call);
     calls.filter(|call| matches!(call.kind, Kind::Command | Kind::Query))
 }
 
-/// Odd calls of each method, and the first call of each in the script, or a made-up one, with odd arguments.
+/// Generates unusual calls to each method, based on its first call in the script or on sample arguments.
 fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
     let methods = schema.into_iter().flat_map(Schema::public);
-    let made = methods.flat_map(|method| {
+    let generated = methods.flat_map(|method| {
         let kind = match method.kind {
             MethodKind::Query => Kind::Query,
             _ => Kind::Command,
@@ -149,15 +149,15 @@ fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
         let bare = NO_ARGUMENTS.map(str::to_owned).into_iter();
         let bare = bare.chain([format!(" {}", Value::Object(made_up))]);
         let texts = bare.chain(with_odd_arguments(&given));
-        texts.map(move |rest| Call::made(kind, format!("{name}{rest}")))
+        texts.map(move |rest| Call::generated(kind, format!("{name}{rest}")))
     });
-    made.take(MAX_MADE).collect()
+    generated.take(MAX_GENERATED).collect()
 }
 
-/// These arguments behind a blank, with one odd value each time.
+/// Returns variants of the arguments that each have one unusual value. Each variant starts with a space.
 fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
     let values = ARGUMENTS.iter().filter_map(|text| text.parse().ok());
-    // Machines make topics of their arguments, and these fit into none.
+    // Machines often build topics from arguments, and these strings are invalid in a topic.
     let no_topics = ["a\nb".to_owned(), "\u{e9}".repeat(MAX_TOPIC_BYTES / 2 + 1)];
     let mut all = Vec::new();
     for value in values.chain(no_topics.map(Value::String)) {
@@ -170,7 +170,7 @@ fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
     all
 }
 
-/// A text cut short, and with other numbers in it.
+/// Returns variants of an input that are truncated or have their first number replaced.
 fn altered(text: &[u8]) -> Vec<Vec<u8>> {
     let mut all = vec![text[..text.len() / 2].to_vec()];
     if let Some((_, cut)) = text.split_last() {
@@ -201,7 +201,7 @@ mod tests {
         let all = altered(b"put 12 34");
         let texts: Vec<&str> = all
             .iter()
-            .filter_map(|it| std::str::from_utf8(it).ok())
+            .filter_map(|bytes| std::str::from_utf8(bytes).ok())
             .collect();
         assert_eq!(texts[..3], ["put ", "put 12 3", "put 12"]);
         assert!(texts.contains(&"put -1 34"), "{texts:?}");

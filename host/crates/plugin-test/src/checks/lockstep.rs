@@ -1,4 +1,4 @@
-//! Two instances get the same calls, and must give the same answers, use the same fuel and arrive at the same state.
+//! Checks determinism: two instances that receive the same calls must have the same outcomes and fuel usage.
 
 use coracle_contract::Fault;
 
@@ -22,7 +22,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     }))
 }
 
-/// Gives the calls to both, up to the first at which they differ.
+/// Runs the calls on both instances, and returns the first difference.
 pub(super) fn run(
     [one, other]: &mut [Subject; 2],
     events: &[Event],
@@ -32,7 +32,7 @@ pub(super) fn run(
         let (first, second) = (event.run(one, 0)?, event.run(other, 0)?);
         let fuel = (one.fuel_used(), other.fuel_used());
         if first != second || fuel.0 != fuel.1 {
-            let (first, second) = first.beside(&second);
+            let (first, second) = first.format_difference(&second);
             let values = Values {
                 first: (names.0, first),
                 second: (names.1, second),

@@ -1,4 +1,4 @@
-//! The checks, in the order in which they are made.
+//! Runs all checks in order.
 
 mod conversion;
 mod disk;
@@ -19,26 +19,26 @@ use crate::flaw::Flaw;
 use crate::history::History;
 use crate::{Lab, Script};
 
-/// Most flaws that one check reports: the first ones explain the others.
+/// The maximum number of flaws that one check reports. Later flaws usually have the same cause.
 const MAX_FLAWS: usize = 3;
 
-/// One check and what it found.
+/// The name and result of one check.
 #[derive(Debug)]
 pub struct Check {
-    /// What was looked at, for people.
+    /// The check's display name.
     pub name: &'static str,
-    /// What came of it.
+    /// The check's result.
     pub finding: Finding,
 }
 
-/// What came of a check.
+/// The result of a check.
 #[derive(Debug)]
 pub enum Finding {
-    /// All is well; so much was looked at.
+    /// The check passed. Contains a summary of what was tested.
     Good(String),
-    /// Flaws, the first one first.
+    /// The check found these flaws, in order of discovery.
     Flawed(Vec<Flaw>),
-    /// There was nothing to look at, or something else is in the way.
+    /// The check did not run, for the given reason.
     Skipped(&'static str),
 }
 
@@ -50,11 +50,15 @@ impl Finding {
         }
     }
 
-    /// If all was well, takes the flaws that show when each call is made twice.
+    /// If the check passed, adopts any flaws from the run in which every call was repeated.
     fn or_twice(&mut self, twice: Self) {
         if let (Self::Good(_), Self::Flawed(mut flaws)) = (&*self, twice) {
             for flaw in &mut flaws {
-                let detail = flaw.detail.take().map(|it| it + " ").unwrap_or_default();
+                let detail = flaw
+                    .detail
+                    .take()
+                    .map(|detail| detail + " ")
+                    .unwrap_or_default();
                 flaw.detail = Some(detail + "Each call of the script was made twice.");
             }
             *self = Self::Flawed(flaws);
@@ -62,33 +66,33 @@ impl Finding {
     }
 }
 
-/// Makes all checks, and tells of each as soon as it is done. `older` is an earlier build of the plugin, for the check of an
-/// upgrade. Needs a stack of `coracle_runtime::STACK_BYTES`.
+/// Runs all checks, passing each result to `report` as soon as it is available. `older` is an earlier build from which to
+/// test an upgrade. The calling thread needs a stack of `coracle_runtime::STACK_BYTES`.
 ///
 /// # Errors
-/// The plugin does not start, or this machine fails.
+/// Fails if the plugin cannot start, or the host fails.
 pub fn examine(
     lab: &Lab,
     older: Option<&Lab>,
     script: &Script,
-    tell: impl FnMut(Check),
+    report: impl FnMut(Check),
 ) -> Result<(), Fault> {
-    examine_joined(lab, older, &BTreeMap::new(), script, tell)
+    examine_joined(lab, older, &BTreeMap::new(), script, report)
 }
 
-/// Like [`examine`], for a script that joins other plugins. `joined` has those of [`Script::files`].
+/// Like [`examine`], for a script that joins other plugins. `joined` has a plugin for each of [`Script::files`].
 ///
 /// # Errors
-/// The plugin does not start, or this machine fails.
+/// Fails if the plugin cannot start, or the host fails.
 pub fn examine_joined(
     lab: &Lab,
     older: Option<&Lab>,
     joined: &BTreeMap<String, Lab>,
     script: &Script,
-    mut tell: impl FnMut(Check),
+    mut report: impl FnMut(Check),
 ) -> Result<(), Fault> {
     let (history, answers) = play::play(lab, joined, script)?;
-    let mut done = |name, finding| tell(Check { name, finding });
+    let mut done = |name, finding| report(Check { name, finding });
     done("answers", answers);
     done("two instances", lockstep::check(lab, &history)?);
     let (mut restores, mut writes) = steps::check(lab, &history)?;
@@ -97,7 +101,7 @@ pub fn examine_joined(
     {
         let again = steps::check(lab, &twice)?;
         restores.or_twice(again.0);
-        // The second of two equal commands is often refused, which a method that checks first has to stand.
+        // A repeated command is often refused, which exercises methods that declare `checks_first`.
         if lab.schema().is_some() {
             writes.or_twice(again.1);
         }
@@ -119,10 +123,10 @@ pub fn examine_joined(
     Ok(())
 }
 
-/// The places of a history at which something dear is done: all of them, or so many, evenly spread.
-fn places(history: &History, most: usize) -> impl Iterator<Item = usize> + use<> {
+/// Returns a limited number of evenly spaced positions in a history, at which to run an expensive check.
+fn places(history: &History, limit: usize) -> impl Iterator<Item = usize> + use<> {
     let count = history.events.len();
-    let wanted = most.min(count + 1);
+    let wanted = limit.min(count + 1);
     (0..wanted).map(move |nth| match wanted {
         1 => count,
         _ => nth * count / (wanted - 1),

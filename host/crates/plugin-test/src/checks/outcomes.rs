@@ -1,32 +1,34 @@
-//! Gives each callback every outcome: right after its first message was sent, and as late as the script leaves that waiting.
+//! Checks that each callback handles every message outcome.
+//!
+//! Each outcome is delivered immediately after the send, and at the last point where the message is still unanswered.
 
 use std::collections::BTreeSet;
 
 use coracle_contract::{Environment, Fault, MessageAnswer, MessageOutcome, method_of};
 
-use super::play::of_guest;
+use super::play::plugin_error;
 use super::{Finding, MAX_FLAWS};
 use crate::flaw::{Flaw, Rule};
-use crate::history::{History, brief};
+use crate::history::{History, excerpt};
 use crate::outbox::Sent;
 use crate::script::response;
 use crate::subject::Lab;
 
-/// Most kinds of messages that are tried.
+/// The maximum number of message kinds to test.
 const MAX_CASES: usize = 32;
 
 /// The first message of its kind.
 struct Case {
     sent: Sent,
-    /// The fewest and the most calls after which the message waits.
+    /// The first and last positions in the history at which the message is unanswered.
     places: [usize; 2],
-    /// The script's first answer with each outcome to such a message, and whether its method has succeeded.
+    /// For each outcome, the script's first answer to this kind of message, and whether the callback succeeded.
     given: [Option<(MessageAnswer, bool)>; MessageOutcome::ALL.len()],
 }
 
 pub(super) fn is_needed(history: &History) -> bool {
-    let mut messages = history.answers.iter().flat_map(|it| it.messages());
-    messages.any(|it| it.callback.is_some())
+    let mut messages = history.answers.iter().flat_map(|answer| answer.messages());
+    messages.any(|message| message.callback.is_some())
 }
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
@@ -34,17 +36,18 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     for case in &cases {
         match case.first_flaw(lab, history) {
             Ok(flaw) => flaws.extend(flaw),
-            // The check of restores names such a flaw.
+            // The restore check already reports plugin failures of this kind.
             Err(fault) => {
                 let skipped = Finding::Skipped("the machine does not go on from its snapshot");
-                return of_guest(fault).map(|_| skipped);
+                return plugin_error(fault).map(|_| skipped);
             }
         }
     }
     flaws.truncate(MAX_FLAWS);
     Ok(Finding::of(flaws, || {
-        let methods = cases.iter().filter_map(|it| it.sent.callback());
-        let methods = BTreeSet::from_iter(methods.map(|it| brief(method_of(&it.command))));
+        let methods = cases.iter().filter_map(|case| case.sent.callback());
+        let methods =
+            BTreeSet::from_iter(methods.map(|callback| excerpt(method_of(&callback.command))));
         format!(
             "ok, refused, failed and unknown are tried with {}",
             Vec::from_iter(methods).join(", ")
@@ -52,7 +55,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     }))
 }
 
-/// What messages of one kind share: the link, both methods, and whether `ok` is wanted. None without a callback.
+/// Identifies a kind of message by its link, method, callback and callback mode. Returns `None` without a callback.
 fn kind(sent: &Sent) -> Option<(&str, [&[u8]; 2], bool)> {
     let callback = sent.callback()?;
     let methods = [
@@ -68,9 +71,11 @@ fn cases(lab: &Lab, history: &History) -> Result<Vec<Case>, Fault> {
         let outbox = &subject.pending().outbox;
         if let Some(receipt) = &event.receipt
             && let Some(sent) = outbox.oldest(&receipt.link)
-            && let Some(case) = cases.iter_mut().find(|it| kind(&it.sent) == kind(&sent))
+            && let Some(case) = cases
+                .iter_mut()
+                .find(|case| kind(&case.sent) == kind(&sent))
         {
-            let is_taken = answer.is_ok() && answer.mishap.is_none();
+            let is_taken = answer.is_ok() && answer.timer_flaw.is_none();
             case.given[receipt.answer.outcome as usize]
                 .get_or_insert_with(|| (receipt.answer.clone(), is_taken));
             if sent.number == case.sent.number {
@@ -80,7 +85,7 @@ fn cases(lab: &Lab, history: &History) -> Result<Vec<Case>, Fault> {
         let before = outbox.sent();
         event.run(&mut subject, 0)?;
         for sent in subject.pending().outbox.since(before) {
-            let is_new = cases.iter().all(|it| kind(&it.sent) != kind(&sent));
+            let is_new = cases.iter().all(|case| kind(&case.sent) != kind(&sent));
             if is_new && sent.callback().is_some() && cases.len() < MAX_CASES {
                 cases.push(Case {
                     sent,
@@ -104,16 +109,16 @@ impl Case {
             };
             for answer in MessageOutcome::ALL
                 .into_iter()
-                .filter_map(|it| self.answer(it))
+                .filter_map(|outcome| self.answer(outcome))
             {
                 let mut twin = lab.restore(&state, subject.pending(), &at)?;
                 let why = match twin.answer(&next, self.sent.clone(), &answer) {
-                    Ok(taken) => match taken.mishap {
+                    Ok(taken) => match taken.timer_flaw {
                         Some(flaw) => flaw.detail.unwrap_or_default(),
                         None if taken.is_ok() => continue,
-                        None => format!("{} {}", taken.reply().0, brief(taken.reply().1)),
+                        None => format!("{} {}", taken.reply().0, excerpt(taken.reply().1)),
                     },
-                    Err(fault) => of_guest(fault)?,
+                    Err(fault) => plugin_error(fault)?,
                 };
                 let (outcome, after) = (answer.outcome, &history.events[place - 1].call);
                 let mut detail = format!(
@@ -134,12 +139,13 @@ impl Case {
         Ok(None)
     }
 
-    /// The script's own answer, since only that knows what the receiver says. None if it is known not to be taken.
+    /// Returns an answer with the given outcome, preferring the script's own because its content is realistic. Returns
+    /// `None` if the callback has already failed on the script's answer.
     fn answer(&self, outcome: MessageOutcome) -> Option<MessageAnswer> {
         if let Some((answer, is_taken)) = &self.given[outcome as usize] {
             return is_taken.then(|| answer.clone());
         }
-        let is_hook = self.given.iter().flatten().any(|it| it.0.status != 0);
+        let is_hook = self.given.iter().flatten().any(|given| given.0.status != 0);
         Some(match outcome {
             MessageOutcome::Ok if is_hook => response(200, Vec::new()),
             MessageOutcome::Refused if is_hook => response(400, Vec::new()),

@@ -1,4 +1,4 @@
-//! Plays the script from top to bottom, and writes down what happens.
+//! Runs a script, compares the outcomes with its expectations, and records the history that the other checks replay.
 
 mod messages;
 
@@ -10,7 +10,7 @@ use coracle_contract::{Ending, Environment, FailureClass, Fault};
 use super::{Finding, MAX_FLAWS};
 use crate::answer::{Answer, Change};
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{Call, Event, History, Kind, apart, brief};
+use crate::history::{Call, Event, History, Kind, excerpt, format_pair};
 use crate::invocation::CallError;
 use crate::kept::Kept;
 use crate::request::{Fill, Request, Verb};
@@ -19,10 +19,10 @@ use crate::states::State;
 use crate::subject::{Lab, Subject};
 use crate::typed;
 
-/// The log indexes of two machines begin so far apart, so that each has random numbers of its own.
+/// The offset between the log indexes of different machines, which gives each machine its own random numbers.
 const INDEX_GAP: u64 = 1_000_000;
 
-/// The machine that is tested, or one that the script has joined.
+/// The machine under test, or a machine that the script has joined.
 struct Machine<'a> {
     lab: &'a Lab,
     subject: Subject,
@@ -44,7 +44,7 @@ impl<'a> Machine<'a> {
         self.history.after(self.history.events.len())
     }
 
-    /// Goes back to the state without the call that has failed, as a cluster does.
+    /// Rolls back a failed call by replaying the history, which does not include that call.
     fn recover(&mut self) -> Result<(), Fault> {
         self.subject = self
             .history
@@ -53,9 +53,9 @@ impl<'a> Machine<'a> {
     }
 }
 
-struct Player<'a> {
+struct ScriptRunner<'a> {
     machines: Vec<Machine<'a>>,
-    /// The number of the one whose turn it is.
+    /// The index of the machine that receives the current call.
     on: usize,
     files: &'a BTreeMap<String, Lab>,
     seconds: u64,
@@ -64,13 +64,13 @@ struct Player<'a> {
     compared: usize,
 }
 
-/// The calls that did not trap, with their answers, and whether these are the expected ones.
+/// Runs the script. Returns the history of calls that did not trap, and the result of checking the expectations.
 pub(super) fn play(
     lab: &Lab,
     files: &BTreeMap<String, Lab>,
     script: &Script,
 ) -> Result<(History, Finding), Fault> {
-    let mut player = Player {
+    let mut runner = ScriptRunner {
         machines: vec![Machine::begin(lab, None)?],
         on: TESTED,
         files,
@@ -79,24 +79,27 @@ pub(super) fn play(
         flaws: Vec::new(),
         compared: 0,
     };
-    if lab.has_hooks() {
-        player.run(player.event(Call::made(Kind::Start, "the start")))?;
+    if lab.has_lifecycle_methods() {
+        runner.run(runner.event(Call::generated(Kind::Start, "the start")))?;
     }
     for step in &script.steps {
-        let has_succeeded = player.step(step)?;
-        // Later lines would lack its answer, or its machine.
-        let is_needed = step.keeps.is_some() || matches!(step.action, Action::Join(_));
-        if player.flaws.len() >= MAX_FLAWS || is_needed && !has_succeeded {
+        let has_succeeded = runner.step(step)?;
+        // Later lines depend on this step's variable or machine.
+        let is_needed = step.variable.is_some() || matches!(step.action, Action::Join(_));
+        if runner.flaws.len() >= MAX_FLAWS || is_needed && !has_succeeded {
             break;
         }
     }
-    if player.flaws.is_empty() {
-        let call = Some(Call::made(Kind::Wait, "a time after the end of the script"));
-        let flaw = player.machines[TESTED].subject.outlook()?;
-        player.flaws.extend(flaw.map(|flaw| Flaw { call, ..flaw }));
+    if runner.flaws.is_empty() {
+        let call = Some(Call::generated(
+            Kind::Wait,
+            "a time after the end of the script",
+        ));
+        let flaw = runner.machines[TESTED].subject.check_pending()?;
+        runner.flaws.extend(flaw.map(|flaw| Flaw { call, ..flaw }));
     }
-    let (history, compared) = (player.machines.swap_remove(TESTED).history, player.compared);
-    let finding = Finding::of(player.flaws, || summary(&history, compared));
+    let (history, compared) = (runner.machines.swap_remove(TESTED).history, runner.compared);
+    let finding = Finding::of(runner.flaws, || summary(&history, compared));
     Ok((history, finding))
 }
 
@@ -107,7 +110,8 @@ fn summary(history: &History, compared: usize) -> String {
         format!("{calls} commands and queries, {compared} of them compared with the script");
     let changes = history.answers.iter().flat_map(Answer::changes);
     let fired = |wanted| {
-        let counts = |it: &&Change| matches!(it, Change::Fired { is_ok, .. } if *is_ok == wanted);
+        let counts =
+            |change: &&Change| matches!(change, Change::Fired { is_ok, .. } if *is_ok == wanted);
         changes.clone().filter(counts).count()
     };
     let is_bad = |answer: &&Answer| matches!(answer.ending, Ending::BadCall(_));
@@ -130,12 +134,12 @@ fn summary(history: &History, compared: usize) -> String {
     text
 }
 
-impl<'a> Player<'a> {
+impl<'a> ScriptRunner<'a> {
     fn machine(&self) -> &Machine<'a> {
         &self.machines[self.on]
     }
 
-    /// Answers whether the machine has accepted it.
+    /// Runs one step and returns whether it succeeded.
     fn step(&mut self, step: &Step) -> Result<bool, Fault> {
         self.on = step.on;
         let call = |kind, text: &[u8]| step.call(kind, text);
@@ -144,7 +148,7 @@ impl<'a> Player<'a> {
                 match request.resolve(&self.kept, self.machine().lab.schema()) {
                     Ok((kind, text)) => Event {
                         request: Some(request.clone()),
-                        keeps: step.keeps.clone(),
+                        variable: step.variable.clone(),
                         ..self.event(call(kind, &text))
                     },
                     Err(error) => return Ok(self.unsent(step, as_written(step, request), error)),
@@ -178,19 +182,19 @@ impl<'a> Player<'a> {
             }
         };
         let call = event.call.clone();
-        // A step that calls nothing takes no entry of the log.
+        // A step that calls no method does not consume a log index.
         let answer = match call.kind {
             Kind::Wait if self.machine().lab.schema().is_none() => Some(Answer::empty()),
-            Kind::Start if !self.machine().lab.has_hooks() => Some(Answer::empty()),
+            Kind::Start if !self.machine().lab.has_lifecycle_methods() => Some(Answer::empty()),
             _ => self.run(event)?,
         };
         if call.kind == Kind::Wait {
             self.wait_elsewhere(&call, answer.is_some())?;
         }
-        Ok(answer.is_some_and(|answer| self.judge(step, call, &answer)))
+        Ok(answer.is_some_and(|answer| self.check_outcome(step, call, &answer)))
     }
 
-    /// All machines have one clock. It goes back if the wait has failed on the one whose turn it is.
+    /// Applies a `wait` to the other machines, which share the clock. If the `wait` failed, resets the clock instead.
     fn wait_elsewhere(&mut self, call: &Call, has_passed: bool) -> Result<(), Fault> {
         if !has_passed {
             let last = self.machine().history.events.last();
@@ -198,7 +202,7 @@ impl<'a> Player<'a> {
             return Ok(());
         }
         let own = self.on;
-        for other in (0..self.machines.len()).filter(|it| *it != own) {
+        for other in (0..self.machines.len()).filter(|index| *index != own) {
             self.on = other;
             self.run(self.event(call.clone()))?;
         }
@@ -206,54 +210,56 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// A call that does not fit the schema is refused before it is sent, as by a client. Anything else is a mistake of the line.
+    /// Handles a call that cannot be sent. A schema mismatch counts as a refusal, and any other error is a script
+    /// error.
     fn unsent(&mut self, step: &Step, call: Call, error: CallError) -> bool {
         match error {
             CallError::Unfit(why) => {
-                self.judge(step, call, &Ending::BadCall(why.to_string().into()).into())
+                self.check_outcome(step, call, &Ending::BadCall(why.to_string().into()).into())
             }
             error => {
-                self.flaws.push(mistaken(&error, call));
+                self.flaws.push(script_flaw(&error, call));
                 false
             }
         }
     }
 
-    /// Keeps an answer, compares it with the script and the schema, and says whether it is a success.
-    fn judge(&mut self, step: &Step, call: Call, answer: &Answer) -> bool {
-        if let Some(name) = step.keeps.as_ref().filter(|_| answer.is_ok()) {
+    /// Saves the step's variable, checks the outcome against the script and the schema, and returns whether it is a
+    /// success.
+    fn check_outcome(&mut self, step: &Step, call: Call, answer: &Answer) -> bool {
+        if let Some(name) = step.variable.as_ref().filter(|_| answer.is_ok()) {
             self.kept.keep(name, answer.reply().1);
         }
         self.expect(step, answer, call.clone());
         let schema = self.machine().lab.schema();
-        let mistyped = schema.and_then(|it| typed::mistyped(it, &call, answer));
+        let type_flaw = schema.and_then(|schema| typed::type_flaw(schema, &call, answer));
         let other = |mark, lines: &Option<Vec<Expected>>| {
             let lines = lines.as_ref()?.iter();
-            let lines = lines.map(|it| it.with(&self.kept, schema.is_some()));
+            let lines = lines.map(|line| line.with(&self.kept, schema.is_some()));
             match lines.collect::<Result<Vec<_>, _>>() {
                 Ok(lines) => other_effects(mark, &lines, answer, call.clone()),
-                Err(error) => Some(mistaken(&error, call.clone())),
+                Err(error) => Some(script_flaw(&error, call.clone())),
             }
         };
         let other = other('~', &step.events).or_else(|| other('>', &step.sends));
-        self.flaws.extend(other.or(mistyped));
+        self.flaws.extend(other.or(type_flaw));
         answer.is_ok()
     }
 
-    /// A call in the next entry of the log.
+    /// Assigns a call to the next log entry.
     fn event(&self, call: Call) -> Event {
         let before = self.on as u64 * INDEX_GAP + self.machine().history.events.len() as u64;
         Event::new(call, before + 1, self.seconds)
     }
 
-    /// The answer, unless the call has failed.
+    /// Runs and records a call. If the call fails, records a flaw, rolls back, and returns `None`.
     fn run(&mut self, event: Event) -> Result<Option<Answer>, Fault> {
         let call = event.call.clone();
         let machine = &mut self.machines[self.on];
         match event.run(&mut machine.subject, 0) {
             Ok(answer) => {
                 let flaw = of_timer(&answer, call);
-                let is_endless = flaw.as_ref().is_some_and(|it| it.rule == Rule::Endless);
+                let is_endless = flaw.as_ref().is_some_and(|flaw| flaw.rule == Rule::Endless);
                 self.flaws.extend(flaw);
                 if !is_endless {
                     machine.history.events.push(event);
@@ -261,7 +267,7 @@ impl<'a> Player<'a> {
                     return Ok(Some(answer));
                 }
             }
-            Err(fault) => self.flaws.push(trapped(call, fault)?),
+            Err(fault) => self.flaws.push(trap_flaw(call, fault)?),
         }
         machine.recover()?;
         Ok(None)
@@ -273,7 +279,7 @@ impl<'a> Player<'a> {
         };
         let expected = match expected.with(&self.kept, self.machine().lab.schema().is_some()) {
             Ok(expected) => expected,
-            Err(error) => return self.flaws.push(mistaken(&error, call)),
+            Err(error) => return self.flaws.push(script_flaw(&error, call)),
         };
         self.compared += 1;
         let (mark, text) = answer.reply();
@@ -284,7 +290,7 @@ impl<'a> Player<'a> {
         if fits(&expected, mark, text) {
             return;
         }
-        let (first, second) = apart((expected.mark, &expected.text), (mark, text));
+        let (first, second) = format_pair((expected.mark, &expected.text), (mark, text));
         self.flaws.push(Flaw {
             rule: Rule::Answer,
             call: Some(call),
@@ -305,7 +311,8 @@ impl<'a> Player<'a> {
                 Ok(Some(state))
             }
             Err(fault) => {
-                self.flaws.push(unsaved(fault, Some(saving(step.line)))?);
+                self.flaws
+                    .push(snapshot_flaw(fault, Some(saving(step.line)))?);
                 self.machines[self.on].recover()?;
                 Ok(None)
             }
@@ -326,14 +333,15 @@ impl<'a> Player<'a> {
                 Ok(())
             }
             Err(fault) => {
-                self.flaws.push(unread(fault, Some(saving(step.line)))?);
+                self.flaws
+                    .push(restore_flaw(fault, Some(saving(step.line)))?);
                 Ok(())
             }
         }
     }
 }
 
-/// A line that could not be sent.
+/// Describes a request that could not be resolved, using its text in the script.
 fn as_written(step: &Step, request: &Request) -> Call {
     let kind = match request.verb {
         Verb::Query => Kind::Query,
@@ -342,31 +350,32 @@ fn as_written(step: &Step, request: &Request) -> Call {
     step.call(kind, request.text.as_str())
 }
 
-fn mistaken(error: &impl Display, call: Call) -> Flaw {
+fn script_flaw(error: &impl Display, call: Call) -> Flaw {
     Flaw {
         call: Some(call),
         ..Flaw::of(Rule::Answer, error.to_string())
     }
 }
 
-/// The flaw of a step of which nothing is expected: it fits no method, and so has tested nothing, or has no answer to keep.
+/// Checks a step that has no expectation. Reports an invalid call, which tests nothing, a failed callback, and a
+/// variable assignment that has no result.
 fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
     let (mark, text) = answer.reply();
-    // A refused answer is nobody's to handle, unlike a refused command.
+    // A client can handle a refused command, but nothing handles a refused callback.
     if call.kind == Kind::Answer {
-        let flaw = Flaw::of(Rule::Callback, format!("{mark} {}", brief(text)));
+        let flaw = Flaw::of(Rule::Callback, format!("{mark} {}", excerpt(text)));
         let call = Some(call);
-        return (!answer.is_ok() && answer.mishap.is_none()).then_some(Flaw { call, ..flaw });
+        return (!answer.is_ok() && answer.timer_flaw.is_none()).then_some(Flaw { call, ..flaw });
     }
-    let detail = match (&answer.ending, &step.keeps) {
+    let detail = match (&answer.ending, &step.variable) {
         (Ending::Ok(_), _) | (Ending::Refused(_) | Ending::NotYet(_), None) => return None,
         (_, Some(name)) => format!(
             "There is no answer to keep as `{name}`, so the script ends here: {mark} {}",
-            brief(text)
+            excerpt(text)
         ),
         (Ending::BadCall(_), None) => format!(
             "No method has run: {}\nIf that is meant, expect it with `!`.",
-            brief(text)
+            excerpt(text)
         ),
     };
     Some(Flaw {
@@ -375,7 +384,7 @@ fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
     })
 }
 
-/// The flaw of a step whose events, or else whose messages, are not these.
+/// Returns a flaw if the step's events (`~`) or messages (`>`) differ from `expected`.
 fn other_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
     let (rule, what, found) = match mark {
         '~' => (Rule::Events, "event", Vec::from_iter(answer.events())),
@@ -385,10 +394,10 @@ fn other_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call)
     let same = pairs
         .take_while(|(one, other)| one.fits_as_json(mark, other))
         .count();
-    let shown = |text: &[u8]| format!("{mark} {}", brief(text));
+    let shown = |text: &[u8]| format!("{mark} {}", excerpt(text));
     let (first, second) = match (expected.get(same), found.get(same)) {
         (None, None) => return None,
-        (Some(one), Some(other)) => apart((mark, &one.text), (mark, other)),
+        (Some(one), Some(other)) => format_pair((mark, &one.text), (mark, other)),
         (Some(one), None) => (shown(&one.text), format!("no {what}")),
         (None, Some(other)) => (format!("no {what}"), shown(other)),
     };
@@ -403,23 +412,23 @@ fn other_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call)
     })
 }
 
-/// The flaw of a timer that has fired in this step.
+/// Returns the first flaw in a timer that fired during the step.
 pub(super) fn of_timer(answer: &Answer, call: Call) -> Option<Flaw> {
-    let (flaw, call) = (answer.mishap.clone()?, Some(call));
+    let (flaw, call) = (answer.timer_flaw.clone()?, Some(call));
     Some(Flaw { call, ..*flaw })
 }
 
 fn saving(line: usize) -> Call {
     Call {
         line: Some(line),
-        ..Call::made(Kind::Query, "snapshot")
+        ..Call::generated(Kind::Query, "snapshot")
     }
 }
 
-/// The flaw of a call that failed; a fault of this machine is none.
-pub(super) fn trapped(call: Call, fault: Fault) -> Result<Flaw, Fault> {
+/// Converts a failed call to a flaw. A failure of the host is returned as an error.
+pub(super) fn trap_flaw(call: Call, fault: Fault) -> Result<Flaw, Fault> {
     let failed = rule_of(&fault, Rule::Trap);
-    let detail = of_guest(fault)?;
+    let detail = plugin_error(fault)?;
     Ok(Flaw {
         rule: failed,
         call: Some(call),
@@ -428,18 +437,18 @@ pub(super) fn trapped(call: Call, fault: Fault) -> Result<Flaw, Fault> {
     })
 }
 
-/// The flaw of a snapshot that cannot be read.
-pub(super) fn unread(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
+/// Converts a failed restore to a flaw.
+pub(super) fn restore_flaw(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
     let rule = Rule::Restore;
     Ok(Flaw {
         rule,
-        ..unsaved(fault, call)?
+        ..snapshot_flaw(fault, call)?
     })
 }
 
-/// The flaw of a snapshot that cannot be written.
-pub(super) fn unsaved(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
-    let detail = of_guest(fault)?;
+/// Converts a failed snapshot to a flaw.
+pub(super) fn snapshot_flaw(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
+    let detail = plugin_error(fault)?;
     Ok(Flaw {
         rule: Rule::Unsaved,
         call,
@@ -448,7 +457,7 @@ pub(super) fn unsaved(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
     })
 }
 
-/// The rule that a failure breaks: some are of a kind of their own wherever they happen.
+/// Returns the rule for running out of stack, fuel or memory, or `otherwise` for any other fault.
 pub(super) fn rule_of(fault: &Fault, otherwise: Rule) -> Rule {
     match fault {
         Fault::Failed { class, .. } => match class {
@@ -460,8 +469,8 @@ pub(super) fn rule_of(fault: &Fault, otherwise: Rule) -> Rule {
     }
 }
 
-/// What is known of a failure that is the plugin's own.
-pub(super) fn of_guest(fault: Fault) -> Result<String, Fault> {
+/// Returns the message of a fault that the plugin caused. Any other fault is returned as an error.
+pub(super) fn plugin_error(fault: Fault) -> Result<String, Fault> {
     match fault {
         Fault::Refused(_) | Fault::Failed { .. } => Ok(fault.to_string()),
         fault => Err(fault),

@@ -1,9 +1,9 @@
-//! Lets the state grow to ten times what the script makes of it, and looks at what it needs.
+//! Checks for memory leaks, and checks resource usage with ten times the script's state.
 
 use coracle_contract::{Fault, Limits};
 
 use super::Finding;
-use super::play::{of_guest, of_timer, rule_of};
+use super::play::{of_timer, plugin_error, rule_of};
 use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule};
 use crate::guest::CALLER;
@@ -14,49 +14,54 @@ use crate::states::State;
 use crate::subject::{Lab, Subject, environment};
 use crate::{Call, Script};
 
-/// How much larger the state gets than in the script.
-const TIMES: u64 = 10;
+/// The factor by which each `fill` is extended.
+const GROWTH_FACTOR: u64 = 10;
 
-/// How many commands are measured at a time.
+/// The number of commands over which fuel usage is averaged.
 const SAMPLE: u64 = 100;
 
-/// A command may cost so many times more in the large state before that is a flaw.
-const DEARER: u64 = 4;
+/// The factor by which a command's fuel usage may grow with the state.
+const MAX_FUEL_GROWTH: u64 = 4;
 
-/// And only if it then needs at least this part of its limit, or of [`USUAL_FUEL`].
-const PART: u64 = 100;
+/// Growth is reported only if the usage also exceeds the fuel limit or [`USUAL_FUEL`], divided by this number.
+const FUEL_DIVISOR: u64 = 100;
 
-/// What a command may take as a rule. The default limit is for the rare one in which a table grows.
+/// A reasonable fuel budget for a command. The default limit is higher, for rare commands that resize a hash table.
 const USUAL_FUEL: u64 = 50_000_000;
 
-/// In so many rounds commands are repeated to see whether memory grows.
+/// The number of consecutive rounds in which memory must grow to count as a leak.
 const LEAK_ROUNDS: u64 = 3;
 
-/// Fuel for one round: about a second.
+/// The fuel per round of the leak check, which takes about a second.
 const LEAK_FUEL: u64 = 4_000_000_000;
 
-/// How many commands come together.
+/// The batch size in the leak check.
 const GROUP: usize = 64;
 
-/// How many timers fire behind each group.
+/// The maximum number of timers that fire after each batch.
 const GROUP_TIMERS: usize = 4;
 
-/// How much time passes with each group at most, so that the clock stays within centuries.
+/// The maximum simulated time per batch, which keeps the clock from overflowing.
 const MAX_GROUP_SECONDS: u64 = 86_400;
 
-/// A command that was undone so often is left out: it leaves nothing behind, and to undo it takes long.
+/// The leak check drops a command after this many rollbacks. A rollback is slow and cannot leak memory.
 const MAX_UNDONE: u32 = 8;
 
-/// An allocator may take so much more without a leak.
+/// The memory growth per round that is tolerated as allocator overhead.
 const LEAK_BYTES: u64 = 4 << 20;
 
 pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Finding, Fault> {
     let mut flaws = Vec::new();
     flaws.extend(leak(lab, history)?);
-    let fills = Vec::from_iter(history.events.iter().filter_map(|it| it.fill.as_ref()));
+    let fills = Vec::from_iter(
+        history
+            .events
+            .iter()
+            .filter_map(|event| event.fill.as_ref()),
+    );
     if fills.is_empty() && flaws.is_empty() {
         let mut actions = script.steps.iter().map(|step| &step.action);
-        let has_fill = actions.any(|it| matches!(it, Action::Fill(..)));
+        let has_fill = actions.any(|action| matches!(action, Action::Fill(..)));
         return Ok(Finding::Skipped(match (has_fill, lab.schema()) {
             (true, _) => "no `fill` of the script has run to its end",
             (false, Some(_)) => {
@@ -67,7 +72,7 @@ pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Fin
             }
         }));
     }
-    let mut grown = Grown {
+    let mut grown = GrowthTest {
         lab,
         subject: history.replay(lab, history.events.len(), 0)?,
         seconds: history.events.last().map_or(0, |last| last.seconds),
@@ -80,7 +85,7 @@ pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Fin
                 flaws.push(flaw);
                 return Ok(Finding::Flawed(flaws));
             }
-            None => commands += fill.count * TIMES,
+            None => commands += fill.count * GROWTH_FACTOR,
         }
     }
     let saved = grown.save()?;
@@ -93,7 +98,7 @@ pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Fin
             let memory = grown.subject.memory_bytes() >> 20;
             let rows = state
                 .rows
-                .map(|it| format!(" and {} KiB of rows", it.bytes() >> 10));
+                .map(|rows| format!(" and {} KiB of rows", rows.bytes() >> 10));
             format!(
                 "{commands} commands make {} KiB of state in {memory} MiB of memory{}, within all limits",
                 state.bytes.len() >> 10,
@@ -103,25 +108,27 @@ pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Fin
     })
 }
 
-struct Grown<'a> {
+struct GrowthTest<'a> {
     lab: &'a Lab,
     subject: Subject,
     seconds: u64,
     index: u64,
 }
 
-impl Grown<'_> {
+impl GrowthTest<'_> {
     fn fill(&mut self, fill: &Fill) -> Result<Option<Flaw>, Fault> {
         let (mut first, mut last) = (0, 0);
-        let all = fill.count * TIMES;
-        // The first ones are there already.
+        let all = fill.count * GROWTH_FACTOR;
+        // The script has already applied the first `fill.count` commands.
         for number in fill.count + 1..=all {
             let before = self.subject.fuel_used();
             let text = fill.command(number);
             self.index += 1;
             let at = environment(self.index, self.seconds, 0);
             match self.subject.apply(&at, CALLER, &text) {
-                Ok(answer) if answer.mishap.is_some() => return Ok(of_timer(&answer, made(text))),
+                Ok(answer) if answer.timer_flaw.is_some() => {
+                    return Ok(of_timer(&answer, generated(text)));
+                }
                 Ok(_) => {}
                 Err(fault) => return self.reached(fault, text).map(Some),
             }
@@ -136,11 +143,13 @@ impl Grown<'_> {
         let sample = SAMPLE.min(all - fill.count).max(1);
         let (first, last) = (first / sample, last / sample);
         let limit = self.lab.spec.limits.command_fuel;
-        if last > first.saturating_mul(DEARER) && last > limit.min(USUAL_FUEL) / PART {
+        if last > first.saturating_mul(MAX_FUEL_GROWTH)
+            && last > limit.min(USUAL_FUEL) / FUEL_DIVISOR
+        {
             let text = fill.command(all);
             return Ok(Some(Flaw {
                 rule: Rule::Cost,
-                call: Some(made(text)),
+                call: Some(generated(text)),
                 values: None,
                 detail: Some(format!(
                     "It needs {first} fuel in the beginning and {last} after {all} commands; the limit is {limit}."
@@ -155,29 +164,29 @@ impl Grown<'_> {
             Rule::Dear => Rule::Limit,
             rule => rule,
         };
-        let detail = of_guest(fault)?;
+        let detail = plugin_error(fault)?;
         Ok(Flaw {
             rule,
-            call: Some(made(text)),
+            call: Some(generated(text)),
             values: None,
             detail: Some(detail),
         })
     }
 
-    /// The state, after it was saved and restored within the limits.
+    /// Checks that the state can be saved and restored within the limits, and returns it.
     fn save(&mut self) -> Result<Result<State, Flaw>, Fault> {
         let at = environment(self.index, self.seconds, 0);
         let state = match self.subject.snapshot(&at) {
             Ok(state) => state,
-            Err(fault) => return Ok(Err(self.unsaved(fault, None)?)),
+            Err(fault) => return Ok(Err(self.snapshot_flaw(fault, None)?)),
         };
         if let Err(fault) = self.lab.restore(&state, self.subject.pending(), &at) {
-            return Ok(Err(self.unsaved(fault, Some(&state))?));
+            return Ok(Err(self.snapshot_flaw(fault, Some(&state))?));
         }
         Ok(Ok(state))
     }
 
-    fn unsaved(&self, fault: Fault, state: Option<&State>) -> Result<Flaw, Fault> {
+    fn snapshot_flaw(&self, fault: Fault, state: Option<&State>) -> Result<Flaw, Fault> {
         let call = if state.is_some() {
             "restore"
         } else {
@@ -195,11 +204,11 @@ impl Grown<'_> {
             rule,
             call: None,
             values: None,
-            detail: Some(format!("`{call}`: {}.{needed}", of_guest(fault)?)),
+            detail: Some(format!("`{call}`: {}.{needed}", plugin_error(fault)?)),
         })
     }
 
-    /// A limit with which the state can be restored.
+    /// Searches for a `state_fuel_per_mib` limit that is sufficient to restore the state.
     fn needed(&self, state: &State) -> Option<u64> {
         let at = environment(self.index, self.seconds, 0);
         let limits = self.lab.spec.limits;
@@ -217,28 +226,31 @@ impl Grown<'_> {
     }
 }
 
-fn made(text: Vec<u8>) -> Call {
-    Call::made(Kind::Command, text)
+fn generated(text: Vec<u8>) -> Call {
+    Call::generated(Kind::Command, text)
 }
 
-/// Gives the same commands and answers over and over. If the state stays as large as it was, so should the memory.
+/// Repeats the script's commands and answers, and reports memory growth that the size of the state does not explain.
 fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
     let commands = history.events.iter().filter(|event| event.is_command());
-    // Each with how often it was undone.
+    // Pair each command with its number of rollbacks.
     let mut commands: Vec<_> = commands.map(|event| (&event.call.text[..], 0)).collect();
     if commands.is_empty() {
         return Ok(None);
     }
     let mut subject = lab.begin()?;
     let size = if subject.is_called_singly() { 1 } else { GROUP };
-    // For timers, each group takes as long as the script.
+    // Advance the clock by the script's duration for each batch, so that timers fire.
     let last = history.events.last().filter(|_| lab.schema().is_some());
     let span = last.map_or(0, |last| last.seconds.min(MAX_GROUP_SECONDS));
     let (mut at, mut next, mut seconds) = (history.after(0), 0, 0);
-    // Memory may grow for a while, until a collector has all it wants. A leak goes on in every round.
+    // A garbage-collected heap may grow at first and then stabilize, whereas a leak grows in every round.
     let (mut memory, mut state) = (subject.memory_bytes(), 0);
     let mut taken = Vec::new();
-    let receipts = history.events.iter().filter_map(|it| it.receipt.as_ref());
+    let receipts = history
+        .events
+        .iter()
+        .filter_map(|event| event.receipt.as_ref());
     let (mut receipts, mut untaken) = (Vec::from_iter(receipts).into_iter().cycle(), 0);
     for round in 1..=LEAK_ROUNDS {
         while subject.fuel_used() < round * LEAK_FUEL {
@@ -258,18 +270,18 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
                 let Ok(answer) = subject.settle(&at, receipt) else {
                     return Ok(None);
                 };
-                untaken += u32::from(!answer.is_ok() || answer.mishap.is_some());
+                untaken += u32::from(!answer.is_ok() || answer.timer_flaw.is_some());
             }
             commands.retain(|(_, undone)| *undone < MAX_UNDONE);
             (next, seconds) = (next + size, seconds + span);
             at = environment(0, seconds, 0);
             let mut fired = Answer::empty();
             let failed = subject.fire(&at, GROUP_TIMERS, &mut fired).is_err();
-            if failed || fired.mishap.is_some() || commands.is_empty() {
+            if failed || fired.timer_flaw.is_some() || commands.is_empty() {
                 return Ok(None);
             }
         }
-        // Rows explain no memory, since the host keeps them.
+        // Ignore rows, because they are stored by the host and use no plugin memory.
         let Ok(State { bytes: saved, .. }) = subject.snapshot(&at) else {
             return Ok(None);
         };

@@ -1,19 +1,21 @@
-//! Goes through the history once more. Before each call a second machine is restored from the state, and must go on as the first
-//! one did; after it, only a command that was not refused may have changed the state.
+//! Checks that restores preserve behaviour, and that queries and refused commands leave the state unchanged.
+//!
+//! The history is replayed. Between calls, a second instance is restored from a snapshot and must behave like the
+//! first.
 
 use coracle_contract::Fault;
 
-use super::play::{unread, unsaved};
+use super::play::{restore_flaw, snapshot_flaw};
 use super::{Finding, MAX_FLAWS, places};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History};
 use crate::states::{self, State};
 use crate::subject::{Lab, Pending};
 
-/// Most states from which a machine is restored.
+/// The maximum number of points at which a restore is tested.
 const MAX_RESTORES: usize = 200;
 
-/// Most calls that a restored machine answers, over all restores.
+/// The budget of calls to restored instances, across all restores.
 const MAX_CALLS: usize = 20_000;
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), Fault> {
@@ -31,7 +33,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
     let mut state = match subject.snapshot(&history.after(0)) {
         Ok(state) => state,
         Err(fault) => {
-            let flaw = unsaved(fault, None)?;
+            let flaw = snapshot_flaw(fault, None)?;
             return Ok((Finding::Flawed(vec![flaw]), Finding::Skipped(NO_STATE)));
         }
     };
@@ -43,18 +45,18 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
             let after = match after {
                 Ok(after) => after,
                 Err(fault) => {
-                    let flaw = unsaved(fault, Some(event.call.clone()))?;
+                    let flaw = snapshot_flaw(fault, Some(event.call.clone()))?;
                     walk.restores.push(flaw);
                     return Ok((Finding::Flawed(walk.restores), Finding::Skipped(NO_STATE)));
                 }
             };
-            if let Some(rule) = answer.still
+            if let Some(rule) = answer.unchanged_rule
                 && walk.ordered
                 && after != state
                 && walk.writes.len() < MAX_FLAWS
             {
                 walk.writes
-                    .push(wrote(rule, event.call.clone(), &state, &after));
+                    .push(write_flaw(rule, event.call.clone(), &state, &after));
             }
             state = after;
         }
@@ -64,7 +66,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
             walk.restore(place, &state, subject.pending())?;
         }
     }
-    // The first flaw of this kind explains the later ones.
+    // Consecutive violations of one rule usually have the same cause.
     walk.restores
         .dedup_by(|later, first| later.rule == first.rule);
     let restores = Finding::of(walk.restores, || {
@@ -81,7 +83,7 @@ struct Walk<'a> {
     history: &'a History,
     last_state: Option<State>,
     calls: usize,
-    /// Equal states have equal bytes, as far as is known.
+    /// Whether snapshots have round-tripped byte for byte so far, so that comparing their bytes is meaningful.
     ordered: bool,
     restores: Vec<Flaw>,
     writes: Vec<Flaw>,
@@ -95,7 +97,7 @@ impl Walk<'_> {
             Err(fault) => {
                 let call = place.checked_sub(1).map(|last| &self.history.events[last]);
                 let call = call.map(|event| event.call.clone());
-                self.restores.push(unread(fault, call)?);
+                self.restores.push(restore_flaw(fault, call)?);
                 return Ok(());
             }
         };
@@ -119,7 +121,7 @@ impl Walk<'_> {
         let count = self.history.events.len();
         self.calls += count - place;
         match self.history.compare(&mut twin, place..count, PartialEq::eq) {
-            // A state that is another one explains other answers.
+            // If the snapshot did not round-trip, that flaw already explains any different outcomes.
             Ok(Some(difference)) if self.ordered => {
                 self.restores.push(self.answered(place, difference));
             }
@@ -130,7 +132,7 @@ impl Walk<'_> {
             }
             Ok(_) => {}
             Err(fault) => {
-                let detail = super::play::of_guest(fault)?;
+                let detail = super::play::plugin_error(fault)?;
                 self.restores.push(Flaw {
                     rule: Rule::Lost,
                     call: None,
@@ -142,7 +144,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The first call after which a machine that was restored at this place has another state.
+    /// Finds the first call after which an instance restored at `place` has a different state from the original.
     fn drifted(&self, place: usize, state: &State) -> Result<Option<Flaw>, Fault> {
         let mut subject = self.history.replay(self.lab, place, 0)?;
         let mut twin = self
@@ -153,7 +155,7 @@ impl Walk<'_> {
                 event.run(machine, 0)?;
                 machine.snapshot(&event.at(0))
             });
-            // A state that cannot be saved is a flaw of its own.
+            // Snapshot failures are reported separately.
             let [Ok(expected), Ok(found)] = after else {
                 break;
             };
@@ -186,7 +188,7 @@ impl Walk<'_> {
     fn answered(&self, restored: usize, difference: Difference) -> Flaw {
         let event = &self.history.events[difference.place];
         let expected = &self.history.answers[difference.place];
-        let (first, second) = expected.beside(&difference.found);
+        let (first, second) = expected.format_difference(&difference.found);
         let rule = match is_reordered(&expected.bytes(), &difference.found.bytes()) {
             true => Rule::Order,
             false => Rule::Lost,
@@ -203,8 +205,8 @@ impl Walk<'_> {
     }
 }
 
-/// The flaw of a call that should have left the state as it was.
-pub(super) fn wrote(rule: Rule, call: crate::Call, before: &State, after: &State) -> Flaw {
+/// Creates the flaw for a call that changed the state although it must not.
+pub(super) fn write_flaw(rule: Rule, call: crate::Call, before: &State, after: &State) -> Flaw {
     Flaw {
         rule,
         call: Some(call),
@@ -213,7 +215,8 @@ pub(super) fn wrote(rule: Rule, call: crate::Call, before: &State, after: &State
     }
 }
 
-/// Two values that have changed places leave a state with the same bytes, too.
+/// Returns whether two states differ only in ordering. Counting bytes is not enough, because it would also accept two
+/// swapped values.
 fn is_state_reordered(one: &State, other: &State) -> Result<bool, Fault> {
     let is_alike = one.bytes == other.bytes || is_reordered(&one.bytes, &other.bytes);
     Ok(is_alike
@@ -221,7 +224,7 @@ fn is_state_reordered(one: &State, other: &State) -> Result<bool, Fault> {
         && states::differences(one, other)?.is_empty())
 }
 
-/// Whether both have the same bytes in another order.
+/// Returns whether two byte strings are different permutations of the same bytes.
 fn is_reordered(one: &[u8], other: &[u8]) -> bool {
     let count = |bytes: &[u8]| {
         let mut counts = [0usize; 256];

@@ -5,14 +5,14 @@ use serde_json::value::RawValue;
 use super::CallError;
 use crate::kept::{Form, Kept, Nesting, Reference, text_of};
 
-/// What word processors make of the quote that begins a text.
+/// The typographic opening quotes that word processors insert.
 const CURLY: [char; 4] = ['\u{2018}', '\u{201c}', '\u{201d}', '\u{201e}'];
 
 /// A word without its quotes.
 #[derive(Debug, Default)]
 pub(super) struct Word {
     pub(super) text: String,
-    /// The answer that is all of its value, as in `ticket=$job.ticket`.
+    /// The variable's JSON, if a reference makes up the whole value, as in `ticket=$job.ticket`.
     pub(super) kept: Option<Box<RawValue>>,
 }
 
@@ -35,7 +35,7 @@ struct Reader<'a> {
 }
 
 impl Word {
-    /// Whether its value begins here.
+    /// Returns whether the word so far is exactly `NAME=`.
     fn is_at_value(&self) -> bool {
         let name = self.text.strip_suffix('=');
         name.is_some_and(|name| !name.contains('='))
@@ -68,12 +68,12 @@ impl<'a> Reader<'a> {
         quote.map_or(Ok(word), |open| Err(CallError::Quote(open)))
     }
 
-    /// Takes what begins with this letter, outside of quotes.
+    /// Consumes the unquoted input that starts with `letter`.
     fn bare(&mut self, letter: char, word: &mut Word) -> Result<(), CallError> {
         let is_first = word.text.is_empty() || word.is_at_value();
         let next = self.rest.chars().nth(1);
         match (letter, next) {
-            // A shell would drop it, where the rest of a script reads an escape.
+            // Reject this ambiguous backslash: a shell would drop it, but other script lines treat it as an escape.
             ('\\', next) if next.is_none_or(char::is_alphanumeric) => Err(CallError::Backslash),
             ('$', Some('\'')) if is_first => Err(CallError::Backslash),
             ('\\', Some(next)) => {
@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Takes what begins with this letter, where `$` names an answer.
+    /// Consumes a variable reference, an escape or a literal character.
     fn expanded(&mut self, letter: char, word: &mut Word) -> Result<(), CallError> {
         if let Some(reference) = Reference::read(self.rest) {
             let (value, is_all) = (self.kept.get(reference)?, word.is_at_value());
@@ -114,12 +114,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The length of the list or object that is all the rest of a word. It needs no quotes around it, and keeps its own.
+/// Returns the length of a JSON list or object that extends to the end of the word. Such JSON needs no shell quoting.
 fn json_length(text: &str) -> Option<usize> {
     let mut nesting = Nesting::new(Form::Json);
     text.starts_with(['[', '{']).then_some(())?;
     for (at, letter) in text.char_indices() {
-        // It is quoted for a shell.
+        // The word uses shell quoting, so it is not plain JSON.
         if matches!(letter, '\\' | '\'') && !nesting.is_in_string {
             return None;
         }

@@ -1,27 +1,27 @@
-//! What a script expects of a step: an answer, a refusal, "not yet", an event or a message.
+//! Parses and matches a step's expectations: a result, a refusal, "not yet", an event or a message.
 
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::escape::{Known, read, unescape};
+use crate::escape::{Extent, read, unescape};
 use crate::invocation::CallError;
 use crate::kept::{Form, Kept};
 
-/// The signs with which such lines begin.
+/// The markers that start an expectation line.
 pub(super) const MARKS: [char; 5] = ['=', '!', '?', '~', '>'];
 
-/// What should come of a command or query.
+/// One expectation line of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Expected {
-    /// `=` an answer, `!` a refusal, `?` not yet, `~` an event, `>` a message.
+    /// The marker: `=` for a result, `!` a refusal, `?` "not yet", `~` an event, or `>` a message.
     pub(crate) mark: char,
     pub(crate) text: Vec<u8>,
-    /// Only the beginning of the text is known.
+    /// Whether the line ends in `...`, so that `text` only has to match a prefix.
     pub(super) open: bool,
-    /// The text if escapes count in its JSON too, as in scripts for earlier releases, which double the backslashes there.
+    /// The text under the legacy escaping rules. Scripts for earlier releases double the backslashes inside JSON.
     pub(super) former: Option<Vec<u8>>,
-    /// Its line behind the mark.
+    /// The original text after the marker.
     written: String,
 }
 
@@ -37,24 +37,24 @@ impl Expected {
 
     fn new(mark: char, written: &str) -> Self {
         let (text, known) = match written.strip_suffix("...") {
-            Some(beginning) => (beginning, Known::Beginning),
-            None => (written, Known::All),
+            Some(beginning) => (beginning, Extent::Prefix),
+            None => (written, Extent::All),
         };
         let bytes = match split(mark, text) {
-            // The data may be JSON as a whole.
+            // Decode the data separately, because it may be a JSON value by itself.
             Some((topic, data)) => [unescape(topic.as_bytes()), read(data, known)].join(&b' '),
             None => read(text, known),
         };
         Self {
             mark,
             text: bytes,
-            open: known == Known::Beginning,
+            open: known == Extent::Prefix,
             former: matches!(mark, '=' | '!').then(|| unescape(text.as_bytes())),
             written: written.to_owned(),
         }
     }
 
-    /// This line with the kept answers that it names filled in. Results and events of methods are JSON.
+    /// Substitutes variables. If the machine has methods, results and event data are treated as JSON.
     pub(crate) fn with(&self, kept: &Kept, has_methods: bool) -> Result<Self, CallError> {
         let data = if has_methods { Form::Json } else { Form::Mixed };
         let written = match (self.mark, split(self.mark, &self.written)) {
@@ -81,7 +81,7 @@ impl Expected {
         mark == self.mark && (same(&self.text) || self.former.as_ref().is_some_and(same))
     }
 
-    /// Whether a result, event or message of a method fits. Those are JSON, where blanks and the order of fields mean nothing.
+    /// Returns whether a result, event or message matches, ignoring JSON whitespace and field order.
     pub(crate) fn fits_as_json(&self, mark: char, text: &[u8]) -> bool {
         let read = |text: &[u8]| {
             let topic = match mark {
@@ -100,7 +100,7 @@ impl Expected {
     }
 }
 
-/// The length of what stands before the data: the topic of an event, or the link and the method of a message.
+/// Returns the length of the text before the data: an event's topic, or a message's link and method.
 fn head_length(mark: char, text: &[u8]) -> Option<usize> {
     let mut blanks = (0..text.len()).filter(|at| text[*at] == b' ');
     match mark {
@@ -115,9 +115,13 @@ fn split(mark: char, text: &str) -> Option<(&str, &str)> {
     Some((&text[..head], &text[head + 1..]))
 }
 
-/// Whether JSON that is equal as a `Value` has the same whole numbers too. That rounds what is beyond 64 bits.
+/// Compares the exact digits of the integers in two otherwise equal JSON values. `Value` rounds integers beyond 64
+/// bits.
 fn has_same_digits(one: &RawValue, other: &RawValue) -> bool {
-    let is_whole = |text: &str| text.bytes().all(|it| it == b'-' || it.is_ascii_digit());
+    let is_whole = |text: &str| {
+        text.bytes()
+            .all(|byte| byte == b'-' || byte.is_ascii_digit())
+    };
     if is_whole(one.get()) && is_whole(other.get()) {
         return one.get() == other.get();
     }
@@ -125,7 +129,7 @@ fn has_same_digits(one: &RawValue, other: &RawValue) -> bool {
     pairs.all(|(one, other)| has_same_digits(one, other))
 }
 
-/// The items of a list, or the values of an object in the order of its keys.
+/// Returns the items of a list, or the values of an object in key order.
 fn parts(json: &RawValue) -> Vec<&RawValue> {
     if let Ok(fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json.get()) {
         return fields.into_values().collect();

@@ -1,32 +1,35 @@
-//! The steps of a script that answer a message, or join a machine that does.
+//! Parses the `answer` and `join` steps of a script.
 
 use coracle_contract::{MessageAnswer, MessageOutcome, is_link_name};
 use coracle_driver::links::Attempt;
 use serde_json::value::RawValue;
 
 use super::{Mistake, first_word};
-use crate::escape::{Known, read};
+use crate::escape::{Extent, read};
 use crate::guest::CALLER;
 use crate::kept::{Form, Kept};
 use crate::outbox::Receipt;
 
-/// `join NAME [FILE] [as NAME]`
+/// A parsed `join NAME [FILE] [as NAME]` step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Join {
-    /// That of the machine, and of the links that lead to it.
+    /// The name of the joined machine and of the links to it.
     pub(crate) name: String,
-    /// None: the plugin that is tested.
+    /// The plugin file, or `None` for another instance of the plugin under test.
     pub(crate) file: Option<String>,
-    /// The name by which it knows the machine that is tested.
+    /// The name that the joined machine uses for the machine under test.
     pub(crate) back: String,
 }
 
 impl Join {
     pub(super) fn parse(text: &str) -> Result<Self, Mistake> {
-        let text = text.split_once(" # ").map_or(text, |it| it.0).trim();
+        let text = text.split_once(" # ").map_or(text, |parts| parts.0).trim();
         let (text, back) = text.rsplit_once(" as ").unwrap_or((text, CALLER));
         let (name, file) = first_word(text);
-        let (file, back) = (Some(file.trim()).filter(|it| !it.is_empty()), back.trim());
+        let (file, back) = (
+            Some(file.trim()).filter(|file| !file.is_empty()),
+            back.trim(),
+        );
         if !is_link_name(name) || !is_link_name(back) || name.ends_with(".wasm") {
             return Err(Mistake::Join);
         }
@@ -38,19 +41,21 @@ impl Join {
     }
 }
 
-/// Reads what follows the word `answer`.
+/// Parses the text after the `answer` keyword.
 pub(crate) fn receipt(text: &str, kept: &Kept) -> Result<Receipt, Mistake> {
     let (link, rest) = first_word(text.trim());
     let (word, rest) = first_word(rest.trim_start());
     let rest = rest.trim_start();
-    let bytes = |form| kept.insert(rest, form).map(|it| read(&it, Known::All));
-    let outcome = MessageOutcome::ALL.into_iter().find(|it| it.name() == word);
+    let bytes = |form| kept.insert(rest, form).map(|text| read(&text, Extent::All));
+    let outcome = MessageOutcome::ALL
+        .into_iter()
+        .find(|outcome| outcome.name() == word);
     let answer = match (outcome, word.parse()) {
         _ if !is_link_name(link) => return Err(Mistake::Answer),
         (Some(MessageOutcome::Ok), _) if rest.is_empty() => MessageAnswer::ok(b"null"),
         (Some(MessageOutcome::Ok), _) => {
             let result = RawValue::from_string(kept.insert(rest, Form::Json)?);
-            let result = result.map_err(|it| Mistake::NoJson(it.to_string()))?;
+            let result = result.map_err(|error| Mistake::NoJson(error.to_string()))?;
             MessageAnswer::ok(result.get().as_bytes())
         }
         (Some(outcome), _) => MessageAnswer::because(outcome, bytes(Form::Text)?),
@@ -61,7 +66,7 @@ pub(crate) fn receipt(text: &str, kept: &Kept) -> Result<Receipt, Mistake> {
     Ok(Receipt { link, answer })
 }
 
-/// What a node makes of this response of a hook, if it tries no more.
+/// Returns the answer that a node produces for a webhook's response on the final attempt.
 pub(crate) fn response(status: u16, body: Vec<u8>) -> MessageAnswer {
     let attempt = Attempt::Response {
         status,
@@ -85,7 +90,7 @@ mod tests {
         assert_eq!(answer("l refused no $id").reason, "no a");
         assert_eq!(answer(r#"l 200 {"id":$id}"#).body, r#"{"id":"a"}"#);
         let outcomes =
-            ["l 204", "l 402 declined", "l failed", "l 503"].map(|it| answer(it).outcome);
+            ["l 204", "l 402 declined", "l failed", "l 503"].map(|line| answer(line).outcome);
         assert_eq!(outcomes, MessageOutcome::ALL);
     }
 

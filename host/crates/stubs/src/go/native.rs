@@ -1,4 +1,5 @@
-//! What Go gains with native types: enums, a type for each topic, and forms that convert by `native.txt`.
+//! Generates the Go code for `--native-types`: enums, event types, and the converters (*forms*) defined in
+//! `native.txt`.
 
 use super::{Writer, type_name};
 use crate::model::{Field, Shape};
@@ -6,12 +7,12 @@ use crate::names::{Scope, member};
 use crate::native::Format;
 use crate::text::{joined, one_line, quoted, scalar};
 
-/// What the file declares besides.
+/// The additional names that a client with native types declares.
 pub(super) const RESERVED: &str = "AnyEvent Events MapOf OtherEvent";
 
 pub(super) const IMPORTS: [&str; 5] = ["bytes", "encoding/base64", "encoding/json", "math", "time"];
 
-/// None where `encoding/json` has the format.
+/// Returns the converter for a format, or `None` if `encoding/json` already handles it.
 fn leaf(format: Format) -> Option<String> {
     Some(match format {
         Format::Time(digits) => format!("asTime({digits})"),
@@ -42,19 +43,20 @@ impl Writer<'_> {
 
     pub(super) fn declarations(&self, file: &mut Scope<'_>) -> Vec<String> {
         let mut parts = self.events(file);
-        for (it, own) in self.model.enums.iter().zip(&self.enums) {
+        for (definition, own) in self.model.enums.iter().zip(&self.enums) {
             let names = file.take_all(
-                it.members
+                definition
+                    .members
                     .iter()
                     .map(|(name, _)| format!("{own}{}", member(name))),
             );
-            let members = names.iter().zip(&it.members);
+            let members = names.iter().zip(&definition.members);
             let members = members.map(|(name, (_, value))| {
                 format!("const {name} {own} = {}\n", scalar(value, quoted))
             });
             parts.push(format!(
                 "type {own} {}\n\n{}",
-                self.annotation(&it.plain, false),
+                self.annotation(&definition.plain, false),
                 joined(members, "")
             ));
         }
@@ -69,7 +71,7 @@ impl Writer<'_> {
         parts
     }
 
-    /// A type for each topic, and the function that chooses among them.
+    /// Generates an event type for each topic, and the function that selects the type of an event.
     fn events(&self, file: &mut Scope<'_>) -> Vec<String> {
         let (mut parts, mut forms, mut cases) = (Vec::new(), Vec::new(), String::new());
         for (topic, shape) in self.model.narrowest_first() {
@@ -80,7 +82,7 @@ impl Writer<'_> {
                  func (e {name}) Raw() coracle.Event {{\n\treturn e.Event\n}}\n",
                 one_line(&topic),
             ));
-            forms.extend(self.form(shape).map(|it| format!("{topic}: {it}")));
+            forms.extend(self.form(shape).map(|form| format!("{topic}: {form}")));
             cases += &format!(
                 "\tif strings.HasPrefix(raw.Topic, {topic}) {{\n\t\tevent, err := readEvent[{data}](raw, {topic})\n\
                  \t\treturn {name}(event), err\n\t}}\n"
@@ -96,9 +98,9 @@ impl Writer<'_> {
         parts
     }
 
-    /// What turns its JSON into that of `encoding/json` and back, if anything has to.
+    /// Returns the converter between the machine's JSON and the JSON that `encoding/json` expects, if they differ.
     pub(super) fn form(&self, shape: &Shape) -> Option<String> {
-        let or_nil = |it: Option<String>| it.unwrap_or_else(|| "nil".into());
+        let or_nil = |form: Option<String>| form.unwrap_or_else(|| "nil".into());
         match shape {
             Shape::Native(format) => leaf(*format),
             Shape::List(item) | Shape::Set(item) => Some(format!("asList({})", self.form(item)?)),
@@ -108,7 +110,7 @@ impl Writer<'_> {
                 (key, value) => Some(format!("asMap({}, {})", or_nil(key), or_nil(value))),
             },
             Shape::Tuple(items) => {
-                let forms: Vec<_> = items.iter().map(|it| self.form(it)).collect();
+                let forms: Vec<_> = items.iter().map(|item| self.form(item)).collect();
                 let is_needed = forms.iter().any(Option::is_some);
                 is_needed
                     .then(|| format!("asTuple({})", joined(forms.into_iter().map(or_nil), ", ")))
@@ -118,7 +120,7 @@ impl Writer<'_> {
                 .get(*at)?
                 .as_ref()
                 .and(self.records[*at].as_ref())
-                .map(|it| format!("of{it}")),
+                .map(|name| format!("of{name}")),
             _ => Some(format!("asOptional({})", self.form(shape.nullable()?)?)),
         }
     }
@@ -139,7 +141,13 @@ impl Writer<'_> {
     }
 
     pub(super) fn record_form(&self, fields: &[Field]) -> Option<String> {
-        let field = |it: &Field| Some(format!("{}: {}", quoted(&it.name), self.form(&it.shape)?));
+        let field = |field: &Field| {
+            Some(format!(
+                "{}: {}",
+                quoted(&field.name),
+                self.form(&field.shape)?
+            ))
+        };
         let fields = joined(fields.iter().filter_map(field), ", ");
         (!fields.is_empty()).then(|| format!("asRecord(map[string]form{{{fields}}})"))
     }

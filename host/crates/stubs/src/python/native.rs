@@ -1,4 +1,4 @@
-//! What Python gains with native types: enums, a class for each topic, and the names of the conversions in `native.txt`.
+//! Generates the Python code for `--native-types`: enums, event classes, and calls to the converters in `native.txt`.
 
 use super::Writer;
 use crate::model::{Field, Shape};
@@ -6,11 +6,11 @@ use crate::names::{Scope, constant, pascal};
 use crate::native::Format;
 use crate::text::{joined, quoted, scalar};
 
-/// What the file declares and uses besides.
+/// The additional names that a client with native types declares or uses.
 pub(super) const RESERVED: &str =
     "AnyEvent ArithmeticError AsyncEvents Events LookupError OSError OtherEvent ValueError";
 
-/// Under other names, because fields are often called `date` or `uuid`.
+/// The additional imports. They are aliased because fields are often called `date` or `uuid`.
 pub(super) const IMPORTS: &str = "import base64 as _base64\nimport datetime as _datetime\n\
     import enum as _enum\nimport re as _re\nimport uuid as _uuid\nimport zoneinfo as _zoneinfo\n";
 
@@ -51,7 +51,7 @@ pub(super) fn strict_reader(format: Format) -> Option<String> {
     })
 }
 
-/// None where `_json` writes the format by itself.
+/// Returns the encoder for a format, or `None` if `_json` already writes that format.
 fn writer(format: Format) -> Option<String> {
     Some(match format {
         Format::Time(digits @ ..6) => format!("_to_digits({digits})"),
@@ -64,8 +64,8 @@ fn writer(format: Format) -> Option<String> {
 }
 
 impl Writer<'_> {
-    /// An expression for this value, in which `_json` finds nothing that it would write in another format.
-    pub(super) fn spelled(&self, field: &Field, value: String) -> String {
+    /// Wraps the expression `value` in the encoders for any formats that `_json` does not write by default.
+    pub(super) fn encode_field(&self, field: &Field, value: String) -> String {
         let writers = joined(
             self.model
                 .formats(&field.shape)
@@ -98,7 +98,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn exact_map_reader(&self, key: &Shape, value: &Shape) -> String {
-        let (read_key, read_value) = (self.some_reader(key), self.some_reader(value));
+        let (read_key, read_value) = (self.reader_or_identity(key), self.reader_or_identity(value));
         match self.model.is_string(key) {
             true => format!("_distinct_keys({read_key}, {read_value})"),
             false => format!("_distinct_keys(_json_key({read_key}), {read_value})"),
@@ -107,11 +107,15 @@ impl Writer<'_> {
 
     pub(super) fn enums(&self) -> impl Iterator<Item = String> {
         let named = self.model.enums.iter().zip(&self.enums);
-        named.filter_map(|(it, class)| {
-            let base = if it.has_words() { "StrEnum" } else { "IntEnum" };
-            let names =
-                Scope::default().take_all(it.members.iter().map(|(name, _)| constant(name)));
-            let members = names.iter().zip(&it.members);
+        named.filter_map(|(definition, class)| {
+            let base = if definition.has_strings() {
+                "StrEnum"
+            } else {
+                "IntEnum"
+            };
+            let names = Scope::default()
+                .take_all(definition.members.iter().map(|(name, _)| constant(name)));
+            let members = names.iter().zip(&definition.members);
             let members = members
                 .map(|(name, (_, value))| format!("    {name} = {}\n", scalar(value, quoted)));
             Some(format!(
@@ -122,7 +126,7 @@ impl Writer<'_> {
         })
     }
 
-    /// A class for each topic, their union, and the function that chooses among them.
+    /// Generates an event class for each topic, their union type, and the function that selects the class of an event.
     pub(super) fn events(&self, file: &mut Scope<'_>) -> String {
         let (mut classes, mut union, mut cases) = (String::new(), String::new(), String::new());
         for (topic, shape) in self.model.narrowest_first() {
@@ -139,7 +143,7 @@ impl Writer<'_> {
         }
         format!(
             "{classes}@dataclass(frozen=True)\nclass OtherEvent(Event[Any]):\n    \
-             \"\"\"One of a topic that is not declared, with its data as plain JSON.\"\"\"\n\n    kind: None = None\n\n\n\
+             \"\"\"An event on an undeclared topic, with its data as plain JSON.\"\"\"\n\n    kind: None = None\n\n\n\
              AnyEvent = {union}OtherEvent\n\n\n\
              def _typed(it: coracle_client.Event) -> AnyEvent:\n{cases}    \
              return OtherEvent(it.topic, it.data, it.index, it.time_ms, it.cursor)\n"

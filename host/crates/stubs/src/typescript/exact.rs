@@ -1,4 +1,4 @@
-//! What TypeScript gains with exact types: `Set`, `Map` and integers that may be a `bigint`. See `exact.txt`.
+//! Generates the TypeScript code for `--exact-types`: `Set`, `Map` and `bigint` integers. See `exact.txt`.
 
 use super::Writer;
 use crate::model::Shape;
@@ -37,9 +37,12 @@ impl Writer<'_> {
     pub(super) fn map_form(&self, key: &Shape, value: &Shape) -> String {
         let (parse, key) = match key {
             Shape::Number => ("Number", "_exact.floatKey".into()),
-            _ if self.model.is_string(key) => ("String", self.some_form(key)),
-            _ => ("_exact.parseKey", self.some_form(key)),
+            _ if self.model.is_string(key) => ("String", self.form_or_identity(key)),
+            _ => ("_exact.parseKey", self.form_or_identity(key)),
         };
-        format!("_exact.map({parse}, {key}, {})", self.some_form(value))
+        format!(
+            "_exact.map({parse}, {key}, {})",
+            self.form_or_identity(value)
+        )
     }
 }

@@ -1,4 +1,4 @@
-//! What TypeScript gains with native types: enums, a union of the events, and forms that convert by `forms.txt`.
+//! Generates the TypeScript code for `--native-types`: enums, event types, and the converters (*forms*) in `forms.txt`.
 
 use std::cmp::Reverse;
 
@@ -8,7 +8,7 @@ use crate::names::{Scope, member};
 use crate::native::Format;
 use crate::text::{joined, scalar, script_quoted as quoted};
 
-/// What the file declares and uses besides.
+/// The additional names that a client with native types declares or uses.
 pub(super) const RESERVED: &str =
     "AnyEvent Array BigInt Date Extract Map Math Milliseconds Number String Uint8Array";
 
@@ -36,7 +36,7 @@ fn leaf(format: Format) -> Option<&'static str> {
     })
 }
 
-/// Fills in what the class has with native types.
+/// Fills in the placeholders of the class template for native types.
 pub(super) fn class(own: &str) -> String {
     let watch = "watch<Topic extends string = string>(\n    \
         options?: Omit<WatchOptions, \"topics\"> & { topics?: readonly Topic[] },\n  ): AsyncGenerator<_Watched<Topic>>";
@@ -47,42 +47,44 @@ pub(super) fn class(own: &str) -> String {
 impl Writer<'_> {
     pub(super) fn enums(&self) -> impl Iterator<Item = String> {
         let named = self.model.enums.iter().zip(&self.enums);
-        named.filter_map(|(it, own)| {
+        named.filter_map(|(definition, own)| {
             let own = own.as_ref()?;
-            let names = Scope::default().take_all(it.members.iter().map(|(name, _)| member(name)));
-            let members = names.iter().zip(&it.members);
+            let names =
+                Scope::default().take_all(definition.members.iter().map(|(name, _)| member(name)));
+            let members = names.iter().zip(&definition.members);
             let members =
                 members.map(|(name, (_, value))| format!("  {name}: {},\n", scalar(value, quoted)));
             Some(format!(
                 "export const {own} = {{\n{}}} as const;\nexport type {own} = {};\n",
                 joined(members, ""),
-                self.annotation(&it.plain),
+                self.annotation(&definition.plain),
             ))
         })
     }
 
-    /// What stands between the types of the schema and the class.
+    /// Generates the converters and event types, which follow the schema's types and precede the class.
     pub(super) fn declarations(&self) -> Vec<String> {
         let model = self.model;
         let params = model
             .methods
             .iter()
-            .flat_map(|it| it.params.iter().flatten());
-        let results = model.methods.iter().map(|it| &it.result);
+            .flat_map(|method| method.params.iter().flatten());
+        let results = model.methods.iter().map(|method| &method.result);
         let mut shapes = params
-            .map(|it| &it.shape)
+            .map(|param| &param.shape)
             .chain(results)
             .chain(model.topics.values());
-        let mut parts =
-            vec!["/** A length of time. */\nexport type Milliseconds = number;\n".to_owned()];
-        if shapes.any(|it| self.converts(it)) {
+        let mut parts = vec![
+            "/** A duration in milliseconds. */\nexport type Milliseconds = number;\n".to_owned(),
+        ];
+        if shapes.any(|shape| self.converts(shape)) {
             parts.push(include_str!("forms.txt").into());
             parts.extend(model.is_exact.then(|| include_str!("exact.txt").into()));
         }
         for (record, name) in model.records.iter().zip(&self.records) {
             parts.extend(
                 self.record_form(&record.fields)
-                    .map(|it| format!("const _of{name} = {it};\n")),
+                    .map(|form| format!("const _of{name} = {form};\n")),
             );
         }
         parts.push(self.events());
@@ -96,7 +98,7 @@ impl Writer<'_> {
             union += &format!("\n  | _Declared<{topic}, {data}>");
             let data = self
                 .form(shape)
-                .map(|it| format!(", data: {it}.read(event.data)"));
+                .map(|form| format!(", data: {form}.read(event.data)"));
             let data = data.unwrap_or_default();
             cases += &format!(
                 "  if (event.topic.startsWith({topic})) return {{ ...event, kind: {topic}{data} }};\n"
@@ -106,7 +108,7 @@ impl Writer<'_> {
             union = " Event<unknown>".into();
         }
         format!(
-            "{}\n/** An event of any declared topic. Those of others come too, with no `kind`, and plain JSON. */\n\
+            "{}\n/** An event on any declared topic. Events on other topics have no `kind`, and plain JSON data. */\n\
              export type AnyEvent ={union};\n\n\
              function _typed(event: Event<unknown>): Event<unknown> & {{ kind?: string }} {{\n{cases}  return event;\n}}\n",
             include_str!("events.txt"),
@@ -119,20 +121,20 @@ impl Writer<'_> {
             || self.model.contains(shape, &|part| self.is_wide(part))
     }
 
-    /// Whether JSON has a part of it in another form.
+    /// Returns whether any part of the shape has a native type that differs from its JSON type.
     pub(super) fn has_native_form(&self, shape: &Shape) -> bool {
         let mut formats = self.model.formats(shape).into_iter();
         formats.any(|format| leaf(format).is_some()) || self.has_collection(shape)
     }
 
-    /// What converts it from and to JSON, if anything has to.
+    /// Returns the expression that converts the shape to and from JSON, or `None` if no conversion is needed.
     pub(super) fn form(&self, shape: &Shape) -> Option<String> {
         match shape {
             _ if !self.converts(shape) || shape.is_ambiguous() => None,
             Shape::Native(format) => leaf(*format).map(str::to_owned),
             Shape::Number => Some("_as.float".into()),
             Shape::Integer { .. } => Some("_exact.integer".into()),
-            Shape::Set(item) => Some(format!("_exact.set({})", self.some_form(item))),
+            Shape::Set(item) => Some(format!("_exact.set({})", self.form_or_identity(item))),
             Shape::Keyed(key, value) if self.is_map_key(key) => Some(self.map_form(key, value)),
             Shape::List(item) => Some(format!("_as.list({})", self.form(item)?)),
             Shape::Map(value) | Shape::Keyed(_, value) => {
@@ -140,7 +142,7 @@ impl Writer<'_> {
             }
             Shape::Tuple(items) => Some(format!(
                 "_as.tuple({})",
-                joined(items.iter().map(|it| self.some_form(it)), ", ")
+                joined(items.iter().map(|item| self.form_or_identity(item)), ", ")
             )),
             Shape::Record(at) => Some(format!("_of{}", self.records[*at])),
             Shape::Union(each) => match shape.nullable() {
@@ -151,20 +153,27 @@ impl Writer<'_> {
         }
     }
 
-    pub(super) fn some_form(&self, shape: &Shape) -> String {
+    pub(super) fn form_or_identity(&self, shape: &Shape) -> String {
         self.form(shape).unwrap_or_else(|| "_as.same".into())
     }
 
     pub(super) fn record_form(&self, fields: &[Field]) -> Option<String> {
-        let converted = fields.iter().filter(|it| self.converts(&it.shape));
+        let converted = fields.iter().filter(|field| self.converts(&field.shape));
         let fields = joined(
-            converted.map(|it| format!("[{}, {}]", quoted(&it.name), self.some_form(&it.shape))),
+            converted.map(|field| {
+                format!(
+                    "[{}, {}]",
+                    quoted(&field.name),
+                    self.form_or_identity(&field.shape)
+                )
+            }),
             ", ",
         );
         (!fields.is_empty()).then(|| format!("_as.record({fields})"))
     }
 
-    /// A form leaves values of other kinds alone, so only the records have to be told apart.
+    /// Returns the converter of a union. Converters ignore values of other kinds, so only records must be
+    /// distinguished.
     fn union_form(&self, each: &[Shape]) -> String {
         let (mut records, mut forms) = (Vec::new(), Vec::new());
         for shape in each {
@@ -177,24 +186,27 @@ impl Writer<'_> {
                 forms.extend(self.form(shape));
                 continue;
             };
-            let marks = self.model.marks(*at, quoted);
+            let discriminators = self.model.discriminators(*at, quoted);
             let written = joined(
-                marks
+                discriminators
                     .iter()
                     .map(|(name, values)| format!("[{name}, {values}]")),
                 ", ",
             );
             let optional = self.model.optional_names(*at, quoted);
             records.push((
-                Reverse(marks.len()),
-                format!("[[{written}], {optional}, {}]", self.some_form(shape)),
+                Reverse(discriminators.len()),
+                format!(
+                    "[[{written}], {optional}, {}]",
+                    self.form_or_identity(shape)
+                ),
             ));
         }
         records.sort();
         if !records.is_empty() {
             forms.push(format!(
                 "_as.marked({})",
-                joined(records.into_iter().map(|(_, it)| it), ", ")
+                joined(records.into_iter().map(|(_, case)| case), ", ")
             ));
         }
         format!("_as.union({})", forms.join(", "))

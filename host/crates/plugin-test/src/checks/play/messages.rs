@@ -1,37 +1,37 @@
-//! Plays the steps that join machines, and carry messages and answers.
+//! Runs the `join`, `answer` and `deliver` steps of a script.
 //!
-//! Each machine's history notes what has reached it. So the other checks repeat that without the joined machines.
+//! Each machine's history records the messages and answers that it received, so other checks need no joined machines.
 
 use coracle_contract::{Ending, Fault, MessageAnswer};
 use coracle_driver::links::LinkResponse;
 use coracle_driver::task;
 
-use super::{Machine, Player, TESTED, mistaken, trapped};
+use super::{Machine, ScriptRunner, TESTED, script_flaw, trap_flaw};
 use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule};
-use crate::history::{Call, Event, Kind, brief};
+use crate::history::{Call, Event, Kind, excerpt};
 use crate::outbox::{MAX_BYTES, Outbox, Receipt, Sent};
 use crate::script::{Join, Step, receipt};
 
-/// Most messages that one step delivers.
+/// The maximum number of messages that one step delivers.
 const MAX_DELIVERED: usize = 10_000;
 
-impl Player<'_> {
-    /// Answers whether the machine runs.
+impl ScriptRunner<'_> {
+    /// Starts a joined machine and returns whether that succeeded.
     pub(super) fn join(&mut self, step: &Step, join: &Join) -> Result<bool, Fault> {
         let call = step.call(Kind::Start, format!("join {}", join.name));
         let own = self.machines[TESTED].lab;
         let lab = join
             .file
             .as_ref()
-            .map_or(Some(own), |it| self.files.get(it));
-        let Some(lab) = lab.filter(|it| it.schema().is_some() && own.schema().is_some()) else {
+            .map_or(Some(own), |file| self.files.get(file));
+        let Some(lab) = lab.filter(|lab| lab.schema().is_some() && own.schema().is_some()) else {
             return Ok(self.reject(call, "A link needs machines with methods at both ends."));
         };
         match Machine::begin(lab, Some(join.clone())) {
             Ok(machine) => self.machines.push(machine),
             Err(fault) => {
-                self.flaws.push(trapped(call, fault)?);
+                self.flaws.push(trap_flaw(call, fault)?);
                 return Ok(false);
             }
         }
@@ -52,16 +52,16 @@ impl Player<'_> {
         if outbox.oldest(&receipt.link).is_none() {
             let others = match Vec::from_iter(outbox.links()).join(", ") {
                 links if links.is_empty() => links,
-                links => format!(", but some do on {}", brief(links.as_bytes())),
+                links => format!(", but some do on {}", excerpt(links.as_bytes())),
             };
             let why = format!("No message waits on the link {}{others}.", receipt.link);
             return Ok(self.reject(call, &why));
         }
         let answer = self.settle(call.clone(), receipt)?;
-        Ok(answer.is_some_and(|it| self.judge(step, call, &it)))
+        Ok(answer.is_some_and(|answer| self.check_outcome(step, call, &answer)))
     }
 
-    /// Carries messages until none is left, or the method of an answer refuses.
+    /// Delivers messages until none remain or a callback refuses its answer.
     pub(super) fn deliver(&mut self, step: &Step) -> Result<bool, Fault> {
         let call = step.call(Kind::Answer, "deliver");
         let (mut all, mut count, flaws) = (Answer::empty(), 0, self.flaws.len());
@@ -100,7 +100,7 @@ impl Player<'_> {
             all.ending = settled.ending;
         }
         self.on = step.on;
-        Ok(self.judge(step, call, &all))
+        Ok(self.check_outcome(step, call, &all))
     }
 
     fn settle(&mut self, call: Call, receipt: Receipt) -> Result<Option<Answer>, Fault> {
@@ -110,7 +110,7 @@ impl Player<'_> {
         })
     }
 
-    /// The name by which one machine knows another.
+    /// Returns the link name that machine `one` uses for machine `other`.
     fn name_for(&self, one: usize, other: usize) -> Option<&str> {
         match &self.machines[other].join {
             Some(join) => Some(&join.name),
@@ -118,26 +118,28 @@ impl Player<'_> {
         }
     }
 
-    /// The oldest message of the first machine that has one for a joined link, behind its sender and its receiver.
+    /// Returns the sender, receiver and oldest deliverable message of the first machine that has such a message.
     fn next_message(&self) -> Option<(usize, usize, Sent)> {
         let all = || 0..self.machines.len();
         all().find_map(|from| {
             let outbox = self.machines[from].outbox();
             let oldest = |to| Some((from, to, outbox.oldest(self.name_for(from, to)?)?));
-            all().filter_map(oldest).min_by_key(|it| it.2.number)
+            all()
+                .filter_map(oldest)
+                .min_by_key(|candidate| candidate.2.number)
         })
     }
 
     fn overrun(&mut self, call: Call) -> bool {
-        let most = MAX_BYTES >> 20;
+        let limit = MAX_BYTES >> 20;
         let why = format!(
-            "More than {most} MiB of messages have waited, and a test keeps no more: answer them sooner."
+            "More than {limit} MiB of messages have waited, and a test keeps no more: answer them sooner."
         );
         self.reject(call, &why)
     }
 
     fn reject(&mut self, call: Call, why: &str) -> bool {
-        self.flaws.push(mistaken(&why, call));
+        self.flaws.push(script_flaw(&why, call));
         false
     }
 }
@@ -148,7 +150,7 @@ impl Machine<'_> {
     }
 }
 
-/// What a node tells the sender of a message that has ended like this.
+/// Converts the receiver's outcome to the answer that a node would give the sender.
 fn answer_of(ending: &Ending) -> Result<MessageAnswer, Fault> {
     let applied = task::Answer::Applied {
         position: Default::default(),
