@@ -1,8 +1,8 @@
 //! `coracle apply`: sends commands to an fsm.
 
 mod answers;
-mod how;
 mod lines;
+mod options;
 pub(crate) mod source;
 
 use std::path::PathBuf;
@@ -42,14 +42,14 @@ pub(super) struct Apply {
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["command", "key"])]
     lines: Option<PathBuf>,
     #[command(flatten)]
-    how: how::How,
+    options: options::LoadOptions,
 }
 
 impl Apply {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         if let Some(file) = &self.lines {
-            return lines::run(&client, &self.fsm, file, &self.how, global.json()).await;
+            return lines::run(&client, &self.fsm, file, &self.options, global.json()).await;
         }
         let command = self.command.join(" ").into();
         let applied = match &self.key {
@@ -62,7 +62,7 @@ impl Apply {
         let mut object = Map::new();
         object.insert("index".into(), applied.index.into());
         object.insert("replayed".into(), applied.replayed.into());
-        console::reply_members(&mut object, &applied.reply);
+        console::add_reply_fields(&mut object, &applied.reply);
         console::json(&object)
     }
 }

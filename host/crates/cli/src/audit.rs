@@ -3,7 +3,7 @@
 use clap::Args;
 use coracle_client::Deed;
 
-use super::times::moment;
+use super::times::format_timestamp;
 use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
@@ -28,9 +28,11 @@ impl Audit {
 }
 
 fn row(deed: &Deed, subject: Option<&str>) -> Vec<String> {
-    let subject = subject.map(|it| format!(" ({it})")).unwrap_or_default();
+    let subject = subject
+        .map(|subject| format!(" ({subject})"))
+        .unwrap_or_default();
     vec![
-        moment(deed.time_ms / 1000),
+        format_timestamp(deed.time_ms / 1000),
         deed.principal.clone(),
         deed.token.clone(),
         deed.from.clone(),

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use coracle_client::{AuthorityInfo, FinishAuthority};
 use coracle_transport::identity::certificate_expiry;
 
-use super::times::moment;
+use super::times::format_timestamp;
 use super::{Failure, Global, console, context, start};
 use coracle_node::config::Config;
 use coracle_node::renewal::Renewal;
@@ -64,14 +64,17 @@ impl Renew {
             true => console::json(&serde_json::json!({"certificate": file, "expires": ends})),
             false => console::data(&format!(
                 "{file} is valid until {}",
-                moment(ends.unsigned_abs())
+                format_timestamp(ends.unsigned_abs())
             )),
         }
     }
 
     fn files(&self) -> Result<Renewal, Failure> {
-        let lacks_key =
-            || Failure::usage("specify the certificate authority's key with --key; voters store it as ca.key");
+        let lacks_key = || {
+            Failure::usage(
+                "specify the certificate authority's key with --key; voters store it as ca.key",
+            )
+        };
         if is_certificate(&self.node) {
             let key = self.key.clone().ok_or_else(lacks_key)?;
             return Ok(Renewal {
@@ -92,7 +95,7 @@ impl Renew {
 
 fn is_certificate(path: &Path) -> bool {
     path.extension()
-        .is_some_and(|it| it == "crt" || it == "pem")
+        .is_some_and(|extension| extension == "crt" || extension == "pem")
 }
 
 impl Authority {
@@ -115,14 +118,14 @@ impl Authority {
             (true, _) => console::json(&info),
             (_, Self::Show) => console::data(certificates.trim_end()),
             (_, Self::Replace) => {
-                console::say(
+                console::message(
                     "all nodes have new certificates. Give clients the new ca.crt (`coracle authority show`), \
                      then run `coracle authority finish` to stop trusting the old certificate authority",
                 );
                 Ok(())
             }
             _ => {
-                console::say("only the new certificate authority is trusted now");
+                console::message("only the new certificate authority is trusted now");
                 Ok(())
             }
         }

@@ -7,10 +7,10 @@ use coracle_contract::printable;
 const MAX_EXPLAINED: usize = 20;
 
 /// The result of asking a node for availability.
-pub(super) type Fetched = Result<AvailabilityList, ClientError>;
+pub(super) type AvailabilityResult = Result<AvailabilityList, ClientError>;
 
 /// Returns the availability of an fsm, which is unknown if the node has not reported it.
-pub(super) fn of(fetched: &Fetched, name: &str) -> FsmAvailability {
+pub(super) fn for_fsm(fetched: &AvailabilityResult, name: &str) -> FsmAvailability {
     let reason = match fetched.as_ref().map(|list| list.get(name)) {
         Ok(Some(fsm)) => return fsm.clone(),
         Ok(None) => "the fsm is being created or removed".to_owned(),
@@ -22,7 +22,7 @@ pub(super) fn of(fetched: &Fetched, name: &str) -> FsmAvailability {
 }
 
 /// Returns the STATE column for a whole fsm. One node's `state` is replaced if it would hide an outage.
-pub(super) fn state(fetched: &Fetched, name: &str, state: FsmState) -> String {
+pub(super) fn state(fetched: &AvailabilityResult, name: &str, state: FsmState) -> String {
     let fsm = fetched.as_ref().ok().and_then(|list| list.get(name));
     match (state, fsm.map(|fsm| fsm.availability)) {
         (
@@ -43,7 +43,7 @@ pub(super) fn explanation(fsm: &FsmAvailability) -> Option<String> {
 }
 
 /// Returns the counts and the reasons, or no lines if all fsms are available.
-pub(super) fn summary(fetched: &Fetched) -> Vec<String> {
+pub(super) fn summary(fetched: &AvailabilityResult) -> Vec<String> {
     let list = match fetched {
         Ok(list) => list,
         Err(error) => {

@@ -1,9 +1,9 @@
 //! `coracle backup`: takes, lists, verifies, prunes and schedules backups.
 
 mod list;
-pub(super) mod place;
 mod prune;
 mod schedule;
+pub(super) mod selection;
 mod take;
 mod verify;
 
@@ -15,8 +15,8 @@ use clap::{Args, Subcommand};
 use coracle_backup::{Key, Manifest};
 use serde_json::json;
 
-use self::place::{Part, Place};
 pub(crate) use self::schedule::schedule_command;
+use self::selection::{LocationArgs, ScopeArgs};
 use super::{Failure, Global, console};
 use coracle_node::backup::layout::{failed, sync};
 use coracle_node::files::private_file;
@@ -44,7 +44,7 @@ pub(super) struct Backup {
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    part: Part,
+    part: ScopeArgs,
     /// Check all existing data in LOCATION first, instead of the next 64 MiB, and rewrite damaged files
     #[arg(long)]
     read_all: bool,
@@ -53,7 +53,7 @@ pub(super) struct Backup {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the backups at a location; needs no cluster
-    List(Place),
+    List(LocationArgs),
     /// Verify one backup or all backups by restoring them on this machine; needs no cluster
     Verify(verify::Verify),
     /// Remove old backups and the data that no other backup uses
@@ -74,7 +74,9 @@ impl Backup {
         let words = [&self.location, &self.part.tenant, &self.part.fsm];
         match (&self.command, &self.location) {
             (Some(_), _)
-                if self.key.is_some() || self.read_all || words.iter().any(|it| it.is_some()) =>
+                if self.key.is_some()
+                    || self.read_all
+                    || words.iter().any(|word| word.is_some()) =>
             {
                 Err(Failure::usage(
                     "put the location and the options after the subcommand",
@@ -88,7 +90,7 @@ impl Backup {
                 schedule::show(global, &global.client()?.backup_status().await?)
             }
             (Some(Command::Key { file }), _) => make_key(file),
-            (None, Some(word)) if is_meant_as_a_command(word) => Err(Failure::usage(format!(
+            (None, Some(word)) if looks_like_subcommand(word) => Err(Failure::usage(format!(
                 "{word:?} is not a subcommand or an existing directory"
             ))
             .hint(&format!(
@@ -96,20 +98,28 @@ impl Backup {
             ))),
             (None, Some(location)) => {
                 let (location, key) = (location.clone(), self.key.clone());
-                take::run(global, &Place { location, key }, &self.part, self.read_all).await
+                take::run(
+                    global,
+                    &LocationArgs { location, key },
+                    &self.part,
+                    self.read_all,
+                )
+                .await
             }
-            (None, None) => Err(Failure::usage("specify a backup location: a directory, or s3://BUCKET/PREFIX")),
+            (None, None) => Err(Failure::usage(
+                "specify a backup location: a directory, or s3://BUCKET/PREFIX",
+            )),
         }
     }
 }
 
 /// Returns whether a location looks like a mistyped subcommand. A typo must not create an unencrypted copy of all data
 /// in a directory of that name.
-fn is_meant_as_a_command(word: &str) -> bool {
-    const NEAR: [&str; 6] = ["list", "verify", "prune", "schedule", "status", "restore"];
-    let is_near = NEAR
+fn looks_like_subcommand(word: &str) -> bool {
+    const SUBCOMMANDS: [&str; 6] = ["list", "verify", "prune", "schedule", "status", "restore"];
+    let is_near = SUBCOMMANDS
         .iter()
-        .any(|it| coracle_node::config::distance(word, it) <= 2);
+        .any(|command| coracle_node::config::distance(word, command) <= 2);
     (is_near || (crate::guess::is_verb(word) && word != "new"))
         && !word.contains('/')
         && !Path::new(word).exists()
@@ -135,18 +145,18 @@ fn make_key(file: &Path) -> Result<(), Failure> {
     let key = Key::draw()?;
     let opened = private_file().create_new(true).open(file);
     opened
-        .and_then(|mut it| writeln!(it, "{key}"))
+        .and_then(|mut file| writeln!(file, "{key}"))
         .map_err(failed(file))?;
     sync(file)?;
     sync(&file.with_file_name("."))?;
-    console::say(
+    console::message(
         "keep a copy of this key separate from the cluster and its backups: the backups cannot be read without it",
     );
     Ok(())
 }
 
 /// Describes each fsm and each consistent cut that is missing from a backup.
-fn lacking(
+fn describe_missing(
     missing: &BTreeMap<String, String>,
     uncut: &BTreeMap<String, String>,
 ) -> impl Iterator<Item = String> {

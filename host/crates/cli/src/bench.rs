@@ -13,9 +13,9 @@ use clap::{Args, Subcommand};
 use coracle_client::Endpoint;
 use serde::Serialize;
 
-use super::{Failure, Global, console, progress, words};
-use cluster::Where;
-use load::Cell;
+use super::{Failure, Global, console, display, progress};
+use cluster::ClusterArgs;
+use load::Measurement;
 
 /// The maximum number of concurrent clients.
 const MAX_CLIENTS: u64 = 4096;
@@ -76,14 +76,14 @@ pub(super) struct Apply {
     #[arg(long)]
     http: bool,
     #[command(flatten)]
-    at: Where,
+    at: ClusterArgs,
 }
 
 /// The results of `bench apply`.
 #[derive(Debug, Serialize)]
 struct Report {
     fdatasyncs_per_second: f64,
-    results: Vec<Cell>,
+    results: Vec<Measurement>,
 }
 
 impl Bench {
@@ -117,7 +117,7 @@ impl Apply {
         let others = (2..=self.fsms).map(|number| format!("{}-{number}", self.fsm));
         let fsms: Vec<String> = std::iter::once(self.fsm.clone()).chain(others).collect();
         for fsm in &fsms {
-            self.at.provide(&client, fsm).await?;
+            self.at.ensure_fsm(&client, fsm).await?;
         }
         let dir = self.at.dir.clone().unwrap_or_else(std::env::temp_dir);
         let raw = disk::fdatasyncs_per_second(dir);
@@ -133,7 +133,7 @@ impl Apply {
                     size,
                     time: self.time(),
                 };
-                let label = format!("{}, {size} bytes", words::count(clients, "client"));
+                let label = format!("{}, {size} bytes", display::count(clients, "client"));
                 let cell = progress::during(&label, load.run(global, &nodes)).await?;
                 results.push(cell);
             }

@@ -80,7 +80,7 @@ impl Build {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
         let file = match self.folder.is_file() {
             true => finish(&self.folder)?,
-            false => build(&self.folder, For::Use)?,
+            false => build(&self.folder, BuildPurpose::Use)?,
         };
         let size = fs::metadata(&file).map_or(0, |file| file.len());
         if global.json() {
@@ -92,7 +92,7 @@ impl Build {
 
 /// The purpose of a build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum For {
+pub(super) enum BuildPurpose {
     /// For deployment: optimize for run time, and check that the plugin loads.
     Use,
     /// For `coracle test`, which itself checks that the plugin loads.
@@ -102,17 +102,17 @@ pub(super) enum For {
 }
 
 /// Builds the project in `folder` and returns the path of the component.
-pub(super) fn build(folder: &Path, purpose: For) -> Result<PathBuf, Failure> {
+pub(super) fn build(folder: &Path, purpose: BuildPurpose) -> Result<PathBuf, Failure> {
     let project = Project::find(folder)?;
     for warning in project.build_warnings()? {
-        console::say(&format!("warning: {warning}"));
+        console::message(&format!("warning: {warning}"));
     }
-    let component = project.build(purpose == For::Dev)?;
+    let component = project.build(purpose == BuildPurpose::Dev)?;
     let file = project.component();
-    if purpose == For::Use {
+    if purpose == BuildPurpose::Use {
         check(&component)?;
     }
-    fs::write(&file, component).map_err(not_written(&file))?;
+    fs::write(&file, component).map_err(write_error(&file))?;
     Ok(file)
 }
 
@@ -122,7 +122,7 @@ fn finish(file: &Path) -> Result<PathBuf, Failure> {
     check(&component)?;
     let beside = file.with_added_extension("part");
     let written = fs::write(&beside, component).and_then(|()| fs::rename(&beside, file));
-    written.map_err(not_written(file))?;
+    written.map_err(write_error(file))?;
     Ok(file.to_owned())
 }
 
@@ -140,14 +140,14 @@ fn check(component: &[u8]) -> Result<(), Failure> {
     staged.map_err(|error| Failure::other(format!("the plugin cannot be used: {error}")))
 }
 
-pub(super) fn not_written(file: &Path) -> impl FnOnce(io::Error) -> Failure {
+pub(super) fn write_error(file: &Path) -> impl FnOnce(io::Error) -> Failure {
     move |error| Failure::other(format!("cannot write {}: {error}", file.display()))
 }
 
 impl Doctor {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
         let all = LANGUAGES.iter();
-        let chosen = all.filter(|it| self.lang.is_none_or(|lang| lang.name == it.name));
+        let chosen = all.filter(|language| self.lang.is_none_or(|lang| lang.name == language.name));
         let head = ["LANGUAGE", "TOOL", "STATE"].map(str::to_owned).to_vec();
         let (mut rows, mut missing) = (vec![head], 0);
         for language in chosen {
@@ -176,8 +176,9 @@ impl Doctor {
 impl From<BuildError> for Failure {
     fn from(error: BuildError) -> Self {
         match error {
-            BuildError::NoProject(_) => Self::usage(error.to_string())
-                .hint("create a project with `coracle new NAME --lang python`, or with another language"),
+            BuildError::NoProject(_) => Self::usage(error.to_string()).hint(
+                "create a project with `coracle new NAME --lang python`, or with another language",
+            ),
             BuildError::NoTemplate { .. } | BuildError::Name(_) | BuildError::Exists(_) => {
                 Self::usage(error.to_string())
             }

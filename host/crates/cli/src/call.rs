@@ -41,18 +41,20 @@ pub(super) struct Call {
 impl Call {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let fsm = match self.wait {
-            Some(_) => global.following_client().await?.fsm(&self.fsm),
+            Some(_) => global.discovering_client().await?.fsm(&self.fsm),
             None => global.client()?.fsm(&self.fsm),
         };
         let (fsm, name) = (fsm.waiting(self.wait.unwrap_or_default()), &self.method);
-        let called: Called<Box<RawValue>> = match (self.checked(&fsm).await, &self.key) {
+        let called: Called<Box<RawValue>> = match (self.validate(&fsm).await, &self.key) {
             (Ok((MethodKind::Query, given)), _) => {
                 fsm.query(name, given, QueryOptions::default()).await?
             }
             (Ok((_, given)), Some(key)) => fsm.command_with_key(name, given, key).await?,
             (Ok((_, given)), None) => fsm.command(name, given).await?,
-            (Err(wrong), Some(key)) => self.repeat(&fsm, key, wrong).await?,
-            (Err(wrong), None) => return Err(wrong),
+            (Err(validation_error), Some(key)) => {
+                self.retry_with_key(&fsm, key, validation_error).await?
+            }
+            (Err(validation_error), None) => return Err(validation_error),
         };
         let (index, result) = (called.index, exact::line(&called.value));
         match global.json() {
@@ -61,33 +63,35 @@ impl Call {
         }
     }
 
-    async fn checked(&self, fsm: &Fsm) -> Result<(MethodKind, Arguments), Failure> {
+    async fn validate(&self, fsm: &Fsm) -> Result<(MethodKind, Arguments), Failure> {
         let schema = schema(fsm).await?;
         let method = schema.find(&self.method);
-        let method = method.map_err(|it| Failure::new(Exit::NotFound, it.to_string()))?;
+        let method = method.map_err(|error| Failure::new(Exit::NotFound, error.to_string()))?;
         let call = Invocation::new(&self.method, &self.arguments);
-        let given = call.map_err(unfit(method))?.arguments(method);
-        Ok((method.kind, given.map_err(unfit(method))?))
+        let given = call.map_err(argument_error(method))?.arguments(method);
+        Ok((method.kind, given.map_err(argument_error(method))?))
     }
 
-    /// Sends a call that failed validation with the error `wrong`. An earlier plugin may have applied the call, in
+    /// Sends a call that failed validation with the error `validation_error`. An earlier plugin may have applied the call, in
     /// which case the node recognizes the idempotency key and returns the stored result.
-    async fn repeat(
+    async fn retry_with_key(
         &self,
         fsm: &Fsm,
         key: &str,
-        wrong: Failure,
+        validation_error: Failure,
     ) -> Result<Called<Box<RawValue>>, Failure> {
         let schema = schema(fsm).await.ok();
-        let method = schema.as_ref().and_then(|it| it.find(&self.method).ok());
+        let method = schema
+            .as_ref()
+            .and_then(|schema| schema.find(&self.method).ok());
         let Ok(call) = Invocation::new(&self.method, &self.arguments) else {
-            return Err(wrong);
+            return Err(validation_error);
         };
         let given = call.unchecked(method);
         let called = fsm.command_with_key(&self.method, given, key).await;
         called.map_err(|error| match error.exact_code() {
             Some(exact_code::NO_METHODS | exact_code::UNKNOWN_METHOD | exact_code::BAD_CALL) => {
-                wrong
+                validation_error
             }
             _ => error.into(),
         })
@@ -102,6 +106,6 @@ pub(super) async fn schema(fsm: &Fsm) -> Result<Schema, Failure> {
 }
 
 /// Returns a function that converts an argument error to a usage failure with the method's signature as its hint.
-pub(super) fn unfit<E: Display>(method: &Method) -> impl FnOnce(E) -> Failure {
+pub(super) fn argument_error<E: Display>(method: &Method) -> impl FnOnce(E) -> Failure {
     move |error| Failure::usage(error.to_string()).hint(&format!("the method is {method}"))
 }

@@ -7,12 +7,12 @@ use coracle_driver::task::Answer;
 use coracle_proto::Entry;
 use serde_json::{Map, Value};
 
-use super::times::moment;
-use super::words;
+use super::display;
+use super::times::format_timestamp;
 
 /// A replayed log entry and its results.
 #[derive(Debug, Clone)]
-pub(super) struct Ran {
+pub(super) struct ReplayedEntry {
     pub(super) entry: Entry,
     /// One result per command or timer, or a single result for an entry that the host created.
     pub(super) calls: Vec<Call>,
@@ -35,14 +35,17 @@ pub(super) struct Timer {
     due: u64,
 }
 
-impl Ran {
+impl ReplayedEntry {
     pub(super) fn new(Applied { entry, answers }: Applied, changes: Vec<Change>) -> Self {
         let call = |timer, answer| Call {
             timer,
             answer,
             effects: Vec::new(),
         };
-        let mut calls: Vec<_> = answers.into_iter().map(|it| call(None, it)).collect();
+        let mut calls: Vec<_> = answers
+            .into_iter()
+            .map(|answer| call(None, answer))
+            .collect();
         let own = calls.len();
         for change in changes {
             match change {
@@ -78,11 +81,13 @@ impl Call {
     /// Returns whether two results are equal, ignoring the order of JSON fields in replies and events.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let is_same = match (&self.answer, &other.answer) {
-            (Answer::Applied { outcome, .. }, Answer::Applied { outcome: its, .. })
-                if outcome != its =>
-            {
-                outcome.is_like(its)
-            }
+            (
+                Answer::Applied { outcome, .. },
+                Answer::Applied {
+                    outcome: other_outcome,
+                    ..
+                },
+            ) if outcome != other_outcome => outcome.is_like(other_outcome),
             (one, other) => one == other,
         };
         let mut effects = self.effects.iter().zip(&other.effects);
@@ -92,10 +97,10 @@ impl Call {
                 (
                     Effect::Emit { topic, data },
                     Effect::Emit {
-                        topic: its_topic,
-                        data: its_data,
+                        topic: other_topic,
+                        data: other_data,
                     },
-                ) => topic == its_topic && is_same_answer(data, its_data),
+                ) => topic == other_topic && is_same_answer(data, other_data),
                 (one, other) => one == other,
             })
     }
@@ -103,10 +108,10 @@ impl Call {
     /// Adds the JSON fields of this call: the outcome, `timer` and `due` for a timer, and any `effects`.
     pub(super) fn members(&self, object: &mut Map<String, Value>) {
         if let Some(Timer { command, due }) = &self.timer {
-            words::bytes_member(object, "timer", command);
+            display::add_bytes_field(object, "timer", command);
             object.insert("due".into(), (*due).into());
         }
-        words::outcome_members(object, &self.answer);
+        display::add_outcome_fields(object, &self.answer);
         if !self.effects.is_empty() {
             let effects = self.effects.iter().map(effect_object);
             object.insert("effects".into(), effects.collect());
@@ -118,19 +123,32 @@ impl Call {
 pub(super) fn effect_text(effect: &Effect) -> String {
     match effect {
         Effect::Emit { topic, data } => {
-            format!("event {} {}", words::text(topic), words::text(data))
+            format!("event {} {}", display::text(topic), display::text(data))
         }
         Effect::Set { due, command } => {
-            let (command, due) = (words::text(command), moment(due / 1_000_000_000));
+            let (command, due) = (
+                display::text(command),
+                format_timestamp(due / 1_000_000_000),
+            );
             format!("timer {command} is set to {due}")
         }
-        Effect::Cancel { command } => format!("timer {} is cancelled", words::text(command)),
+        Effect::Cancel { command } => format!("timer {} is cancelled", display::text(command)),
         Effect::Send(message) => {
-            let (link, command) = (words::text(&message.link), words::text(&message.command));
-            let callback = message.callback.as_ref().map_or_else(String::new, |it| {
-                let when = if it.takes_success { "then" } else { "bounced" };
-                format!(", {when} {}", words::text(&it.command))
-            });
+            let (link, command) = (
+                display::text(&message.link),
+                display::text(&message.command),
+            );
+            let callback = message
+                .callback
+                .as_ref()
+                .map_or_else(String::new, |callback| {
+                    let when = if callback.takes_success {
+                        "then"
+                    } else {
+                        "bounced"
+                    };
+                    format!(", {when} {}", display::text(&callback.command))
+                });
             format!("message {link} {command}{callback}")
         }
     }
@@ -140,25 +158,29 @@ fn effect_object(effect: &Effect) -> Value {
     let mut object = Map::new();
     let kind = match effect {
         Effect::Emit { topic, data } => {
-            words::bytes_member(&mut object, "topic", topic);
-            words::bytes_member(&mut object, "data", data);
+            display::add_bytes_field(&mut object, "topic", topic);
+            display::add_bytes_field(&mut object, "data", data);
             "event"
         }
         Effect::Set { due, command } => {
-            words::bytes_member(&mut object, "timer", command);
+            display::add_bytes_field(&mut object, "timer", command);
             object.insert("due".into(), (*due).into());
             "set"
         }
         Effect::Cancel { command } => {
-            words::bytes_member(&mut object, "timer", command);
+            display::add_bytes_field(&mut object, "timer", command);
             "cancel"
         }
         Effect::Send(message) => {
-            words::bytes_member(&mut object, "link", &message.link);
-            words::bytes_member(&mut object, "command", &message.command);
-            if let Some(it) = &message.callback {
-                let when = if it.takes_success { "then" } else { "bounced" };
-                words::bytes_member(&mut object, when, &it.command);
+            display::add_bytes_field(&mut object, "link", &message.link);
+            display::add_bytes_field(&mut object, "command", &message.command);
+            if let Some(callback) = &message.callback {
+                let when = if callback.takes_success {
+                    "then"
+                } else {
+                    "bounced"
+                };
+                display::add_bytes_field(&mut object, when, &callback.command);
             }
             "send"
         }

@@ -97,22 +97,23 @@ impl Client {
 fn read(file: &Path) -> Result<Schema, Failure> {
     let (name, mut bytes) = (file.display(), Vec::new());
     // Read one extra byte, so that an oversized file is reported as too large rather than as truncated.
-    let most = MAX_SCHEMA_BYTES as u64 + 1;
-    let read = File::open(file).and_then(|it| it.take(most).read_to_end(&mut bytes));
+    let max_bytes = MAX_SCHEMA_BYTES as u64 + 1;
+    let read = File::open(file).and_then(|file| file.take(max_bytes).read_to_end(&mut bytes));
     read.map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
     if bytes.starts_with(MAGIC) {
-        return of_plugin(file);
+        return schema_from_plugin(file);
     }
-    Schema::decode(&bytes).map_err(|error| Failure::usage(format!("{name} is not a valid schema: {error}")))
+    Schema::decode(&bytes)
+        .map_err(|error| Failure::usage(format!("{name} is not a valid schema: {error}")))
 }
 
 /// Loads a plugin to obtain its schema, which is only available by running the plugin.
-fn of_plugin(file: &Path) -> Result<Schema, Failure> {
+fn schema_from_plugin(file: &Path) -> Result<Schema, Failure> {
     let (name, bytes) = (file.display(), plugin::read(file)?);
     let stage = move || {
-        let engine = build::engine().map_err(|it| it.to_string())?;
-        let plugin = engine.stage(&bytes).map_err(|it| it.to_string())?;
-        Ok::<_, String>(plugin.schema().map(|it| Schema::clone(it)))
+        let engine = build::engine().map_err(|error| error.to_string())?;
+        let plugin = engine.stage(&bytes).map_err(|error| error.to_string())?;
+        Ok::<_, String>(plugin.schema().map(|schema| Schema::clone(schema)))
     };
     let worker = thread::Builder::new().stack_size(STACK_BYTES).spawn(stage);
     let worker = worker.map_err(|e| Failure::other(format!("cannot start a thread: {e}")))?;
@@ -120,8 +121,12 @@ fn of_plugin(file: &Path) -> Result<Schema, Failure> {
         .join()
         .unwrap_or_else(|_| Err("this is a bug in Coracle".into()));
     let schema = staged.map_err(|why| Failure::other(format!("{name} cannot be used: {why}")))?;
-    schema.ok_or_else(|| Failure::usage(format!("cannot generate a client: {name} has only an `apply` function, \
-         and no methods")))
+    schema.ok_or_else(|| {
+        Failure::usage(format!(
+            "cannot generate a client: {name} has only an `apply` function, \
+         and no methods"
+        ))
+    })
 }
 
 fn write(file: &Path, source: &str) -> Result<(), Failure> {

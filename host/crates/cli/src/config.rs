@@ -77,15 +77,19 @@ impl Config {
 impl Show {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
         let mut view = global.node_client()?.config().await?;
-        let known = |key: &String| view.settings.iter().any(|setting| is(&setting.key, key));
+        let known = |key: &String| {
+            view.settings
+                .iter()
+                .any(|setting| key_matches(&setting.key, key))
+        };
         if let Some(key) = self.keys.iter().find(|key| !known(key)) {
             return Err(Failure::usage(format!(
                 "unknown setting {key:?}: see `coracle config show`"
             )));
         }
         view.settings.retain(|setting| {
-            let asked = self.keys.iter().any(|key| is(&setting.key, key));
-            (asked || self.keys.is_empty()) && (setting.hot || !self.hot)
+            let requested = self.keys.iter().any(|key| key_matches(&setting.key, key));
+            (requested || self.keys.is_empty()) && (setting.hot || !self.hot)
         });
         if global.json() {
             return console::json(&view);
@@ -107,9 +111,9 @@ impl Show {
     }
 }
 
-/// Returns whether `key` equals `asked`, or starts with it if `asked` ends with a dot.
-fn is(key: &str, asked: &str) -> bool {
-    key == asked || asked.ends_with('.') && key.starts_with(asked)
+/// Returns whether `key` equals `requested`, or starts with it if `requested` ends with a dot.
+fn key_matches(key: &str, requested: &str) -> bool {
+    key == requested || requested.ends_with('.') && key.starts_with(requested)
 }
 
 async fn change(global: &Global, key: &str, value: Value, all_nodes: bool) -> Result<(), Failure> {

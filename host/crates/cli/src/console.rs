@@ -51,8 +51,8 @@ pub(super) fn json(value: &impl Serialize) -> Result<(), Failure> {
 }
 
 /// Prints a message to stderr. Control characters are escaped, because names and reasons are untrusted.
-pub(super) fn say(line: &str) {
-    say_as(Level::INFO, &printable_lines(line, ""));
+pub(super) fn message(line: &str) {
+    message_at_level(Level::INFO, &printable_lines(line, ""));
 }
 
 /// Makes each line of a text [`printable`], and indents all but the first, so that untrusted lines cannot be mistaken
@@ -62,7 +62,7 @@ pub(super) fn printable_lines(text: &str, indent: &str) -> String {
 }
 
 /// Prints a line to stderr without escaping. `level` applies if stderr is a node's log.
-pub(super) fn say_as(level: Level, line: &str) {
+pub(super) fn message_at_level(level: Level, line: &str) {
     if let Some(lines) = coracle_node::output::detached() {
         return lines.say(level, line);
     }
@@ -71,12 +71,12 @@ pub(super) fn say_as(level: Level, line: &str) {
 }
 
 /// Returns whether stderr is a terminal.
-pub(super) fn is_watched() -> bool {
+pub(super) fn stderr_is_terminal() -> bool {
     io::stderr().is_terminal()
 }
 
 /// Adds a reply to a JSON object as `reply`, or as `reply_base64` if it is not UTF-8.
-pub(super) fn reply_members(object: &mut Map<String, Value>, reply: &[u8]) {
+pub(super) fn add_reply_fields(object: &mut Map<String, Value>, reply: &[u8]) {
     match std::str::from_utf8(reply) {
         Ok(text) => object.insert("reply".into(), text.into()),
         Err(_) => object.insert("reply_base64".into(), BASE64.encode(reply).into()),
@@ -84,11 +84,11 @@ pub(super) fn reply_members(object: &mut Map<String, Value>, reply: &[u8]) {
 }
 
 /// The maximum number of characters in a table cell. Longer text is truncated, except with `-o json`.
-const CELL: usize = 120;
+const MAX_CELL_CHARS: usize = 120;
 
 fn cell(text: &str) -> String {
     let text = printable(text);
-    match text.char_indices().nth(CELL) {
+    match text.char_indices().nth(MAX_CELL_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.into_owned(),
     }
@@ -96,7 +96,7 @@ fn cell(text: &str) -> String {
 
 /// Formats rows in aligned columns. The first row is the header. Cells are untrusted, so they are escaped.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
-    let shown = |row: &Vec<String>| row.iter().map(|it| cell(it)).collect();
+    let shown = |row: &Vec<String>| row.iter().map(|text| cell(text)).collect();
     let rows: Vec<Vec<String>> = rows.iter().map(shown).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |c: usize| {
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_long_cell_is_cut() {
         let text = table(&[vec!["\u{e9}".repeat(100_000), "b".to_owned()]]);
-        assert_eq!(text, format!("{}...  b", "\u{e9}".repeat(CELL)));
+        assert_eq!(text, format!("{}...  b", "\u{e9}".repeat(MAX_CELL_CHARS)));
     }
 
     #[test]

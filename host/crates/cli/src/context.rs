@@ -114,7 +114,7 @@ impl Context {
 /// The contents of the contexts file.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Known {
+struct ContextsFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     selected: Option<String>,
     #[serde(default)]
@@ -123,7 +123,7 @@ struct Known {
 
 /// One row of `context list`.
 #[derive(Serialize)]
-struct Listed<'a> {
+struct ContextRow<'a> {
     name: &'a str,
     selected: bool,
     endpoints: &'a [String],
@@ -137,7 +137,9 @@ impl Contexts {
                 let endpoints = global.endpoints.iter().map(Endpoint::to_string);
                 let endpoints: Vec<String> = endpoints.collect();
                 if endpoints.is_empty() {
-                    return Err(Failure::usage("specify the cluster's address with --endpoint URL"));
+                    return Err(Failure::usage(
+                        "specify the cluster's address with --endpoint URL",
+                    ));
                 }
                 let file = add(
                     name,
@@ -149,24 +151,24 @@ impl Contexts {
                     ..global.clone()
                 };
                 added.refresh_context().await;
-                console::say(&format!(
+                console::message(&format!(
                     "context {name} is selected, and saved in {}",
                     file.display()
                 ));
                 Ok(())
             }
-            Self::Select { name } => change(|known| {
-                known.find(name)?;
-                known.selected = Some(name.clone());
+            Self::Select { name } => change(|saved| {
+                saved.find(name)?;
+                saved.selected = Some(name.clone());
                 Ok(())
             }),
-            Self::Remove { name } => change(|known| {
-                if let Some(members) = known.find(name)?.members_file() {
+            Self::Remove { name } => change(|saved| {
+                if let Some(members) = saved.find(name)?.members_file() {
                     // The member cache may not exist.
                     let _ = fs::remove_file(members);
                 }
-                known.contexts.remove(name);
-                known.selected = known.selected.take().filter(|selected| selected != name);
+                saved.contexts.remove(name);
+                saved.selected = saved.selected.take().filter(|selected| selected != name);
                 Ok(())
             }),
             Self::List => list(global),
@@ -175,27 +177,27 @@ impl Contexts {
 }
 
 fn list(global: &Global) -> Result<(), Failure> {
-    let known = match file() {
-        Some(file) => Known::load(&file)?,
-        None => Known::default(),
+    let saved = match file() {
+        Some(file) => ContextsFile::load(&file)?,
+        None => ContextsFile::default(),
     };
-    let listed = known.contexts.iter().map(|(name, context)| Listed {
+    let listed = saved.contexts.iter().map(|(name, context)| ContextRow {
         name,
-        selected: known.selected.as_ref() == Some(name),
+        selected: saved.selected.as_ref() == Some(name),
         endpoints: &context.endpoints,
         has_token: context.token.is_some(),
     });
-    let listed: Vec<Listed<'_>> = listed.collect();
+    let listed: Vec<ContextRow<'_>> = listed.collect();
     if global.json() {
         return console::json(&listed);
     }
     let head = ["", "CONTEXT", "TOKEN", "ENDPOINTS"].map(str::to_owned);
-    let rows = listed.iter().map(|it| {
+    let rows = listed.iter().map(|context| {
         vec![
-            if it.selected { "*" } else { "" }.to_owned(),
-            it.name.to_owned(),
-            if it.has_token { "yes" } else { "no" }.to_owned(),
-            it.endpoints.join(","),
+            if context.selected { "*" } else { "" }.to_owned(),
+            context.name.to_owned(),
+            if context.has_token { "yes" } else { "no" }.to_owned(),
+            context.endpoints.join(","),
         ]
     });
     let rows: Vec<_> = std::iter::once(head.to_vec()).chain(rows).collect();
@@ -207,9 +209,9 @@ pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     let Some(file) = file() else {
         return Ok(None);
     };
-    let known = Known::load(&file)?;
-    match name.or(known.selected.as_deref()) {
-        Some(name) => known.find(name).map(Some),
+    let saved = ContextsFile::load(&file)?;
+    match name.or(saved.selected.as_deref()) {
+        Some(name) => saved.find(name).map(Some),
         None => Ok(None),
     }
 }
@@ -217,7 +219,7 @@ pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
 /// Returns `wanted`, with a numeric suffix if a context with other endpoints already has that name.
 pub(super) fn free_name(wanted: &str, endpoints: &[String]) -> String {
     let (mut name, mut number) = (wanted.to_owned(), 1);
-    while matches!(find(Some(name.as_str())), Ok(Some(it)) if it.endpoints != endpoints) {
+    while matches!(find(Some(name.as_str())), Ok(Some(context)) if context.endpoints != endpoints) {
         number += 1;
         name = format!("{wanted}-{number}");
     }
@@ -226,9 +228,9 @@ pub(super) fn free_name(wanted: &str, endpoints: &[String]) -> String {
 
 /// Adds and selects a context. Returns the path of the contexts file.
 pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
-    change(|known| {
-        known.contexts.insert(name.to_owned(), context);
-        known.selected = Some(name.to_owned());
+    change(|saved| {
+        saved.contexts.insert(name.to_owned(), context);
+        saved.selected = Some(name.to_owned());
         Ok(())
     })?;
     Ok(file().unwrap_or_default())
@@ -236,31 +238,33 @@ pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
 
 /// Updates a context's CA certificate. Does nothing if the context has no certificate.
 pub(super) fn trust(name: Option<&str>, authority: &str) -> Result<(), Failure> {
-    let known = find(name)?.and_then(|context| context.authority);
-    if known.is_none_or(|known| known == authority) {
+    let saved = find(name)?.and_then(|context| context.authority);
+    if saved.is_none_or(|saved| saved == authority) {
         return Ok(());
     }
-    change(|known| {
-        let selected = known.selected.clone();
+    change(|saved| {
+        let selected = saved.selected.clone();
         let name = name.or(selected.as_deref()).unwrap_or_default();
-        if let Some(context) = known.contexts.get_mut(name) {
+        if let Some(context) = saved.contexts.get_mut(name) {
             context.authority = Some(authority.to_owned());
         }
         Ok(())
     })
 }
 
-fn change(change: impl FnOnce(&mut Known) -> Result<(), Failure>) -> Result<(), Failure> {
-    let none = format!("cannot find a home directory for the contexts file: set {FILE_VARIABLE} to a file path");
+fn change(change: impl FnOnce(&mut ContextsFile) -> Result<(), Failure>) -> Result<(), Failure> {
+    let none = format!(
+        "cannot find a home directory for the contexts file: set {FILE_VARIABLE} to a file path"
+    );
     let file = file().ok_or_else(|| Failure::usage(none))?;
-    let mut known = Known::load(&file)?;
-    change(&mut known)?;
-    let text = toml::to_string(&known).map_err(|e| Failure::other(e.to_string()))?;
+    let mut saved = ContextsFile::load(&file)?;
+    change(&mut saved)?;
+    let text = toml::to_string(&saved).map_err(|e| Failure::other(e.to_string()))?;
     let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
     write(&file, &text).map_err(failed)
 }
 
-impl Known {
+impl ContextsFile {
     fn load(file: &Path) -> Result<Self, Failure> {
         let wrong = |e: String| Failure::usage(format!("{}: {e}", file.display()));
         match text::read(file) {
@@ -283,7 +287,7 @@ impl Known {
 }
 
 fn file() -> Option<PathBuf> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty());
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let folder = || {
         let home = || Some(PathBuf::from(variable("HOME")?).join(".config"));
         let folder = variable("XDG_CONFIG_HOME")

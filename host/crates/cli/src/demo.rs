@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::local::LocalCluster;
 use super::plugin::examples::{self, EXAMPLES};
-use super::shell::{Said, Shell};
+use super::shell::{Shell, ShellOutput};
 use super::{Failure, Global, console, fsm, plugin, progress, start};
 use coracle_node::api::ApiError;
 use coracle_node::api::http::ui::demo::{DemoConsole, Order};
@@ -64,12 +64,12 @@ impl Demo {
         self.plugin().map(plugin::read).transpose()?;
         let lines = lines(self.exec.as_deref())?;
         let started = Instant::now();
-        let mut terminate = signal(SignalKind::terminate()).map_err(unheard)?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(unheard)?;
+        let mut terminate = signal(SignalKind::terminate()).map_err(signal_error)?;
+        let mut interrupt = signal(SignalKind::interrupt()).map_err(signal_error)?;
         let cluster = LocalCluster::start(self.nodes, None).await?;
         // Signals are handled here so that the nodes always stop and their directory is always deleted.
         let result = tokio::select! {
-            result = self.with(&cluster, started, lines, global) => result,
+            result = self.run_on_cluster(&cluster, started, lines, global) => result,
             _ = interrupt.recv() => self.interrupted(),
             _ = terminate.recv() => self.interrupted(),
         };
@@ -85,7 +85,7 @@ impl Demo {
         }
     }
 
-    async fn with(
+    async fn run_on_cluster(
         &self,
         cluster: &LocalCluster,
         started: Instant,
@@ -93,7 +93,7 @@ impl Demo {
         global: &Global,
     ) -> Result<(), Failure> {
         let nodes = cluster.endpoints()?;
-        let global = &global.of(nodes.clone(), cluster.token());
+        let global = &global.with_cluster(nodes.clone(), cluster.token());
         let client = global.client_of(nodes)?;
         let leader = cluster.wait_for("a leader", |views| {
             views
@@ -101,18 +101,20 @@ impl Demo {
                 .find_map(|view| view.status.as_ref().ok()?.leader)
         });
         let leader = progress::during("electing a leader", leader).await?;
-        banner(cluster, leader, started);
+        print_banner(cluster, leader, started);
         examples::write(cluster.folder())?;
         match self.plugin() {
             Some(plugin) => {
-                begin(&client, plugin).await?;
-                console::say(&format!("fsm {FSM} runs {}", plugin.display()));
+                create_fsm(&client, plugin).await?;
+                console::message(&format!("fsm {FSM} runs {}", plugin.display()));
             }
-            None if self.languages => languages::relay(cluster, &client, global.json()).await?,
+            None if self.languages => {
+                languages::upgrade_through_languages(cluster, &client, global.json()).await?
+            }
             None => {
                 let [(first, _), (next, _)] = EXAMPLES;
-                begin(&client, &cluster.folder().join(first)).await?;
-                console::say(&format!(
+                create_fsm(&client, &cluster.folder().join(first)).await?;
+                console::message(&format!(
                     "fsm {FSM} runs a key-value store; `.upgrade {FSM} {next}` installs its next version"
                 ));
             }
@@ -125,30 +127,30 @@ impl Demo {
         shell.show_link().await;
         let typed = async {
             match &self.exec {
-                Some(_) => execute(&mut shell, lines, global.json()).await,
-                None => converse(&mut shell, lines, global.json()).await,
+                Some(_) => run_script(&mut shell, lines, global.json()).await,
+                None => run_interactive(&mut shell, lines, global.json()).await,
             }
         };
         tokio::select! {
             result = typed => result,
-            () = obey(cluster, orders) => Ok(()),
+            () = handle_node_requests(cluster, orders) => Ok(()),
         }
     }
 }
 
 /// Kills and restarts nodes at the request of the web console.
-async fn obey(cluster: &LocalCluster, mut orders: mpsc::Receiver<Order>) {
+async fn handle_node_requests(cluster: &LocalCluster, mut orders: mpsc::Receiver<Order>) {
     while let Some(order) = orders.recv().await {
         let result = match order.is_kill {
             true => cluster.kill_node(order.node).await,
             false => cluster.start_node(order.node).await,
         };
-        let result = result.map_err(|it| ApiError::new(Code::Conflict, it.message()));
-        let _unheard = order.done.send(result);
+        let result = result.map_err(|failure| ApiError::new(Code::Conflict, failure.message()));
+        let _ignored = order.done.send(result);
     }
 }
 
-async fn begin(client: &Client, plugin: &Path) -> Result<(), Failure> {
+async fn create_fsm(client: &Client, plugin: &Path) -> Result<(), Failure> {
     let spec = CreateFsm {
         plugin: DigestHex([0; 32]),
         config: [].into(),
@@ -170,15 +172,15 @@ pub(super) fn lines(script: Option<&Path>) -> Result<mpsc::Receiver<io::Result<S
     };
     let (sender, receiver) = mpsc::channel(1);
     thread::spawn(move || {
-        if let Err(error) = pass_lines(source, &sender) {
-            let _unheard = sender.blocking_send(Err(error));
+        if let Err(error) = forward_lines(source, &sender) {
+            let _ignored = sender.blocking_send(Err(error));
         }
     });
     Ok(receiver)
 }
 
 /// Forwards lines until the input ends, an error affects more than one line, or the receiver is dropped.
-fn pass_lines(mut source: impl Read, to: &mpsc::Sender<io::Result<String>>) -> io::Result<()> {
+fn forward_lines(mut source: impl Read, to: &mpsc::Sender<io::Result<String>>) -> io::Result<()> {
     let mut lines = Lines::new(MAX_LINE_BYTES);
     while !lines.has_ended() {
         lines.read(&mut source)?;
@@ -192,7 +194,7 @@ fn pass_lines(mut source: impl Read, to: &mpsc::Sender<io::Result<String>>) -> i
     Ok(())
 }
 
-fn banner(cluster: &LocalCluster, leader: u64, started: Instant) {
+fn print_banner(cluster: &LocalCluster, leader: u64, started: Instant) {
     let head = ["NODE", "QUIC", "HTTP"].map(str::to_owned).to_vec();
     let rows = cluster.files().map(|node| {
         let mark = if node.id == leader { " (leader)" } else { "" };
@@ -203,7 +205,7 @@ fn banner(cluster: &LocalCluster, leader: u64, started: Instant) {
         ]
     });
     let table = console::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>());
-    console::say(&format!(
+    console::message(&format!(
         "Coracle {}: {} nodes in this process, data in {} (deleted at the end)\n{table}\n\
          n{leader} leads, {:.1} s after the start\n\
          other programs send the header `Authorization: Bearer {}`",
@@ -216,7 +218,7 @@ fn banner(cluster: &LocalCluster, leader: u64, started: Instant) {
 }
 
 /// Runs lines until one fails.
-async fn execute(
+async fn run_script(
     shell: &mut Shell<'_>,
     mut lines: mpsc::Receiver<io::Result<String>>,
     json: bool,
@@ -232,8 +234,8 @@ async fn execute(
             console::data(&format!("> {line}"))?;
         }
         match shell.run(&line).await {
-            Ok(Said::Result(text, members)) => show(&line, &text, members, json)?,
-            Ok(Said::Quit) => return Ok(()),
+            Ok(ShellOutput::Result(text, members)) => show(&line, &text, members, json)?,
+            Ok(ShellOutput::Quit) => return Ok(()),
             Err(failure) => return Err(failure.at(&format!("line {number}"))),
         }
     }
@@ -241,12 +243,12 @@ async fn execute(
 }
 
 /// Runs the interactive shell. A failure is printed and does not end the session.
-async fn converse(
+async fn run_interactive(
     shell: &mut Shell<'_>,
     mut lines: mpsc::Receiver<io::Result<String>>,
     json: bool,
 ) -> Result<(), Failure> {
-    console::say("type `apply put boat coracle`, `query get boat`, `.kill n1`, or `.help`");
+    console::message("type `apply put boat coracle`, `query get boat`, `.kill n1`, or `.help`");
     loop {
         prompt(FSM);
         let Some(line) = lines.recv().await else {
@@ -257,8 +259,8 @@ async fn converse(
             continue;
         }
         match shell.run(&line).await {
-            Ok(Said::Result(text, members)) => show(&line, &text, members, json)?,
-            Ok(Said::Quit) => return Ok(()),
+            Ok(ShellOutput::Result(text, members)) => show(&line, &text, members, json)?,
+            Ok(ShellOutput::Quit) => return Ok(()),
             Err(failure) => failure.print(json),
         }
     }
@@ -286,6 +288,6 @@ pub(super) fn show(
     console::json(&members)
 }
 
-fn unheard(error: io::Error) -> Failure {
+fn signal_error(error: io::Error) -> Failure {
     Failure::other(format!("cannot install a signal handler: {error}"))
 }

@@ -18,15 +18,15 @@ use coracle_plugin_test::Kept;
 use futures_util::future::select_all;
 use serde_json::{Map, Value};
 
-use self::builds::Takeover;
+use self::builds::UpgradeResult;
 use self::hook::Server;
-use self::links::{Links, Wanted};
+use self::links::{LinkSpec, Links};
 use self::machine::Machine;
 use self::source::Source;
 use super::demo::{lines, prompt, show};
 use super::local::LocalCluster;
 use super::ports::Ports;
-use super::shell::Said;
+use super::shell::ShellOutput;
 use super::{Failure, Global, console, start};
 
 /// The name of the fsm that runs the project's plugin.
@@ -46,7 +46,7 @@ NAME = call ...      save the result:   job = call take, then call done ticket=$
 .reset               discard the state and restart with the latest build";
 
 /// The hint for a build that cannot restore the current state.
-const REMEDY: &str = "the previous build keeps running with its state: make the new code accept that state and \
+const INCOMPATIBLE_STATE_HINT: &str = "the previous build keeps running with its state: make the new code accept that state and \
      save again, or type `.reset` to discard it";
 
 #[derive(Debug, Args)]
@@ -85,11 +85,11 @@ pub(super) struct Dev {
     base_port: Option<u16>,
     /// Link to another machine; TO is a project, a .wasm file or a running machine, and defaults to this project. May
     /// be repeated
-    #[arg(long = "link", value_name = "[FSM:]LINK[=TO]", value_parser = links::to_machine)]
-    links: Vec<Wanted<String>>,
+    #[arg(long = "link", value_name = "[FSM:]LINK[=TO]", value_parser = links::parse_machine_link)]
+    links: Vec<LinkSpec<String>>,
     /// Link to a local HTTP server; without URL, to a built-in server that prints each request. May be repeated
-    #[arg(long = "hook", value_name = "[FSM:]LINK[=URL]", value_parser = links::to_hook)]
-    hooks: Vec<Wanted<Server>>,
+    #[arg(long = "hook", value_name = "[FSM:]LINK[=URL]", value_parser = links::parse_hook_link)]
+    hooks: Vec<LinkSpec<Server>>,
 }
 
 impl Dev {
@@ -100,14 +100,14 @@ impl Dev {
         let source = Source::open(&self.folder).await?;
         let cluster = LocalCluster::start_for_author(ports).await?;
         let result = tokio::select! {
-            result = self.with(&cluster, source, global) => result,
+            result = self.run_on_cluster(&cluster, source, global) => result,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         cluster.shutdown().await;
         result
     }
 
-    async fn with(
+    async fn run_on_cluster(
         &self,
         cluster: &LocalCluster,
         source: Source,
@@ -115,23 +115,23 @@ impl Dev {
     ) -> Result<(), Failure> {
         let mut session = Session::begin(cluster, source, global).await?;
         for wanted in &self.links {
-            console::say(&session.link(wanted).await?);
+            console::message(&session.link(wanted).await?);
         }
         for wanted in &self.hooks {
-            console::say(&session.hook(wanted).await?);
+            console::message(&session.hook(wanted).await?);
         }
-        session.greet().await;
+        session.print_banner().await;
         let mut lines = lines(None)?;
         loop {
             session.prompt();
             // From here on, failures are only printed, because exiting would discard the state.
             let done = tokio::select! {
                 line = lines.recv() => match line {
-                    Some(Ok(line)) => session.enter(line.trim()).await,
+                    Some(Ok(line)) => session.handle_line(line.trim()).await,
                     Some(Err(error)) => Err(Failure::other(format!("cannot read stdin: {error}"))),
                     None => return Ok(()),
                 },
-                (at, next) = first(session.machines.iter_mut().map(|it| it.methods.next())) => {
+                (at, next) = first(session.machines.iter_mut().map(|machine| machine.methods.next())) => {
                     session.machines[at].methods.show(next, global.json()).await
                 }
                 (at, ()) = first(session.sources.iter_mut().map(Source::change)) => {
@@ -149,8 +149,8 @@ impl Dev {
 
 /// Returns the index and output of the first future to complete, and cancels the others.
 async fn first<F: Future>(all: impl Iterator<Item = F>) -> (usize, F::Output) {
-    let (result, place, _) = select_all(all.map(Box::pin)).await;
-    (place, result)
+    let (result, index, _) = select_all(all.map(Box::pin)).await;
+    (index, result)
 }
 
 fn first_word(line: &str) -> (&str, &str) {
@@ -170,7 +170,7 @@ struct Session<'a> {
     kept: Kept,
     json: bool,
     /// Whether the prompt is asking for confirmation to discard the state.
-    is_asking: bool,
+    is_confirming_reset: bool,
     has_ended: bool,
 }
 
@@ -181,7 +181,9 @@ impl<'a> Session<'a> {
         global: &Global,
     ) -> Result<Self, Failure> {
         let nodes = cluster.endpoints()?;
-        let client = global.of(nodes.clone(), cluster.token()).client_of(nodes)?;
+        let client = global
+            .with_cluster(nodes.clone(), cluster.token())
+            .client_of(nodes)?;
         Ok(Self {
             cluster,
             machines: vec![Machine::begin(cluster, &client, FSM, 0, &source.file).await?],
@@ -190,15 +192,15 @@ impl<'a> Session<'a> {
             client,
             kept: Kept::default(),
             json: global.json(),
-            is_asking: false,
+            is_confirming_reset: false,
             has_ended: false,
         })
     }
 
-    async fn greet(&self) {
+    async fn print_banner(&self) {
         let (cluster, file) = (self.cluster, &self.sources[0].file);
-        let endpoints = Vec::from_iter(cluster.files().map(|it| it.http.as_str())).join(",");
-        console::say(&format!(
+        let endpoints = Vec::from_iter(cluster.files().map(|node| node.http.as_str())).join(",");
+        console::message(&format!(
             "other programs can connect to the fsm {FSM} with CORACLE_ENDPOINTS={endpoints} \
              CORACLE_TOKEN={}\n{} runs until you quit; save a file to rebuild it, or type \
              `call METHOD NAME=VALUE`, `apply COMMAND`, `query QUERY`, or `.help`",
@@ -208,22 +210,27 @@ impl<'a> Session<'a> {
         self.machines[0].shell.show_link().await;
     }
 
-    fn place_of(&self, name: &str) -> Result<usize, Failure> {
-        let names = Vec::from_iter(self.machines.iter().map(|it| it.name));
-        let unknown = || format!("no machine is named {name:?}; running machines: {}", names.join(", "));
-        let place = names.iter().position(|it| *it == name);
-        place.ok_or_else(|| Failure::usage(unknown()).hint("start a machine with `.link NAME`"))
+    fn machine_index(&self, name: &str) -> Result<usize, Failure> {
+        let names = Vec::from_iter(self.machines.iter().map(|machine| machine.name));
+        let unknown = || {
+            format!(
+                "no machine is named {name:?}; running machines: {}",
+                names.join(", ")
+            )
+        };
+        let index = names.iter().position(|other| *other == name);
+        index.ok_or_else(|| Failure::usage(unknown()).hint("start a machine with `.link NAME`"))
     }
 
     /// Links to a running machine, or starts a machine named after the link. Returns a message for the user.
-    async fn link(&mut self, wanted: &Wanted<String>) -> Result<String, Failure> {
-        let Wanted { sender, link, to } = wanted;
-        self.place_of(sender)?;
-        let place = match self.place_of(to.as_ref().unwrap_or(link)) {
-            Ok(place) => place,
+    async fn link(&mut self, wanted: &LinkSpec<String>) -> Result<String, Failure> {
+        let LinkSpec { sender, link, to } = wanted;
+        self.machine_index(sender)?;
+        let index = match self.machine_index(to.as_ref().unwrap_or(link)) {
+            Ok(index) => index,
             Err(_) => self.start(link, to.as_deref().map(Path::new)).await?,
         };
-        let Machine { name, source, .. } = self.machines[place];
+        let Machine { name, source, .. } = self.machines[index];
         self.links.link(sender, link, name).await?;
         let file = self.sources[source].file.display();
         Ok(format!(
@@ -231,9 +238,9 @@ impl<'a> Session<'a> {
         ))
     }
 
-    async fn hook(&mut self, wanted: &Wanted<Server>) -> Result<String, Failure> {
-        let Wanted { sender, link, .. } = wanted;
-        self.place_of(sender)?;
+    async fn hook(&mut self, wanted: &LinkSpec<Server>) -> Result<String, Failure> {
+        let LinkSpec { sender, link, .. } = wanted;
+        self.machine_index(sender)?;
         let to = self.links.hook(wanted, self.json).await?;
         Ok(format!("the link {link} of {sender} leads to {to}"))
     }
@@ -245,15 +252,16 @@ impl<'a> Session<'a> {
         let known = self
             .sources
             .iter()
-            .position(|it| path.is_none_or(|path| it.is_at(path)));
-        if let Ok(place) = self.place_of(&name) {
-            let is_same = known == Some(self.machines[place].source);
+            .position(|source| path.is_none_or(|path| source.is_at(path)));
+        if let Ok(index) = self.machine_index(&name) {
+            let is_same = known == Some(self.machines[index].source);
             let text = format!("the machine {name} already runs a different plugin");
-            let hint =
-                format!("start this plugin under another name with `.link OTHER PATH`, then type \
-                     `.link {link} OTHER`");
+            let hint = format!(
+                "start this plugin under another name with `.link OTHER PATH`, then type \
+                     `.link {link} OTHER`"
+            );
             return is_same
-                .then_some(place)
+                .then_some(index)
                 .ok_or_else(|| Failure::usage(text).hint(&hint));
         }
         if self.machines.len() == MAX_MACHINES {
@@ -275,7 +283,7 @@ impl<'a> Session<'a> {
     }
 
     fn prompt(&self) {
-        match self.is_asking {
+        match self.is_confirming_reset {
             true => prompt("Discard the state and restart with the new build? [y/N] "),
             false => prompt(FSM),
         }
@@ -283,24 +291,22 @@ impl<'a> Session<'a> {
 
     /// Rebuilds a plugin and upgrades every machine that runs it.
     async fn rebuild(&mut self, source: usize) -> Result<(), Failure> {
-        self.is_asking = false;
+        self.is_confirming_reset = false;
         let began = Instant::now();
         self.sources[source].build().await?;
         let built = began.elapsed().as_secs_f64();
-        for place in 0..self.machines.len() {
-            if self.machines[place].source != source {
+        for index in 0..self.machines.len() {
+            if self.machines[index].source != source {
                 continue;
             }
-            let taken = self.take_over(place).await.map(|kept| {
+            let taken = self.take_over(index).await.map(|kept| {
                 let all = began.elapsed().as_secs_f64();
-                format!(
-                    "the new build runs after {all:.1} s (build time {built:.1} s), {kept}"
-                )
+                format!("the new build runs after {all:.1} s (build time {built:.1} s), {kept}")
             });
-            match (self.machines[place].name, taken) {
-                (FSM, Ok(text)) => console::say(&text),
+            match (self.machines[index].name, taken) {
+                (FSM, Ok(text)) => console::message(&text),
                 (FSM, Err(failure)) => failure.print(self.json),
-                (name, Ok(text)) => console::say(&format!("{name}: {text}")),
+                (name, Ok(text)) => console::message(&format!("{name}: {text}")),
                 (name, Err(failure)) => failure.at(name).print(self.json),
             }
         }
@@ -308,48 +314,48 @@ impl<'a> Session<'a> {
     }
 
     /// Upgrades a machine to the latest build. Returns a phrase that describes the resulting state.
-    async fn take_over(&mut self, place: usize) -> Result<&'static str, Failure> {
-        let machine = &mut self.machines[place];
+    async fn take_over(&mut self, index: usize) -> Result<&'static str, Failure> {
+        let machine = &mut self.machines[index];
         let takeover = machine
             .builds
             .take_over(&self.sources[machine.source].file)
             .await?;
-        let is_new = matches!(takeover, Takeover::Begun);
+        let is_new = matches!(takeover, UpgradeResult::Created);
         let kept = match takeover {
-            Takeover::Kept => "with its state",
-            Takeover::Repeated => "with a state rebuilt by replaying the last commands",
-            Takeover::Begun => "with an empty state",
-            Takeover::Refused(failure) => {
-                self.is_asking = io::stdin().is_terminal();
-                return Err(failure.hint(REMEDY));
+            UpgradeResult::Kept => "with its state",
+            UpgradeResult::Replayed => "with a state rebuilt by replaying the last commands",
+            UpgradeResult::Created => "with an empty state",
+            UpgradeResult::Refused(failure) => {
+                self.is_confirming_reset = io::stdin().is_terminal();
+                return Err(failure.hint(INCOMPATIBLE_STATE_HINT));
             }
         };
         machine.follow(is_new).await;
         if is_new {
-            self.links.renew(self.json).await;
+            self.links.recreate_all(self.json).await;
         }
         Ok(kept)
     }
 
     /// Handles an input line. If confirmation is pending, any line other than a yes or `.reset` keeps the state.
-    async fn enter(&mut self, line: &str) -> Result<(), Failure> {
-        let was_asking = std::mem::take(&mut self.is_asking);
+    async fn handle_line(&mut self, line: &str) -> Result<(), Failure> {
+        let was_confirming_reset = std::mem::take(&mut self.is_confirming_reset);
         match &*line.to_lowercase() {
             ".reset" => self.reset(line).await,
-            "y" | "yes" if was_asking => self.reset(line).await,
-            "" | "n" | "no" if was_asking => {
-                console::say(REMEDY);
+            "y" | "yes" if was_confirming_reset => self.reset(line).await,
+            "" | "n" | "no" if was_confirming_reset => {
+                console::message(INCOMPATIBLE_STATE_HINT);
                 Ok(())
             }
             _ if line.is_empty() || line.starts_with('#') => Ok(()),
             _ => {
                 let text = match first_word(line) {
                     (".link", rest) => {
-                        self.link(&links::to_machine(rest).map_err(Failure::usage)?)
+                        self.link(&links::parse_machine_link(rest).map_err(Failure::usage)?)
                             .await?
                     }
                     (".hook", rest) => {
-                        self.hook(&links::to_hook(rest).map_err(Failure::usage)?)
+                        self.hook(&links::parse_hook_link(rest).map_err(Failure::usage)?)
                             .await?
                     }
                     _ => return self.run(line).await,
@@ -362,14 +368,14 @@ impl<'a> Session<'a> {
 
     /// Discards the states of all machines, because each state may depend on the others.
     async fn reset(&mut self, line: &str) -> Result<(), Failure> {
-        let mut done = self.links.cut().await;
+        let mut done = self.links.remove_all().await;
         for machine in &mut self.machines {
             match machine.builds.reset().await {
                 Ok(()) => machine.follow(true).await,
                 failed => done = done.and(failed),
             }
         }
-        self.links.renew(self.json).await;
+        self.links.recreate_all(self.json).await;
         done?;
         let members = Map::from_iter([("reset".to_owned(), true.into())]);
         let text = "the newest build runs with an empty state";
@@ -382,15 +388,15 @@ impl<'a> Session<'a> {
             (".on", rest) => first_word(rest),
             _ => (FSM, step),
         };
-        let place = self.place_of(fsm)?;
-        let machine = &mut self.machines[place];
-        let step = machine.methods.for_shell(step, &self.kept).await?;
-        let said = machine.shell.run(&step).await;
-        let said = said.map_err(|failure| match links::remedy(fsm, failure.message()) {
+        let index = self.machine_index(fsm)?;
+        let machine = &mut self.machines[index];
+        let step = machine.methods.to_shell_line(step, &self.kept).await?;
+        let output = machine.shell.run(&step).await;
+        let output = output.map_err(|failure| match links::remedy(fsm, failure.message()) {
             Some(remedy) => failure.hint(&remedy),
             None => failure,
         });
-        let Said::Result(mut text, members) = said? else {
+        let ShellOutput::Result(mut text, members) = output? else {
             self.has_ended = true;
             return Ok(());
         };
@@ -402,7 +408,9 @@ impl<'a> Session<'a> {
         if let Some(name) = name {
             match members.get("reply").and_then(Value::as_str) {
                 Some(reply) => self.kept.keep(name, reply.as_bytes()),
-                None => console::say(&format!("cannot set `{name}`: the line returned no text result")),
+                None => console::message(&format!(
+                    "cannot set `{name}`: the line returned no text result"
+                )),
             }
         }
         show(line, &text, members, self.json)

@@ -6,7 +6,7 @@ use coracle_client::{Client, ClientError};
 use coracle_contract::printable;
 use tokio::time::timeout;
 
-use crate::words::count;
+use crate::display::count;
 
 /// How long an fsm may take to describe itself. These commands must also work on fsms that do not answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ pub(super) struct Discards {
 }
 
 impl Discards {
-    pub(super) async fn of(client: &Client, name: &str) -> Self {
+    pub(super) async fn fetch(client: &Client, name: &str) -> Self {
         let fsm = client.fsm(name);
         let (barrier, tables, timers, links) = tokio::join!(
             answer(client.barrier(name)),

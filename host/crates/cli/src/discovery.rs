@@ -59,7 +59,9 @@ impl Global {
         let asked = self.lookup_client(self.known_endpoints()?)?;
         match asked.get_fsm(fsm).await.map(|info| info.state) {
             // A replica that is moving to the node reports `Starting` until its state has arrived.
-            Ok(FsmState::Elsewhere | FsmState::Starting) | Err(_) => self.following_client().await,
+            Ok(FsmState::Elsewhere | FsmState::Starting) | Err(_) => {
+                self.discovering_client().await
+            }
             Ok(_) => self.client(),
         }
     }
@@ -67,20 +69,20 @@ impl Global {
     /// Returns a [replica client](Self::replica_client) for reading an fsm's log or snapshots. Fails immediately if no
     /// replica can be found.
     pub(super) async fn reading_client(&self, fsm: &str) -> Result<Client, Failure> {
-        match self.is_out_of_reach(fsm).await? {
+        match self.has_no_reachable_replica(fsm).await? {
             true => Err(no_replica(fsm)),
             false => self.replica_client(fsm).await,
         }
     }
 
     /// Returns true if no known endpoint has a replica and the token is not allowed to list other members.
-    pub(super) async fn is_out_of_reach(&self, fsm: &str) -> Result<bool, Failure> {
+    pub(super) async fn has_no_reachable_replica(&self, fsm: &str) -> Result<bool, Failure> {
         let endpoints = self.known_endpoints()?;
         if !self.is_elsewhere(endpoints.clone(), fsm).await? {
             return Ok(false);
         }
         let members = self.lookup_client(endpoints)?.members().await;
-        Ok(members.is_err_and(|it| it.code() == Some(Code::Forbidden)))
+        Ok(members.is_err_and(|error| error.code() == Some(Code::Forbidden)))
     }
 
     /// Returns true if each endpoint reports that it neither has nor expects a replica, so retrying is pointless.
@@ -91,7 +93,7 @@ impl Global {
     ) -> Result<bool, Failure> {
         for endpoint in endpoints {
             let info = self.lookup_client(vec![endpoint])?.get_fsm(fsm).await;
-            if !info.is_ok_and(|it| it.state == FsmState::Elsewhere) {
+            if !info.is_ok_and(|info| info.state == FsmState::Elsewhere) {
                 return Ok(false);
             }
         }
@@ -124,7 +126,8 @@ impl Global {
 pub(super) fn no_replica(fsm: &str) -> Failure {
     let detail = format!("no node that was asked has a replica of {fsm}");
     let problem = Problem::new(Code::Unavailable, detail);
-    let hint = format!("set --endpoint to a node with a replica: `coracle fsm show {fsm}` lists them");
+    let hint =
+        format!("set --endpoint to a node with a replica: `coracle fsm show {fsm}` lists them");
     Failure::from(ClientError::Problem(Box::new(problem))).hint(&hint)
 }
 
@@ -135,12 +138,12 @@ fn own(list: &MemberList) -> Option<&MemberInfo> {
 /// Returns the members that are safe to contact from this machine. `asked` is the endpoint that returned `list`.
 fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Vec<(u64, Endpoint)> {
     let address = |text: &str| without_scheme(text).parse::<Address>().ok();
-    let is_loopback = |text: &str| address(text).is_some_and(|it| it.is_loopback());
+    let is_loopback = |text: &str| address(text).is_some_and(|address| address.is_loopback());
     // Loopback addresses are usable only if the cluster runs on this machine. Otherwise the token would be sent to an
     // unrelated local process.
     let is_this_machine = address(&asked.to_string()).is_some_and(|asked| {
         let announced = own(list).and_then(|own| address(&own.http));
-        asked.is_loopback() && announced.is_some_and(|it| it.port() == asked.port())
+        asked.is_loopback() && announced.is_some_and(|address| address.port() == asked.port())
     });
     let members = list.members.iter().filter_map(|member| {
         let endpoint: Endpoint = member.http.parse().ok()?;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::{Failure, Global, console};
 
 /// The maximum number of events waiting to be printed.
-const WAITING: usize = 256;
+const MAX_QUEUED_EVENTS: usize = 256;
 
 /// The delay before reconnecting to a node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ impl Events {
             fsm: self.fsm.clone(),
         };
         let after = self.after.or(self.from);
-        let (sender, mut events) = mpsc::channel(WAITING);
+        let (sender, mut events) = mpsc::channel(MAX_QUEUED_EVENTS);
         for endpoint in global.endpoints()? {
             let client = global.client_of(vec![endpoint])?;
             let follower = follow(client, filter.clone(), after, sender.clone());
@@ -76,11 +76,11 @@ async fn follow(
     mut after: Option<u64>,
     sender: mpsc::Sender<Result<Exact<Event>, ClientError>>,
 ) {
-    let mut known = false;
+    let mut has_connected = false;
     while !sender.is_closed() {
         let failed = match client.events(&filter, after).await {
             Ok(mut stream) => {
-                known = true;
+                has_connected = true;
                 after = after.or(stream.began_after());
                 loop {
                     let event = match stream.next_exact().await {
@@ -94,8 +94,8 @@ async fn follow(
                 }
             }
             Err(error) => {
-                let lasts = error.problem().is_some_and(|it| !it.retryable);
-                (!known || lasts).then_some(error)
+                let is_permanent = error.problem().is_some_and(|problem| !problem.retryable);
+                (!has_connected || is_permanent).then_some(error)
             }
         };
         if let Some(error) = failed {
@@ -111,13 +111,13 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     // Unknown event types from newer nodes also decode as `Lagged`, and are printed as received.
     let is_lagged = matches!(event.what, Happening::Lagged { .. });
     let what = match (global.json(), is_lagged) {
-        (true, true) => return console::json(&in_own_words(event)),
+        (true, true) => return console::json(&with_exact_type(event)),
         // An audit record has its own `time_ms`, so serializing the event again would duplicate that key.
         (true, false) if matches!(event.what, Happening::Administered(_)) => {
             return console::json(event.json());
         }
         (true, false) => return console::json(&**event),
-        (false, true) => in_own_words(event),
+        (false, true) => with_exact_type(event),
         (false, false) => {
             serde_json::to_value(&event.what).map_err(|e| Failure::other(e.to_string()))?
         }
@@ -126,17 +126,21 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     if let Some(members) = what.as_object() {
         let kind = members.get("type").and_then(|kind| kind.as_str());
         words.push(kind.unwrap_or_default().to_owned());
-        let told = ["type", "id", "time_ms", "node", "group", "fsm"];
-        let told = if is_lagged { &told[..] } else { &told[..1] };
+        let omitted = ["type", "id", "time_ms", "node", "group", "fsm"];
+        let omitted = if is_lagged {
+            &omitted[..]
+        } else {
+            &omitted[..1]
+        };
         let others = members
             .iter()
-            .filter(|(name, _)| !told.contains(&name.as_str()));
+            .filter(|(name, _)| !omitted.contains(&name.as_str()));
         words.extend(others.map(|(name, value)| match value.as_str() {
             Some(text) => format!("{name}={text}"),
             None => format!("{name}={value}"),
         }));
     }
-    if words.first().is_some_and(|it| it == "lagged") {
+    if words.first().is_some_and(|kind| kind == "lagged") {
         words.retain(|word| word != "missed=null");
         words.push("(a gap: events are missing here)".into());
     }
@@ -150,7 +154,7 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
 }
 
 /// Returns an event's JSON with its real type. Nodes label new event types `lagged` for older clients.
-fn in_own_words(event: &Exact<Event>) -> Value {
+fn with_exact_type(event: &Exact<Event>) -> Value {
     let mut json = event.json().clone();
     if let Some(members) = json.as_object_mut()
         && let Some(exact) = members.remove("exact_type")

@@ -10,23 +10,23 @@ use serde_json::value::RawValue;
 /// If a `Value` cannot represent the JSON, as with an unpaired surrogate, only the line breaks are replaced.
 pub(super) fn line(json: &RawValue) -> String {
     let text = json.get();
-    // Parsing as a `Value` first also bounds the recursion depth of `tidied`.
-    let tidy = serde_json::from_str::<Value>(text).and_then(|_| tidied(text));
+    // Parsing as a `Value` first also bounds the recursion depth of `normalize`.
+    let tidy = serde_json::from_str::<Value>(text).and_then(|_| normalize(text));
     tidy.unwrap_or_else(|_| text.replace(['\n', '\r'], " "))
 }
 
-fn tidied(json: &str) -> serde_json::Result<String> {
+fn normalize(json: &str) -> serde_json::Result<String> {
     let mut parts = Vec::new();
     match json.as_bytes().first() {
         Some(b'{') => {
             for (name, value) in serde_json::from_str::<BTreeMap<String, &RawValue>>(json)? {
-                parts.push(format!("{}:{}", Value::from(name), tidied(value.get())?));
+                parts.push(format!("{}:{}", Value::from(name), normalize(value.get())?));
             }
             Ok(format!("{{{}}}", parts.join(",")))
         }
         Some(b'[') => {
             for item in serde_json::from_str::<Vec<&RawValue>>(json)? {
-                parts.push(tidied(item.get())?);
+                parts.push(normalize(item.get())?);
             }
             Ok(format!("[{}]", parts.join(",")))
         }

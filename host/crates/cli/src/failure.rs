@@ -116,7 +116,7 @@ impl Failure {
 
     /// Returns whether a node responded with this error code.
     pub(super) fn has_code(&self, code: Code) -> bool {
-        matches!(self.error.as_deref(), Some(ClientError::Problem(it)) if it.code == code)
+        matches!(self.error.as_deref(), Some(ClientError::Problem(problem)) if problem.code == code)
     }
 
     /// Returns whether the failure is an error response from a node.
@@ -140,9 +140,9 @@ impl Failure {
     }
 
     /// Rewrites a hint about `fsm limits` to the `--limit` flag, for an fsm that was removed after its creation failed.
-    pub(super) fn of_removed(mut self, fsm: &str) -> Self {
+    pub(super) fn for_removed_fsm(mut self, fsm: &str) -> Self {
         let command = format!("`coracle fsm limits {fsm} ");
-        self.hint = self.hint.map(|it| it.replace(&command, "`--limit "));
+        self.hint = self.hint.map(|hint| hint.replace(&command, "`--limit "));
         self
     }
 
@@ -153,7 +153,7 @@ impl Failure {
     }
 
     /// Returns whether the plugin refused the request or failed while handling it.
-    pub(super) fn is_of_fsm(&self) -> bool {
+    pub(super) fn is_plugin_error(&self) -> bool {
         matches!(self.exit, Exit::Refused)
     }
 
@@ -203,7 +203,7 @@ impl Failure {
 
     /// Prints the failure to stderr, because stdout is for data.
     pub(super) fn print(&self, json: bool) {
-        console::say_as(
+        console::message_at_level(
             tracing::Level::ERROR,
             &if json {
                 self.json().to_string()
@@ -232,10 +232,10 @@ impl From<ClientError> for Failure {
             .problem()
             .filter(|problem| problem.code != Code::Unauthorized)
             .and_then(|p| Some(printable(p.hint.as_deref()?).into_owned()))
-            .or_else(|| remedy(&error));
+            .or_else(|| default_hint(&error));
         Self {
             exit: Exit::of(&error),
-            message: words(&error),
+            message: format_error(&error),
             hint,
             error: Some(Box::new(error)),
         }
@@ -243,7 +243,7 @@ impl From<ClientError> for Failure {
 }
 
 /// Formats a client error, escaping any text that comes from a plugin.
-fn words(error: &ClientError) -> String {
+fn format_error(error: &ClientError) -> String {
     let ClientError::Problem(problem) = error else {
         return error.to_string();
     };
@@ -255,24 +255,24 @@ fn words(error: &ClientError) -> String {
         Code::InitFailed | Code::RestoreFailed | Code::CheckpointFailed
     ) && let Some(reply) = problem.reply.take()
     {
-        let mut lines = reply.lines().map(|it| it.trim().to_owned());
+        let mut lines = reply.lines().map(|line| line.trim().to_owned());
         problem.reply = lines.next();
         problem.details = lines.chain(problem.details).collect();
     }
     let details = problem.details.iter_mut();
-    for said in problem
+    for field in problem
         .reply
         .iter_mut()
         .chain([&mut problem.detail])
         .chain(details)
     {
-        *said = printable(said).into_owned();
+        *field = printable(field).into_owned();
     }
     ClientError::Problem(problem).to_string()
 }
 
 /// Returns a hint for an error that has no hint from the node.
-fn remedy(error: &ClientError) -> Option<String> {
+fn default_hint(error: &ClientError) -> Option<String> {
     let text = match error {
         ClientError::Unreachable(_) => {
             "start a node with `coracle start`, or specify a running node with --endpoint or CORACLE_ENDPOINTS"
@@ -329,7 +329,7 @@ mod tests {
     fn a_command_that_waits_for_a_queue_is_told_so() {
         let hint = |topic: &str| {
             let problem = Problem::refused(topic.into()).with_exact_code(exact_code::NOT_YET);
-            remedy(&ClientError::Problem(Box::new(problem)))
+            default_hint(&ClientError::Problem(Box::new(problem)))
         };
         assert!(hint("coracle/links/savings").unwrap().contains("is full"));
         assert_eq!(hint("jobs"), None);
@@ -339,7 +339,7 @@ mod tests {
     fn the_limit_of_a_removed_fsm_is_raised_by_a_flag() {
         let hint = "give it more with `coracle fsm limits kv memory_bytes=9`";
         assert_eq!(
-            Failure::other("no").hint(hint).of_removed("kv").text(),
+            Failure::other("no").hint(hint).for_removed_fsm("kv").text(),
             "error: no\nhint: give it more with `--limit memory_bytes=9`"
         );
     }

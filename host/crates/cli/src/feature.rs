@@ -33,7 +33,7 @@ impl Feature {
         if global.json() {
             return console::json(&releases);
         }
-        console::say(&format!("the feature {} is in use", printable(name)));
+        console::message(&format!("the feature {} is in use", printable(name)));
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use coracle_contract as contract;
 
 pub(super) use self::upgrade::{Upgrade, upgrade};
 use super::discards::Discards;
-use super::restore::links::warn_of_held;
+use super::restore::links::warn_about_held_links;
 use super::{Failure, Global, console, links, members, placement, plugin, progress, rollback};
 
 #[derive(Debug, Subcommand)]
@@ -71,25 +71,25 @@ pub(super) enum Fsm {
 
 // The options shared by `create`, `create-many` and `deploy`. A doc comment would replace their help text.
 #[derive(Debug, Args)]
-struct Properties {
+struct FsmOptions {
     /// The number of replicas; the cluster chooses the nodes [default: the configured default, or all nodes]
-    #[arg(long, value_name = "N", value_parser = placement::count)]
+    #[arg(long, value_name = "N", value_parser = placement::parse_count)]
     replicas: Option<u8>,
     /// A configuration value for the plugin; may be repeated
-    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = parse_setting)]
     settings: Vec<(String, String)>,
     /// Override a sandbox limit, e.g. memory_bytes; may be repeated
-    #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = limit)]
+    #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = parse_limit)]
     limits: Vec<(String, u64)>,
 }
 
-impl Properties {
+impl FsmOptions {
     /// Builds the creation request with a placeholder digest, which the caller must replace.
     fn spec(&self) -> Result<CreateFsm, Failure> {
         Ok(CreateFsm {
             plugin: DigestHex([0; 32]),
             config: self.settings.iter().cloned().collect(),
-            limits: given_limits(&self.limits)?,
+            limits: to_stored_limits(&self.limits)?,
         })
     }
 }
@@ -108,12 +108,12 @@ pub(super) struct Limits {
     /// The name of the fsm
     name: String,
     /// A limit and its new value; other limits are unchanged
-    #[arg(value_name = "KEY=NUMBER", value_parser = limit)]
+    #[arg(value_name = "KEY=NUMBER", value_parser = parse_limit)]
     limits: Vec<(String, u64)>,
 }
 
 /// Converts limits from the command line to the names that nodes of every release accept.
-pub(super) fn given_limits(given: &[(String, u64)]) -> Result<BTreeMap<String, u64>, Failure> {
+pub(super) fn to_stored_limits(given: &[(String, u64)]) -> Result<BTreeMap<String, u64>, Failure> {
     let limits = contract::Limits::with_stored_names(given.iter().cloned());
     limits.map_err(|twice| Failure::usage(twice.to_string()))
 }
@@ -137,7 +137,7 @@ impl Limits {
             return console::data(&console::table(&rows));
         }
         let label = format!("changing the limits of {name}");
-        let set = client.set_limits(name, given_limits(limits)?);
+        let set = client.set_limits(name, to_stored_limits(limits)?);
         let set = progress::during(&label, set).await?;
         if global.json() {
             console::json(&set)
@@ -173,11 +173,11 @@ impl SkipEntry {
         let (index, force) = (*index, *force);
         let label = format!("skipping entry {index} of {name}");
         let skipped = progress::during(&label, client.skip(name, Skip { index, force })).await?;
-        warn_of_held(client, name).await;
+        warn_about_held_links(client, name).await;
         if global.json() {
             return console::json(&skipped);
         }
-        console::say(&format!("fsm {name} continues without entry {index}"));
+        console::message(&format!("fsm {name} continues without entry {index}"));
         Ok(())
     }
 }
@@ -205,7 +205,7 @@ impl Trust {
         if global.json() {
             return console::json(&trusted);
         }
-        console::say(&format!(
+        console::message(&format!(
             "fsm {} continues with the state of n{node}",
             self.name
         ));
@@ -213,15 +213,15 @@ impl Trust {
     }
 }
 
-pub(super) fn setting(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("expected KEY=VALUE".into()),
     }
 }
 
-pub(super) fn limit(text: &str) -> Result<(String, u64), String> {
-    let (key, value) = setting(text).map_err(|_| "expected KEY=NUMBER")?;
+pub(super) fn parse_limit(text: &str) -> Result<(String, u64), String> {
+    let (key, value) = parse_setting(text).map_err(|_| "expected KEY=NUMBER")?;
     let value = value
         .parse()
         .map_err(|_| format!("{value:?} is not a number"))?;
@@ -265,16 +265,16 @@ impl Fsm {
 }
 
 async fn remove(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
-    let discards = Discards::of(client, name).await;
+    let discards = Discards::fetch(client, name).await;
     let removed = progress::during(&format!("removing {name}"), client.remove_fsm(name)).await?;
-    console::say(&format!("{name}: discarded {}", discards.data));
+    console::message(&format!("{name}: discarded {}", discards.data));
     for link in &discards.links {
-        console::say(&format!("{name}: removed {link}"));
+        console::message(&format!("{name}: removed {link}"));
     }
     if global.json() {
         return console::json(&removed);
     }
-    console::say(&format!("fsm {name} is removed"));
+    console::message(&format!("fsm {name} is removed"));
     Ok(())
 }
 

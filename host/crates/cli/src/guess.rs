@@ -9,13 +9,16 @@ use std::ffi::OsString;
 use clap::Command;
 use coracle_contract::printable;
 
-use self::vocabulary::{ELSEWHERE, HINTS, NOUNS, REPORTS, VERBS, WITHOUT_ARGUMENTS};
+use self::vocabulary::{COMMAND_ALIASES, HINTS, NOUNS, REPORTS, VERBS, WITHOUT_ARGUMENTS};
 use super::Failure;
 
 /// Returns the corrected command line, or a failure with a hint. Returns `None` if the parser's error should be shown.
-pub(super) fn meant(parser: &Command, line: &[OsString]) -> Option<Result<Vec<OsString>, Failure>> {
+pub(super) fn correct(
+    parser: &Command,
+    line: &[OsString],
+) -> Option<Result<Vec<OsString>, Failure>> {
     let (program, arguments) = line.split_first()?;
-    let mut line = Line::of(parser, arguments);
+    let mut line = Line::parse(parser, arguments);
     if line.words.first() == Some(&"help") {
         line.words.remove(0);
         // Insert `--help` first. After a `--`, it would be a positional argument and the command would run.
@@ -28,11 +31,11 @@ pub(super) fn meant(parser: &Command, line: &[OsString]) -> Option<Result<Vec<Os
         Some(Err(Failure::usage(text).hint(hint)))
     };
     let (path, taken) = match resolve(parser, words)? {
-        (Found::Command(path), taken) => (path, taken),
-        (Found::Hint(hint), taken) => return hinted(taken, hint),
+        (Resolution::Command(path), taken) => (path, taken),
+        (Resolution::Hint(hint), taken) => return hinted(taken, hint),
     };
     let others = &words[taken..];
-    if let Some(hint) = listed(WITHOUT_ARGUMENTS, &path).filter(|_| !others.is_empty()) {
+    if let Some(hint) = look_up(WITHOUT_ARGUMENTS, &path).filter(|_| !others.is_empty()) {
         return hinted(taken + 1, hint);
     }
     if path == words[..taken].join(" ") {
@@ -54,14 +57,15 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    fn of(parser: &Command, mut arguments: &'a [OsString]) -> Self {
+    fn parse(parser: &Command, mut arguments: &'a [OsString]) -> Self {
         let (mut options, mut words) = (Vec::new(), Vec::new());
-        while let Some(word) = arguments.first().and_then(|it| it.to_str()) {
+        while let Some(word) = arguments.first().and_then(|argument| argument.to_str()) {
             let length = match word.starts_with('-') {
                 true => option_length(parser, word),
                 false => Some(1),
             };
-            let Some((taken, rest)) = length.and_then(|it| arguments.split_at_checked(it)) else {
+            let Some((taken, rest)) = length.and_then(|length| arguments.split_at_checked(length))
+            else {
                 break;
             };
             match word.starts_with('-') {
@@ -81,51 +85,59 @@ impl<'a> Line<'a> {
 /// Returns the number of arguments that a global option and its value occupy, or `None` for any other flag.
 fn option_length(parser: &Command, word: &str) -> Option<usize> {
     parser.get_arguments().find_map(|option| {
-        let long = option.get_long().map(|it| format!("--{it}"));
-        let short = option.get_short().map(|it| format!("-{it}"));
-        if [&long, &short].into_iter().flatten().any(|it| it == word) {
+        let long = option.get_long().map(|name| format!("--{name}"));
+        let short = option.get_short().map(|letter| format!("-{letter}"));
+        if [&long, &short]
+            .into_iter()
+            .flatten()
+            .any(|flag| flag == word)
+        {
             return Some(2);
         }
-        let with_value = [long.map(|it| format!("{it}=")), short];
+        let with_value = [long.map(|flag| format!("{flag}=")), short];
         let mut with_value = with_value.into_iter().flatten();
-        with_value.any(|it| word.starts_with(&it)).then_some(1)
+        with_value
+            .any(|prefix| word.starts_with(&prefix))
+            .then_some(1)
     })
 }
 
-enum Found {
+enum Resolution {
     /// The path of a command, with its words separated by spaces.
     Command(String),
     Hint(&'static str),
 }
 
 /// Resolves the leading words to a command or hint. Also returns the number of words consumed.
-fn resolve(parser: &Command, words: &[&str]) -> Option<(Found, usize)> {
+fn resolve(parser: &Command, words: &[&str]) -> Option<(Resolution, usize)> {
     let (first, second) = (*words.first()?, words.get(1).copied());
     let third = words.get(2).copied();
     if let Some(command) = noun(parser, first) {
         let name = command.get_name();
         return match second {
-            _ if !command.has_subcommands() => Some((Found::Command(name.to_owned()), 1)),
-            Some(verb) => Some((below(command, verb, third)?, 2)),
+            _ if !command.has_subcommands() => Some((Resolution::Command(name.to_owned()), 1)),
+            Some(verb) => Some((resolve_verb(command, verb, third)?, 2)),
             // A plural noun on its own means the list command.
-            None if first != name => Some((below(command, "get", None)?, 1)),
+            None if first != name => Some((resolve_verb(command, "get", None)?, 1)),
             None => None,
         };
     }
     // The verb comes first, as with kubectl.
-    if let Some(command) = second.and_then(|it| noun(parser, it)) {
+    if let Some(command) = second.and_then(|word| noun(parser, word)) {
         let name = command.get_name();
-        let asks = ["list", "show"].contains(&usual(first));
+        let asks = ["list", "show"].contains(&canonical_verb(first));
         let found = match command.has_subcommands() {
-            true => below(command, first, third),
-            false => (asks && REPORTS.contains(&name)).then(|| Found::Command(name.to_owned())),
+            true => resolve_verb(command, first, third),
+            false => {
+                (asks && REPORTS.contains(&name)).then(|| Resolution::Command(name.to_owned()))
+            }
         };
         if let Some(found) = found {
             return Some((found, 2));
         }
     }
-    let found = listed(ELSEWHERE, first).map(|it| Found::Command(it.to_owned()));
-    let found = found.or_else(|| listed(HINTS, usual(first)).map(Found::Hint))?;
+    let found = look_up(COMMAND_ALIASES, first).map(|path| Resolution::Command(path.to_owned()));
+    let found = found.or_else(|| look_up(HINTS, canonical_verb(first)).map(Resolution::Hint))?;
     Some((found, 1))
 }
 
@@ -133,9 +145,10 @@ fn resolve(parser: &Command, words: &[&str]) -> Option<(Found, usize)> {
 fn noun<'a>(parser: &'a Command, word: &str) -> Option<&'a Command> {
     let singular = word.strip_suffix('s').unwrap_or(word);
     let plural = format!("{word}s");
-    let name = listed(NOUNS, singular).unwrap_or(word);
-    let is_noun = |it: &&Command| it.has_subcommands() || REPORTS.contains(&it.get_name());
-    let inflected = |it: &str| parser.find_subcommand(it).filter(is_noun);
+    let name = look_up(NOUNS, singular).unwrap_or(word);
+    let is_noun =
+        |command: &&Command| command.has_subcommands() || REPORTS.contains(&command.get_name());
+    let inflected = |name: &str| parser.find_subcommand(name).filter(is_noun);
     let exact = parser.find_subcommand(name);
     exact
         .or_else(|| inflected(singular))
@@ -143,10 +156,13 @@ fn noun<'a>(parser: &'a Command, word: &str) -> Option<&'a Command> {
 }
 
 /// Resolves `verb` as a subcommand of `noun`. `next` is the word after the verb.
-fn below(noun: &Command, verb: &str, next: Option<&str>) -> Option<Found> {
+fn resolve_verb(noun: &Command, verb: &str, next: Option<&str>) -> Option<Resolution> {
     let name = noun.get_name();
-    let shown = |it: &&str| noun.find_subcommand(it).filter(|it| !it.is_hide_set());
-    let like: &[&str] = match (usual(verb), next) {
+    let shown = |name: &&str| {
+        noun.find_subcommand(name)
+            .filter(|command| !command.is_hide_set())
+    };
+    let like: &[&str] = match (canonical_verb(verb), next) {
         ("list", _) | ("show", None) => &["list", "show"],
         ("show", Some(_)) => &["show", "inspect", "list"],
         ("create", _) => &["create", "add", "take"],
@@ -156,15 +172,19 @@ fn below(noun: &Command, verb: &str, next: Option<&str>) -> Option<Found> {
     };
     let exact = noun.find_subcommand(verb);
     let Some(command) = exact.or_else(|| like.iter().find_map(shown)) else {
-        let typed = format!("{name} {}", usual(verb));
-        let found = listed(ELSEWHERE, &typed).map(|it| Found::Command(it.to_owned()));
-        return found.or_else(|| listed(HINTS, &typed).map(Found::Hint));
+        let typed = format!("{name} {}", canonical_verb(verb));
+        let found =
+            look_up(COMMAND_ALIASES, &typed).map(|path| Resolution::Command(path.to_owned()));
+        return found.or_else(|| look_up(HINTS, &typed).map(Resolution::Hint));
     };
     let path = format!("{name} {}", command.get_name());
     // A subcommand may be omitted if it is the only choice.
-    let is_chosen = next.is_some_and(|it| it == "help" || command.find_subcommand(it).is_some());
-    let choices = command.get_subcommands().filter(|it| !it.is_hide_set());
-    Some(Found::Command(match choices.collect::<Vec<_>>()[..] {
+    let is_chosen =
+        next.is_some_and(|word| word == "help" || command.find_subcommand(word).is_some());
+    let choices = command
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set());
+    Some(Resolution::Command(match choices.collect::<Vec<_>>()[..] {
         [only] if !is_chosen => format!("{path} {}", only.get_name()),
         _ => path,
     }))
@@ -174,15 +194,15 @@ fn below(noun: &Command, verb: &str, next: Option<&str>) -> Option<Found> {
 pub(super) fn is_verb(word: &str) -> bool {
     let mut all = VERBS.iter();
     all.any(|(others, ours)| others.contains(&word) || *ours == word)
-        || vocabulary::OTHER_VERBS.split(' ').any(|it| it == word)
+        || vocabulary::OTHER_VERBS.split(' ').any(|verb| verb == word)
 }
 
 /// Maps another tool's verb to Coracle's equivalent.
-fn usual(verb: &str) -> &str {
-    listed(VERBS, verb).unwrap_or(verb)
+fn canonical_verb(verb: &str) -> &str {
+    look_up(VERBS, verb).unwrap_or(verb)
 }
 
-fn listed(table: vocabulary::Table, typed: &str) -> Option<&'static str> {
+fn look_up(table: vocabulary::Table, typed: &str) -> Option<&'static str> {
     let row = table.iter().find(|(keys, _)| keys.contains(&typed));
     row.map(|(_, meaning)| *meaning)
 }
@@ -199,7 +219,7 @@ mod tests {
         let line: Vec<_> = line.split(' ').map(OsString::from).collect();
         assert!(parser().try_get_matches_from(&line).is_err(), "{typed}");
         let shown = |line: Vec<OsString>| line[1..].join(" ".as_ref()).into_string().unwrap();
-        Some(meant(&parser(), &line)?.map(shown))
+        Some(correct(&parser(), &line)?.map(shown))
     }
 
     #[test]
@@ -245,7 +265,7 @@ mod tests {
             assert_eq!(guess(typed).expect(typed).expect(typed), wanted);
             let line = format!("coracle {wanted}");
             let error = parser().try_get_matches_from(line.split(' ')).err();
-            assert!(error.is_none_or(|it| !it.use_stderr()), "{wanted}");
+            assert!(error.is_none_or(|error| !error.use_stderr()), "{wanted}");
         }
     }
 
@@ -287,8 +307,11 @@ mod tests {
 
     #[test]
     fn the_tables_lead_to_commands_that_exist() {
-        let meanings = [NOUNS, ELSEWHERE].into_iter().flatten().map(|it| &it.1);
-        for path in meanings.chain(WITHOUT_ARGUMENTS.iter().flat_map(|it| it.0)) {
+        let meanings = [NOUNS, COMMAND_ALIASES]
+            .into_iter()
+            .flatten()
+            .map(|row| &row.1);
+        for path in meanings.chain(WITHOUT_ARGUMENTS.iter().flat_map(|row| row.0)) {
             let line = format!("coracle {path} --help");
             let error = parser().try_get_matches_from(line.split(' ')).unwrap_err();
             let kinds = [ErrorKind::DisplayHelp, ErrorKind::DisplayVersion];

@@ -55,7 +55,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 /// Builds the command-line parser with its help layout.
 pub(super) fn parser() -> Command {
     let parser = reflow(Cli::command()).max_term_width(MAX_WIDTH);
-    let (commands, header) = (grouped(&parser), *parser.get_styles().get_header());
+    let (commands, header) = (command_list(&parser), *parser.get_styles().get_header());
     parser.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{commands}\n\
          {header}Options of all commands:{header:#}\n{{options}}{{after-help}}"
@@ -64,7 +64,7 @@ pub(super) fn parser() -> Command {
 
 /// Renders the command list with group headings. clap has no headings for subcommands, so it only aligns and wraps the
 /// list.
-fn grouped(parser: &Command) -> String {
+fn command_list(parser: &Command) -> String {
     let names = GROUPS.iter().flat_map(|(_, names)| *names);
     let entries = names.filter_map(|name| {
         let about = parser.find_subcommand(name)?.get_about()?;
@@ -93,7 +93,7 @@ fn grouped(parser: &Command) -> String {
 fn reflow(command: Command) -> Command {
     let text = command
         .get_after_help()
-        .map(|it| unwrapped(&it.to_string()));
+        .map(|text| unwrap_paragraphs(&text.to_string()));
     let command = command.mut_subcommands(reflow);
     match text {
         Some(text) => command.after_help(text),
@@ -102,7 +102,7 @@ fn reflow(command: Command) -> Command {
 }
 
 /// Joins the lines of each paragraph. Indented lines are examples or tables, and are left unchanged.
-fn unwrapped(text: &str) -> String {
+fn unwrap_paragraphs(text: &str) -> String {
     let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
     let mut lines: Vec<String> = Vec::new();
     for line in text.lines() {
@@ -122,13 +122,15 @@ mod tests {
     fn every_command_is_in_one_group() {
         let mut parser = parser();
         parser.build();
-        let shown = parser.get_subcommands().filter(|it| !it.is_hide_set());
+        let shown = parser
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
         let mut shown: Vec<_> = shown.map(Command::get_name).collect();
-        let grouped = GROUPS.iter().flat_map(|(_, names)| names.iter().copied());
-        let mut grouped: Vec<_> = grouped.collect();
+        let command_list = GROUPS.iter().flat_map(|(_, names)| names.iter().copied());
+        let mut command_list: Vec<_> = command_list.collect();
         shown.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(grouped, shown);
+        command_list.sort_unstable();
+        assert_eq!(command_list, shown);
     }
 
     #[test]
@@ -138,7 +140,7 @@ mod tests {
             let (_, below) = page.split_once(&format!("\n\n{title}:\n")).expect(title);
             let lines = below.lines().take_while(|line| !line.is_empty());
             let first_words = lines.filter_map(|line| line[2..].split(' ').next());
-            let listed: Vec<_> = first_words.filter(|it| !it.is_empty()).collect();
+            let listed: Vec<_> = first_words.filter(|word| !word.is_empty()).collect();
             assert_eq!(listed, *names, "{page}");
         }
         assert!(page.contains("--endpoint") && page.contains("Exit codes:"));

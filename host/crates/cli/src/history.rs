@@ -26,7 +26,7 @@ use coracle_node::files::{private_temporary, write_private};
 const MAX_BYTES: usize = 1 << 30;
 
 /// The maximum time to wait for a node to catch up with the leader.
-const CATCH_UP: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A history that is available locally.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(super) struct History {
 
 impl History {
     /// Opens a saved history or snapshot, or downloads the current history of the fsm named `source`.
-    pub(super) async fn of(global: &Global, source: &Path) -> Result<Self, Failure> {
+    pub(super) async fn load(global: &Global, source: &Path) -> Result<Self, Failure> {
         if source.is_file() {
             return Ok(Self {
                 snapshot: Some(source.to_owned()),
@@ -69,7 +69,7 @@ impl History {
         let read = fs::read(&path).map_err(|e| failed(&path, e))?;
         let entries = recording::decode(&read.into()).map_err(|e| failed(&path, e))?;
         let snapshot = folder.join(SNAPSHOT);
-        if !snapshot.exists() && !is_whole(&entries) {
+        if !snapshot.exists() && !starts_at_creation(&entries) {
             return Err(failed(
                 &snapshot,
                 "the file is missing, and the log entries cannot be replayed without it",
@@ -101,10 +101,12 @@ pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), F
         let page = page(client, fsm, from).await?;
         let Some(last) = page.last() else { break };
         from = last.index + 1;
-        bytes += page.iter().map(|it| it.payload.len()).sum::<usize>();
+        bytes += page.iter().map(|entry| entry.payload.len()).sum::<usize>();
         if bytes > MAX_BYTES {
-            let text = format!("the log of {fsm} exceeds the limit of {MAX_BYTES} bytes for a history");
-            let hint = format!("run `coracle snapshot take {fsm}` so that the log can be compacted");
+            let text =
+                format!("the log of {fsm} exceeds the limit of {MAX_BYTES} bytes for a history");
+            let hint =
+                format!("run `coracle snapshot take {fsm}` so that the log can be compacted");
             return Err(Failure::other(text).hint(&hint));
         }
         entries.extend(page);
@@ -112,8 +114,8 @@ pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), F
     }
     progress.finish();
     let snapshots = client.snapshots(fsm).await?.snapshots;
-    let runs = client.get_fsm(fsm).await?.plugin;
-    let begin = beginning(&entries, &snapshots, runs).ok_or_else(|| {
+    let current_plugin = client.get_fsm(fsm).await?.plugin;
+    let begin = find_start(&entries, &snapshots, current_plugin).ok_or_else(|| {
         let text = format!("{fsm} has no snapshot since its last restore or upgrade");
         Failure::other(text).hint(&format!("run `coracle snapshot take {fsm}`, and try again"))
     })?;
@@ -128,7 +130,7 @@ async fn write(
     entries: &[Entry],
     begin: Option<&SnapshotInfo>,
 ) -> Result<(), Failure> {
-    let parent = out.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty());
     let folder = private_temporary(parent.unwrap_or(Path::new(".")));
     let folder = folder.map_err(|e| failed(out, e))?;
     let put = |name, bytes: &[u8]| {
@@ -154,25 +156,28 @@ pub(super) async fn page(client: &Client, fsm: &str, from: Index) -> Result<Vec<
 
 /// Waits until the node has all acknowledged entries. Warns and continues on timeout, as when there is no leader.
 pub(super) async fn catch_up(client: &Client, fsm: &str) {
-    if timeout(CATCH_UP, client.barrier(fsm)).await.is_err() {
-        console::say(
+    if timeout(CATCH_UP_TIMEOUT, client.barrier(fsm))
+        .await
+        .is_err()
+    {
+        console::message(
             "the node has not caught up with a leader, so the newest entries may be missing",
         );
     }
 }
 
-/// Finds the oldest snapshot from which the entries can be replayed with only the current plugin, `runs`.
+/// Finds the oldest snapshot from which the entries can be replayed with only the current plugin, `current_plugin`.
 ///
 /// Returns `Some(None)` if the replay can start at the fsm's creation, and `None` if there is no starting point.
-fn beginning<'a>(
+fn find_start<'a>(
     entries: &[Entry],
     snapshots: &'a [SnapshotInfo],
-    runs: DigestHex,
+    current_plugin: DigestHex,
 ) -> Option<Option<&'a SnapshotInfo>> {
     let Some(first) = entries.first() else {
         return snapshots.last().map(Some);
     };
-    let mut after = if is_whole(entries) {
+    let mut after = if starts_at_creation(entries) {
         0
     } else {
         first.index - 1
@@ -181,7 +186,9 @@ fn beginning<'a>(
     let mut has_left = false;
     for entry in entries {
         match body(entry) {
-            Some(Body::Create(spec) | Body::Activate(spec)) if spec.plugin.0 != runs.0 => {
+            Some(Body::Create(spec) | Body::Activate(spec))
+                if spec.plugin.0 != current_plugin.0 =>
+            {
                 has_left = true
             }
             Some(Body::Activate(_)) if has_left => (after, has_left) = (entry.index, false),
@@ -190,7 +197,8 @@ fn beginning<'a>(
             _ => {}
         }
     }
-    let fits = |it: &&SnapshotInfo| it.index >= after && it.plugin == runs;
+    let fits =
+        |snapshot: &&SnapshotInfo| snapshot.index >= after && snapshot.plugin == current_plugin;
     match after {
         0 => Some(None),
         _ => snapshots.iter().find(fits).map(Some),
@@ -199,7 +207,7 @@ fn beginning<'a>(
 
 /// Returns whether the entries start at the fsm's creation. If the fsm was created from a snapshot, that is not index
 /// 1.
-fn is_whole(entries: &[Entry]) -> bool {
+fn starts_at_creation(entries: &[Entry]) -> bool {
     entries.first().is_none_or(|first| first.index == 1)
         || entries
             .iter()
@@ -208,7 +216,7 @@ fn is_whole(entries: &[Entry]) -> bool {
 }
 
 /// Prepares an entry for replay with `plugin`. An upgrade to another plugin must have failed, so it becomes a no-op.
-pub(super) fn repeated(entry: &Entry, plugin: Option<Digest>) -> Entry {
+pub(super) fn prepare_for_replay(entry: &Entry, plugin: Option<Digest>) -> Entry {
     match body(entry) {
         Some(
             Body::Activate(MachineSpec { plugin: target, .. })
@@ -281,8 +289,8 @@ mod tests {
             digest: DigestHex([3; 32]),
         });
         let begin = |entries: &[Entry]| {
-            let begin = beginning(entries, &snapshots, DigestHex([2; 32]));
-            begin.map(|begin| begin.map_or(0, |it| it.index))
+            let begin = find_start(entries, &snapshots, DigestHex([2; 32]));
+            begin.map(|begin| begin.map_or(0, |snapshot| snapshot.index))
         };
         assert_eq!(begin(&entries(1..=20, 0)), Some(0), "with the fsm");
         assert_eq!(begin(&entries(6..=20, 0)), Some(5), "all that is left");

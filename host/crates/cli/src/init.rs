@@ -7,7 +7,7 @@ use coracle_transport::identity::IdentityError;
 use serde::Serialize;
 
 use super::context::{self, Context};
-use super::{Failure, Global, console, former, token_variable};
+use super::{Failure, Global, console, legacy, token_variable};
 use coracle_node::init::{
     Addresses, InitError, LaidOut, Node, host_addresses, init, init_for, local_addresses,
 };
@@ -62,7 +62,7 @@ struct Document<'a> {
 
 impl Init {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
-        let dir = former::either(&self.dir, &self.former_dir);
+        let dir = legacy::either(&self.dir, &self.former_dir);
         let addresses = addresses(&self.hosts, self.nodes, self.base_port)?;
         let cluster = self.cluster.as_deref();
         let laid_out = match token_variable()? {
@@ -83,14 +83,16 @@ pub(super) fn addresses(
         true => local_addresses(nodes, base_port)?,
         false => host_addresses(hosts, base_port)?,
     };
-    let is_local = addresses.iter().all(|its| its.quic.is_loopback());
+    let is_local = addresses
+        .iter()
+        .all(|node_addresses| node_addresses.quic.is_loopback());
     let used = addresses
         .iter()
-        .find(|its| is_local && !super::ports::is_free(its));
-    if let Some(its) = used {
-        console::say(&format!(
+        .find(|node_addresses| is_local && !super::ports::is_free(node_addresses));
+    if let Some(node_addresses) = used {
+        console::message(&format!(
             "{} or {} is in use, perhaps by another cluster; choose other ports with --base-port",
-            its.quic, its.http
+            node_addresses.quic, node_addresses.http
         ));
     }
     Ok(addresses)
@@ -103,7 +105,10 @@ pub(super) fn announce(
     laid_out: &LaidOut,
     more: Option<serde_json::Value>,
 ) -> Result<(), Failure> {
-    let is_local = laid_out.nodes.iter().all(|its| its.quic.is_loopback());
+    let is_local = laid_out
+        .nodes
+        .iter()
+        .all(|node_addresses| node_addresses.quic.is_loopback());
     let (nodes, token_file) = (&laid_out.nodes, &laid_out.token_file);
     let endpoints = nodes.iter().map(|node| node.http.clone()).collect();
     let context = Context::new(
@@ -134,16 +139,16 @@ pub(super) fn announce(
     console::data(&console::table(
         &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
     ))?;
-    console::say(match is_local {
+    console::message(match is_local {
         true => "next: start each node with `coracle start DIR`",
         false => "next: copy each directory to its machine, and run `coracle start DIR` there",
     });
     match kept {
-        Ok(_) => console::say(&format!(
+        Ok(_) => console::message(&format!(
             "`coracle` on this machine uses this cluster now (context {})",
             laid_out.cluster
         )),
-        Err(failure) => console::say(&format!(
+        Err(failure) => console::message(&format!(
             "cannot save a context for this cluster: {}; set CORACLE_TOKEN to the token in {}",
             failure.message(),
             token_file.display()
@@ -153,7 +158,7 @@ pub(super) fn announce(
         true => String::new(),
         false => format!(" --cacert {}", dir.join("ca.crt").display()),
     };
-    console::say(&format!(
+    console::message(&format!(
         "without `coracle`: curl{trust} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
         token_file.display(),
         nodes[0].http

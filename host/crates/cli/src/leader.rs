@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use coracle_client::{Client, LeaderOrder, Leadership, RemainingReplicas, node_id};
 
-use super::{Failure, Global, console, members, placement, progress, words};
+use super::{Failure, Global, console, display, members, placement, progress};
 
 /// The default timeout for moving the leader of an fsm, which waits up to 30 seconds for requests to hooks.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,24 +24,24 @@ Examples:
   coracle leader spread")]
 pub(super) enum Leader {
     /// Show the leader of each fsm, as seen by the contacted node
-    Show(Which),
+    Show(GroupArgs),
     /// Transfer leadership to another node, and wait until that node is the leader
     Transfer(Transfer),
     /// Transfer leadership to the most suitable node
-    StepDown(Which),
+    StepDown(GroupArgs),
     /// Start an election on the contacted node, and wait until that node is the leader
-    Campaign(Which),
+    Campaign(GroupArgs),
     /// Make the contacted node forget its leader until a leader contacts it again; for testing
-    Forget(Which),
+    Forget(GroupArgs),
     /// Confirm with a majority that the leader is still current
-    Verify(Which),
+    Verify(GroupArgs),
     /// Distribute the leaders of all fsms evenly over the nodes
     Spread,
 }
 
 /// Selects the Raft group on which a leadership command acts.
 #[derive(Debug, Args)]
-pub(super) struct Which {
+pub(super) struct GroupArgs {
     /// The name of the fsm [default: the cluster directory]
     #[arg(long, value_name = "NAME")]
     fsm: Option<String>,
@@ -52,10 +52,10 @@ pub(super) struct Transfer {
     /// The id (2 or n2) or name of the new leader [default: the most suitable node]
     node: Option<String>,
     #[command(flatten)]
-    which: Which,
+    which: GroupArgs,
 }
 
-impl Which {
+impl GroupArgs {
     /// Returns the fsm's name, or `None` for the cluster directory, including its names in other output and in metrics.
     fn fsm(&self) -> Option<&str> {
         let is_fsm = |name: &&str| !["(system)", "(directory)", "_system"].contains(name);
@@ -82,7 +82,7 @@ impl Transfer {
     }
 }
 
-fn waiting_for_hooks(global: &Global) -> Global {
+fn with_leader_change_timeout(global: &Global) -> Global {
     Global {
         timeout: global.timeout.or(Some(LEADER_CHANGE_TIMEOUT)),
         ..global.clone()
@@ -93,15 +93,15 @@ impl Leader {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = match self {
             Self::Campaign(_) | Self::Forget(_) => global.node_client()?,
-            Self::Spread => waiting_for_hooks(global).client()?,
+            Self::Spread => with_leader_change_timeout(global).client()?,
             Self::Transfer(Transfer { which, .. }) | Self::StepDown(which)
                 if which.fsm().is_some() =>
             {
-                waiting_for_hooks(global).client()?
+                with_leader_change_timeout(global).client()?
             }
             _ => global.client()?,
         };
-        let led = match self {
+        let leadership = match self {
             Self::Show(which) => {
                 let leaders = client.leaders(which.fsm()).await?;
                 return print(global, &leaders, &leaders.groups);
@@ -123,7 +123,7 @@ impl Leader {
             Self::Forget(which) => client.forget_leader(&which.order()).await?,
             Self::Verify(which) => client.verify_leader(&which.order()).await?,
         };
-        print(global, &led, std::slice::from_ref(&led))
+        print(global, &leadership, std::slice::from_ref(&leadership))
     }
 }
 
@@ -155,7 +155,7 @@ fn print(
 
 fn print_spread(global: &Global, spread: &coracle_client::Spread) -> Result<(), Failure> {
     for failed in &spread.failed {
-        console::say(&format!(
+        console::message(&format!(
             "cannot move the leader of {}: {}",
             failed.fsm, failed.reason
         ));
@@ -164,7 +164,7 @@ fn print_spread(global: &Global, spread: &coracle_client::Spread) -> Result<(), 
         return console::json(spread);
     }
     for moved in &spread.moved {
-        console::say(&format!("{}: n{} -> n{}", moved.fsm, moved.from, moved.to));
+        console::message(&format!("{}: n{} -> n{}", moved.fsm, moved.from, moved.to));
     }
     let mut rows = vec![["NODE", "LEADS"].map(str::to_owned).to_vec()];
     let leaders = spread.leaders.iter();
@@ -206,7 +206,7 @@ impl Node {
             Self::Undrain => false,
             Self::Ready => return ready(&global.node_client()?, global).await,
         };
-        let client = waiting_for_hooks(global).node_client()?;
+        let client = with_leader_change_timeout(global).node_client()?;
         let drained = client.drain(on).await?;
         let remaining = match on {
             true => remaining_on(&client, drained.node).await,
@@ -220,14 +220,14 @@ impl Node {
         match remaining {
             Ok(all) => all
                 .iter()
-                .for_each(|replicas| console::say(&placement::remaining(replicas))),
-            Err(reason) => console::say(&format!(
+                .for_each(|replicas| console::message(&placement::remaining(replicas))),
+            Err(reason) => console::message(&format!(
                 "cannot list the replicas that remain on the node: {reason}"
             )),
         }
         if !drained.still_leads.is_empty() {
-            let groups = Vec::from_iter(drained.still_leads.iter().copied().map(words::group));
-            console::say(&format!(
+            let groups = Vec::from_iter(drained.still_leads.iter().copied().map(display::group));
+            console::message(&format!(
                 "the node still leads {}: no other node could take over",
                 groups.join(", ")
             ));
@@ -257,7 +257,8 @@ async fn ready(client: &Client, global: &Global) -> Result<(), Failure> {
     let probe = client.ready().await?;
     if !probe.ok {
         let failed = probe.checks.into_iter().filter(|check| !check.ok);
-        let failed = failed.map(|it| format!("{}: {}", it.name, it.detail.unwrap_or_default()));
+        let failed =
+            failed.map(|check| format!("{}: {}", check.name, check.detail.unwrap_or_default()));
         return Err(Failure::other(format!(
             "not ready: {}",
             failed.collect::<Vec<_>>().join("; ")

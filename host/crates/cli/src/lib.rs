@@ -14,23 +14,25 @@ mod client;
 mod config;
 mod console;
 mod context;
+mod convergence;
+mod credentials;
 mod demo;
 mod dev;
 mod discards;
 mod discovery;
+mod display;
 mod events;
 mod exact;
 mod failure;
 mod feature;
-mod former;
 mod fsm;
-mod given_token;
 mod guess;
 mod health;
 mod help;
 mod history;
 mod init;
 mod leader;
+mod legacy;
 mod links;
 mod local;
 mod log;
@@ -51,7 +53,6 @@ mod replay;
 mod restore;
 mod rollback;
 mod sdk;
-mod settling;
 mod shell;
 mod slow;
 mod snapshot;
@@ -70,7 +71,6 @@ mod upgrade_status;
 mod upload;
 mod verification;
 mod watch;
-mod words;
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -87,8 +87,8 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use coracle_client::{Client, ClientBuilder, Endpoint, parse_duration};
 
 use coracle_node::{build::Build, text};
+use credentials::{TOKEN_VARIABLE, token_variable};
 use failure::{Exit, Failure};
-use given_token::{TOKEN_VARIABLE, token_variable};
 
 /// The maximum `--timeout`, which matches the longest time that nodes allow for a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
@@ -139,12 +139,12 @@ struct Global {
         value_name = "URL",
         env = "CORACLE_ENDPOINTS",
         value_delimiter = ',',
-        value_parser = tidy::<Endpoint>(),
+        value_parser = trimmed_value_parser::<Endpoint>(),
         global = true
     )]
     endpoints: Vec<Endpoint>,
     /// The saved cluster to use; see `coracle context --help` [default: the selected context]
-    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = tidy::<String>(), global = true)]
+    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = trimmed_value_parser::<String>(), global = true)]
     context: Option<String>,
     /// The cluster's CA certificate (ca.crt), for verifying https:// endpoints [default: from the context]
     #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
@@ -155,15 +155,15 @@ struct Global {
     token: Option<String>,
     /// Whether the command has created a cluster client, in which case the member cache is refreshed afterwards.
     #[arg(skip)]
-    has_asked: Arc<AtomicBool>,
+    used_cluster: Arc<AtomicBool>,
     /// The timeout for a request, including retries, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
-    #[arg(long, value_name = "DURATION", value_parser = time_limit, global = true)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_timeout, global = true)]
     timeout: Option<Duration>,
 }
 
 /// Returns a parser that trims a value, which may have come from a file through an environment variable. Not for
 /// secrets, because errors show the value.
-fn tidy<T>() -> impl TypedValueParser<Value = T>
+fn trimmed_value_parser<T>() -> impl TypedValueParser<Value = T>
 where
     T: FromStr<Err: Error + Send + Sync + 'static> + Clone + Send + Sync + 'static,
 {
@@ -173,10 +173,12 @@ where
 }
 
 /// Parses `--timeout`. Zero is rejected, because it would be unclear whether a request was sent.
-fn time_limit(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, String> {
     let limit = parse_duration(text).map_err(|e| e.to_string())?;
     if limit.is_zero() || limit > MAX_TIMEOUT {
-        return Err(format!("must be greater than 0 and at most {MAX_TIMEOUT:?}"));
+        return Err(format!(
+            "must be greater than 0 and at most {MAX_TIMEOUT:?}"
+        ));
     }
     Ok(limit)
 }
@@ -328,8 +330,8 @@ impl Global {
         }
         let kept = context::find(self.context.as_deref())?.and_then(|context| context.token);
         match kept {
-            Some(kept) => given_token::token("the token of the context", kept.as_bytes()).map(Some),
-            None => Ok(given_token::secret_variable()?.map(|secret| secret.admin_token())),
+            Some(kept) => credentials::token("the token of the context", kept.as_bytes()).map(Some),
+            None => Ok(credentials::secret_variable()?.map(|secret| secret.admin_token())),
         }
     }
 
@@ -344,7 +346,7 @@ impl Global {
     }
 
     /// Returns a copy of these options with another cluster's endpoints and token.
-    fn of(&self, endpoints: Vec<Endpoint>, token: &str) -> Self {
+    fn with_cluster(&self, endpoints: Vec<Endpoint>, token: &str) -> Self {
         Self {
             endpoints,
             token: Some(token.to_owned()),
@@ -354,13 +356,13 @@ impl Global {
 
     /// Returns a client for requests that any member can handle.
     fn client(&self) -> Result<Client, Failure> {
-        self.has_asked.store(true, Ordering::Relaxed);
+        self.used_cluster.store(true, Ordering::Relaxed);
         self.client_of(self.known_endpoints()?)
     }
 
     /// Returns a client that discovers other members, for work that may outlive the initial endpoints.
-    async fn following_client(&self) -> Result<Client, Failure> {
-        self.has_asked.store(true, Ordering::Relaxed);
+    async fn discovering_client(&self) -> Result<Client, Failure> {
+        self.used_cluster.store(true, Ordering::Relaxed);
         Ok(self.builder(self.known_endpoints()?)?.connect().await?)
     }
 
@@ -408,7 +410,7 @@ pub fn main() -> ExitCode {
         Err(error) => return Failure::other(format!("cannot start threads: {error}")).report(&cli),
     };
     let result = runtime.block_on(run(&cli));
-    if result.is_ok() && cli.global.has_asked.load(Ordering::Relaxed) {
+    if result.is_ok() && cli.global.used_cluster.load(Ordering::Relaxed) {
         runtime.block_on(cli.global.refresh_context());
     }
     // Blocked threads, such as one that reads stdin, must not delay the exit.
@@ -423,13 +425,13 @@ pub fn main() -> ExitCode {
 fn parse(line: &[OsString]) -> Result<Cli, Exit> {
     let read =
         |line: &[OsString]| Cli::from_arg_matches(&help::parser().try_get_matches_from(line)?);
-    let json = json_is_asked_for(line.iter().map(|word| word.to_string_lossy().into_owned()));
+    let json = requests_json_output(line.iter().map(|word| word.to_string_lossy().into_owned()));
     let refuse = |failure: Failure| {
         failure.print(json);
         failure.exit
     };
     let parsed = match read(line) {
-        Err(error) if error.use_stderr() => match guess::meant(&help::parser(), line) {
+        Err(error) if error.use_stderr() => match guess::correct(&help::parser(), line) {
             Some(meant) => read(&meant.map_err(refuse)?),
             None => Err(error),
         },
@@ -452,7 +454,7 @@ fn parse(line: &[OsString]) -> Result<Cli, Exit> {
 }
 
 /// Returns whether an invalid command line requests JSON output, so that the parse error can be JSON too.
-fn json_is_asked_for(line: impl Iterator<Item = String>) -> bool {
+fn requests_json_output(line: impl Iterator<Item = String>) -> bool {
     let words: Vec<String> = line.take_while(|word| word != "--").collect();
     let one = |word: &String| ["-ojson", "-o=json", "--output=json"].contains(&word.as_str());
     let two = |pair: &[String]| ["-o", "--output"].contains(&pair[0].as_str()) && pair[1] == "json";
@@ -543,7 +545,7 @@ mod tests {
 
     #[test]
     fn json_is_noticed_on_a_line_that_is_no_command() {
-        let asked = |line: &str| json_is_asked_for(line.split(' ').map(str::to_owned));
+        let asked = |line: &str| requests_json_output(line.split(' ').map(str::to_owned));
         for line in [
             "coracle -o json x",
             "coracle x --output=json",

@@ -85,7 +85,7 @@ impl Link {
         let Self { name, link, .. } = self;
         let (mut links, done) = if self.retry {
             let links = client.retry_link(name, link).await?;
-            let done = match links.link(link).map(|it| it.state) {
+            let done = match links.link(link).map(|link| link.state) {
                 Some(LinkState::Held) => "stays held: only its dormant answers are being retried",
                 _ => "is being retried",
             };
@@ -98,22 +98,24 @@ impl Link {
         } else {
             let (label, wanted) = (format!("linking {name}"), self.wanted()?);
             let before = client.links(name).await?;
-            let was_held = before.link(link).map(|it| it.state) == Some(LinkState::Held);
+            let was_held = before.link(link).map(|link| link.state) == Some(LinkState::Held);
             let linked = progress::during(&label, client.link(name, link, &wanted));
             (linked.await?, self.result(was_held))
         };
         if global.json() {
             return console::json(&links);
         }
-        console::say(&format!("link {link} of {name} {done}"));
-        links.outgoing.retain(|it| it.name == *link);
+        console::message(&format!("link {link} of {name} {done}"));
+        links.outgoing.retain(|outgoing| outgoing.name == *link);
         links.incoming.clear();
         listing::of_fsm(&links).map_or(Ok(()), |text| console::data(&text))
     }
 
     fn result(&self, was_held: bool) -> &'static str {
         match was_held {
-            _ if self.give_up => "is open; its queued messages were discarded and answered `unknown`",
+            _ if self.give_up => {
+                "is open; its queued messages were discarded and answered `unknown`"
+            }
             true if self.resend => "has resumed, and is sending its backlog",
             true => "has resumed, with no message lost or duplicated",
             false => "is open",
@@ -170,7 +172,7 @@ impl Unlink {
         if global.json() {
             return console::json(&links);
         }
-        console::say(&match from {
+        console::message(&match from {
             Some(sender) => format!("link {link} from {sender} to {name} is removed"),
             None => format!("link {link} of {name} is removed"),
         });
@@ -184,7 +186,7 @@ pub(super) async fn list(client: &Client, name: &str, global: &Global) -> Result
         return console::json(&links);
     }
     let Some(text) = listing::of_fsm(&links) else {
-        console::say(&format!(
+        console::message(&format!(
             "{name} has no links; create one with `coracle fsm link`"
         ));
         return Ok(());

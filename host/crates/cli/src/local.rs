@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::ports::Ports;
-use super::status::View;
+use super::status::NodeView;
 use super::{Failure, ui};
 use coracle_node::api::http::ui::demo::DemoNode;
 use coracle_node::config::Config;
@@ -20,9 +20,9 @@ use coracle_node::init;
 use coracle_node::server::{self, Handle};
 
 /// The interval between status polls.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The timeout for one status request.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum time to wait for a condition.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -66,8 +66,8 @@ impl LocalCluster {
             Some(parent) => builder.tempdir_in(parent),
             None => builder.tempdir(),
         };
-        let folder =
-            folder.map_err(|e| Failure::other(format!("cannot create a temporary directory: {e}")))?;
+        let folder = folder
+            .map_err(|e| Failure::other(format!("cannot create a temporary directory: {e}")))?;
         let laid_out = init::init(&folder.path().join("cluster"), None, ports.addresses(), "")?;
         let nodes = laid_out
             .nodes
@@ -165,32 +165,34 @@ impl LocalCluster {
 
     /// Returns the nodes for the demo's web console to monitor.
     pub(super) fn demo_nodes(&self) -> Vec<DemoNode> {
-        let nodes = self.nodes.iter().map(|it| DemoNode {
-            node: it.files.id,
-            http: it.files.http.clone(),
-            running: Arc::clone(&it.running),
+        let nodes = self.nodes.iter().map(|local| DemoNode {
+            node: local.files.id,
+            http: local.files.http.clone(),
+            running: Arc::clone(&local.running),
         });
         nodes.collect()
     }
 
     /// Creates a login link for the web console of a running node.
     pub(super) async fn link(&self) -> Result<String, Failure> {
-        Ok(ui::link(self.endpoints()?, |it| self.client_of(it), None)
-            .await?
-            .0)
+        Ok(
+            ui::link(self.endpoints()?, |endpoint| self.client_of(endpoint), None)
+                .await?
+                .0,
+        )
     }
 
     fn client_of(&self, endpoint: Endpoint) -> Result<Client, Failure> {
         let builder = Client::builder(vec![endpoint]).token(&self.token);
-        Ok(builder.timeout(LOOK_TIMEOUT).retries(false).build()?)
+        Ok(builder.timeout(STATUS_TIMEOUT).retries(false).build()?)
     }
 
     /// Fetches the status of every node.
-    pub(super) async fn views(&self) -> Result<Vec<View>, Failure> {
+    pub(super) async fn views(&self) -> Result<Vec<NodeView>, Failure> {
         let mut views = Vec::new();
         for endpoint in self.endpoints()? {
             let client = self.client_of(endpoint.clone())?;
-            views.push(View::of(&endpoint, &client).await);
+            views.push(NodeView::fetch(&endpoint, &client).await);
         }
         Ok(views)
     }
@@ -199,7 +201,7 @@ impl LocalCluster {
     pub(super) async fn wait_for<T>(
         &self,
         what: &str,
-        mut found: impl FnMut(&[View]) -> Option<T>,
+        mut found: impl FnMut(&[NodeView]) -> Option<T>,
     ) -> Result<T, Failure> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
@@ -207,9 +209,11 @@ impl LocalCluster {
                 return Ok(found);
             }
             if Instant::now() > deadline {
-                return Err(Failure::other(format!("timed out after {WAIT_TIMEOUT:?} waiting for {what}")));
+                return Err(Failure::other(format!(
+                    "timed out after {WAIT_TIMEOUT:?} waiting for {what}"
+                )));
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

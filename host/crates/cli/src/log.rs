@@ -7,10 +7,10 @@ use coracle_proto::{Entry, Index};
 use serde_json::{Map, Value};
 
 use super::calls::{Call, effect_text};
+use super::display;
 use super::history::{self, History};
-use super::replay::sides::{self, Side};
-use super::times::moment;
-use super::words;
+use super::replay::replica::{self, LocalReplica};
+use super::times::format_timestamp;
 use super::{Failure, Global, console};
 use coracle_node::entries::{self, Content};
 
@@ -58,14 +58,17 @@ impl Log {
             return self.save(global, folder).await;
         }
         if self.outcomes {
-            let history = History::of(global, &self.source).await?;
+            let history = History::load(global, &self.source).await?;
             let (from, to) = (self.from, self.to);
-            return sides::with_stack(move || repeat(&history, from, to, json)).await;
+            return replica::run_on_plugin_thread(move || {
+                replay_with_outcomes(&history, from, to, json)
+            })
+            .await;
         }
         if history::is_saved(&self.source) {
-            let history = History::of(global, &self.source).await?;
+            let history = History::load(global, &self.source).await?;
             let wanted = history.entries.iter();
-            let mut wanted = wanted.filter(|it| (self.from..=self.to).contains(&it.index));
+            let mut wanted = wanted.filter(|entry| (self.from..=self.to).contains(&entry.index));
             return wanted.try_for_each(|entry| show(entry, &[], json));
         }
         let fsm = self.source.to_string_lossy();
@@ -74,8 +77,10 @@ impl Log {
         let mut from = self.from;
         loop {
             let page = history::page(&client, &fsm, from).await?;
-            let wanted = page.iter().filter(|it| it.index <= self.to);
-            wanted.into_iter().try_for_each(|it| show(it, &[], json))?;
+            let wanted = page.iter().filter(|entry| entry.index <= self.to);
+            wanted
+                .into_iter()
+                .try_for_each(|entry| show(entry, &[], json))?;
             match page.last() {
                 Some(last) if last.index < self.to => from = last.index + 1,
                 _ => return Ok(()),
@@ -86,9 +91,12 @@ impl Log {
     async fn save(&self, global: &Global, folder: &Path) -> Result<(), Failure> {
         let fsm = self.source.to_string_lossy();
         history::save(&global.reading_client(&fsm).await?, &fsm, folder).await?;
-        let saved = History::of(global, folder).await?.entries;
+        let saved = History::load(global, folder).await?.entries;
         let ends = (saved.first(), saved.last());
-        let (first, last) = (ends.0.map(|it| it.index), ends.1.map(|it| it.index));
+        let (first, last) = (
+            ends.0.map(|entry| entry.index),
+            ends.1.map(|entry| entry.index),
+        );
         if global.json() {
             return console::json(&serde_json::json!({ "first": first, "last": last }));
         }
@@ -96,24 +104,29 @@ impl Log {
             (Some(first), Some(last)) => format!("entries {first} to {last} of {fsm}"),
             _ => format!("a snapshot of {fsm}, and no later entries"),
         };
-        console::say(&format!("{} contains {text}", folder.display()));
+        console::message(&format!("{} contains {text}", folder.display()));
         Ok(())
     }
 }
 
-fn repeat(history: &History, from: Index, to: Index, json: bool) -> Result<(), Failure> {
+fn replay_with_outcomes(
+    history: &History,
+    from: Index,
+    to: Index,
+    json: bool,
+) -> Result<(), Failure> {
     let Some(plugin) = &history.plugin else {
         return Err(Failure::usage("a snapshot file contains no log entries"));
     };
-    let plugin = sides::stage(&sides::engine()?, plugin)?;
-    let mut side = Side::begin(&plugin, history, to)?;
-    let first = history.entries.first().map(|it| it.index);
+    let plugin = replica::stage(&replica::engine()?, plugin)?;
+    let mut side = LocalReplica::begin(&plugin, history, to)?;
+    let first = history.entries.first().map(|entry| entry.index);
     if first.is_none_or(|first| from < first && from > 0) {
         let text = match first {
             Some(first) => format!("{first} is the first entry that can be replayed"),
             None => "no entry can be replayed".to_owned(),
         };
-        console::say(&format!(
+        console::message(&format!(
             "{text}; the entries that came before are covered only by a snapshot of this or an older plugin"
         ));
     }
@@ -131,24 +144,27 @@ fn show(entry: &Entry, calls: &[Call], json: bool) -> Result<(), Failure> {
         true => console::json(&object(entry, calls)),
         false => lines(entry, calls)
             .iter()
-            .try_for_each(|it| console::data(it)),
+            .try_for_each(|line| console::data(line)),
     }
 }
 
 /// Formats an entry with one line per command or timer, and one line per effect.
 pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
     let (time, content) = entries::content(entry);
-    let time = time.map_or_else(|| "-".to_owned(), |it| moment(it / 1_000_000_000));
+    let time = time.map_or_else(
+        || "-".to_owned(),
+        |nanos| format_timestamp(nanos / 1_000_000_000),
+    );
     let line = |who: &str, what: &str| format!("{:<8} {time:<20} {who:<12} {what}", entry.index);
     let mut lines = Vec::new();
     let mut add = |call: Option<&Call>, who: &str, what: &str| {
         let Some(call) = call else {
             return lines.push(line(who, what));
         };
-        let came = words::outcome(&call.answer);
-        lines.push(line(who, &format!("{what}  => {came}")));
+        let result = display::outcome(&call.answer);
+        lines.push(line(who, &format!("{what}  => {result}")));
         let effects = call.effects.iter();
-        lines.extend(effects.map(|it| line("-", &format!("  {}", effect_text(it)))));
+        lines.extend(effects.map(|effect| line("-", &format!("  {}", effect_text(effect)))));
     };
     match content {
         Content::Other(text) => {
@@ -158,19 +174,19 @@ pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
             }
             for (call, timer) in calls
                 .iter()
-                .filter_map(|it| Some(it).zip(it.timer.as_ref()))
+                .filter_map(|call| Some(call).zip(call.timer.as_ref()))
             {
                 add(
                     Some(call),
                     "-",
-                    &format!("(timer) {}", words::text(&timer.command)),
+                    &format!("(timer) {}", display::text(&timer.command)),
                 );
             }
         }
         Content::Commands(batch) => {
             for at in 0..batch.len() {
-                let who = batch.caller(at).map_or("-".to_owned(), words::text);
-                add(calls.get(at), &who, &words::text(batch.body(at)));
+                let who = batch.caller(at).map_or("-".to_owned(), display::text);
+                add(calls.get(at), &who, &display::text(batch.body(at)));
             }
         }
     }
@@ -190,7 +206,8 @@ fn object(entry: &Entry, calls: &[Call]) -> Map<String, Value> {
     match content {
         Content::Other(text) => {
             object.insert("text".into(), text.into());
-            let (timers, own): (Vec<_>, Vec<_>) = calls.iter().partition(|it| it.timer.is_some());
+            let (timers, own): (Vec<_>, Vec<_>) =
+                calls.iter().partition(|call| call.timer.is_some());
             if !timers.is_empty() {
                 let timer = |call: &Call| {
                     let mut timer = Map::new();
@@ -206,7 +223,7 @@ fn object(entry: &Entry, calls: &[Call]) -> Map<String, Value> {
         Content::Commands(batch) => {
             let command = |at| {
                 let mut command = Map::new();
-                words::command_members(&mut command, &batch, at);
+                display::add_command_fields(&mut command, &batch, at);
                 if let Some(call) = calls.get(at) {
                     call.members(&mut command);
                 }

@@ -42,7 +42,8 @@ impl Man {
     pub(super) fn run(&self, all: Command) -> Result<(), Failure> {
         let written =
             fs::create_dir_all(&self.dir).and_then(|()| clap_mangen::generate_to(all, &self.dir));
-        written
-            .map_err(|it| Failure::other(format!("cannot write into {}: {it}", self.dir.display())))
+        written.map_err(|error| {
+            Failure::other(format!("cannot write into {}: {error}", self.dir.display()))
+        })
     }
 }

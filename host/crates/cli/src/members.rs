@@ -7,7 +7,7 @@ use coracle_client::{
 };
 use coracle_contract::printable;
 
-use super::settling::{self, Outstanding};
+use super::convergence::{self, Outstanding};
 use super::{Failure, Global, console, ticket};
 
 #[derive(Debug, Subcommand)]
@@ -35,11 +35,11 @@ pub(super) struct Target {
     /// The node: its id (4 or n4), or its name
     node: String,
     #[command(flatten)]
-    how: How,
+    options: ChangeOptions,
 }
 
 #[derive(Debug, Args)]
-struct How {
+struct ChangeOptions {
     /// Fail if the membership has changed since this index, which `coracle members list` shows
     #[arg(long, value_name = "INDEX")]
     if_index: Option<u64>,
@@ -89,7 +89,7 @@ pub(super) struct Replace {
     /// The replacement node
     new: String,
     #[command(flatten)]
-    how: How,
+    options: ChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -115,41 +115,41 @@ pub(super) struct SetPriority {
 impl Members {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
-        let (node, how, change, force) = match self {
+        let (node, options, change, force) = match self {
             Self::List => return list(&client, global).await,
             Self::Add(join) => return join.run(global).await,
             Self::Promote(promote) => {
                 let role = promote.role;
-                let Target { node, how } = &promote.target;
-                (node, how, MemberChange::Promote { role }, false)
+                let Target { node, options } = &promote.target;
+                (node, options, MemberChange::Promote { role }, false)
             }
-            Self::Demote(Target { node, how }) => (node, how, MemberChange::Demote, false),
+            Self::Demote(Target { node, options }) => (node, options, MemberChange::Demote, false),
             Self::Remove(Remove { target, force }) => {
-                (&target.node, &target.how, MemberChange::Remove, *force)
+                (&target.node, &target.options, MemberChange::Remove, *force)
             }
-            Self::Replace(Replace { old, new, how }) => {
+            Self::Replace(Replace { old, new, options }) => {
                 let by = resolve(&client.members().await?, new)?;
-                (old, how, MemberChange::Replace { by }, false)
+                (old, options, MemberChange::Replace { by }, false)
             }
             Self::SetAddress(SetAddress { target, quic, http }) => {
                 let (quic, http) = (quic.clone(), http.clone());
                 let change = MemberChange::Address { quic, http };
-                (&target.node, &target.how, change, false)
+                (&target.node, &target.options, change, false)
             }
             Self::SetPriority(SetPriority { target, priority }) => {
                 let priority = *priority;
                 let change = MemberChange::Priority { priority };
-                (&target.node, &target.how, change, false)
+                (&target.node, &target.options, change, false)
             }
         };
         let node = resolve(&client.members().await?, node)?;
         let change = ChangeMember {
             change,
-            if_index: how.if_index,
+            if_index: options.if_index,
             force,
         };
         let changed = client.change_member(node, &change).await?;
-        if !how.no_wait {
+        if !options.no_wait {
             wait(&client, node, &change.change, global).await?;
         }
         report(&changed, global)
@@ -177,7 +177,7 @@ pub(super) async fn list(client: &Client, global: &Global) -> Result<(), Failure
         return console::json(&list);
     }
     console::data(&text(&list))?;
-    console::say(&summary(&list));
+    console::message(&summary(&list));
     Ok(())
 }
 
@@ -254,36 +254,39 @@ async fn wait(
     global: &Global,
 ) -> Result<(), Failure> {
     if matches!(change, MemberChange::Remove | MemberChange::Replace { .. }) {
-        warn_of_stranded(client, node).await;
+        warn_about_blocking_fsms(client, node).await;
     }
-    let look = async || {
+    let poll = async || {
         let mut list = client.members().await?;
         // Ignore unrelated replica moves, because rebalancing can take hours. Older nodes do not report moves.
         if !list.pending.is_empty()
             && let Ok(placement) = client.placement().await
         {
             let unrelated = placement.moves.iter();
-            for it in unrelated.filter(|it| it.reason != "leaving" || !it.from.contains(&node)) {
-                list.pending.retain(|name| *name != it.fsm);
+            for replica_move in unrelated.filter(|replica_move| {
+                replica_move.reason != "leaving" || !replica_move.from.contains(&node)
+            }) {
+                list.pending.retain(|name| *name != replica_move.fsm);
             }
         }
         Ok::<_, ClientError>(outstanding(&list, node, change))
     };
-    settling::wait(global, "`coracle members list`", look).await
+    convergence::wait(global, "`coracle members list`", poll).await
 }
 
 /// Warns about fsms without a majority. They cannot start a move, so they block a removal without being listed as
 /// pending.
-async fn warn_of_stranded(client: &Client, node: u64) {
-    let holds_up = |it: &MemberInfo| it.node == node && !it.reachable && it.fsms > 0;
+async fn warn_about_blocking_fsms(client: &Client, node: u64) {
+    let blocks_removal =
+        |member: &MemberInfo| member.node == node && !member.reachable && member.fsms > 0;
     let list = client.members().await;
-    if list.is_ok_and(|it| it.members.iter().any(holds_up))
+    if list.is_ok_and(|list| list.members.iter().any(blocks_removal))
         && let Ok(health) = client.health().await
     {
         let findings = health.findings.iter();
-        for it in findings.filter(|it| it.condition == Condition::Unavailable) {
-            console::say(&format!("warning: {}", printable(&it.problem)));
-            console::say(&format!("  what to do: {}", printable(&it.remedy)));
+        for finding in findings.filter(|finding| finding.condition == Condition::Unavailable) {
+            console::message(&format!("warning: {}", printable(&finding.problem)));
+            console::message(&format!("  what to do: {}", printable(&finding.remedy)));
         }
     }
 }
@@ -305,9 +308,11 @@ fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Ou
         [] => format!("n{node}"),
         groups => named(groups),
     };
-    let replicas = member.filter(|it| it.leaving).map(|it| it.fsms);
+    let replicas = member
+        .filter(|member| member.leaving)
+        .map(|member| member.fsms);
     let what = match replicas {
-        Some(left @ 1..) if member.is_some_and(|it| !it.reachable) => format!(
+        Some(left @ 1..) if member.is_some_and(|member| !member.reachable) => format!(
             "{what} (n{node} is down, replicas left: {left}; `coracle health` names fsms without a majority, which cannot move)"
         ),
         Some(left @ 2..) => format!("{what} (n{node} still has {left} replicas)"),
@@ -330,7 +335,7 @@ fn report(changed: &MemberChanged, global: &Global) -> Result<(), Failure> {
         return console::json(changed);
     }
     if let (Some(before), Some(after)) = (changed.tolerance_before, changed.tolerance_after) {
-        console::say(&format!(
+        console::message(&format!(
             "voters that may fail: {before} before, {after} now"
         ));
     }

@@ -11,7 +11,7 @@ use clap::{Arg, Command};
 const UPGRADING: &str = "docs/operators/upgrading.md";
 
 /// The paths whose standalone flags belong to other programs.
-const OF_OTHER_PROGRAMS: &[&str] = &[
+const PATHS_WITH_FOREIGN_FLAGS: &[&str] = &[
     "docs/internals/testing.md",
     "guest-sdk/",
     "host/crates/plugin-build/",
@@ -81,7 +81,7 @@ fn quotes(text: &str) -> (Vec<Quote>, String) {
             Some(typed) => {
                 let typed = typed.split("   ").next().unwrap();
                 let typed = typed.split(" #").next().unwrap();
-                let (typed, inner) = substituted(typed);
+                let (typed, inner) = split_substitution(typed);
                 let typed = format!("{typed};{inner}");
                 quotes.extend(typed.split(['|', '&', ';']).map(|text| Quote {
                     text: text.to_owned(),
@@ -108,7 +108,7 @@ fn quotes(text: &str) -> (Vec<Quote>, String) {
 }
 
 /// Replaces the `$(...)` in a shell line with a placeholder. Returns the new line and the inner command.
-fn substituted(line: &str) -> (String, &str) {
+fn split_substitution(line: &str) -> (String, &str) {
     let parts = line
         .split_once("$(")
         .and_then(|(before, rest)| Some((before, rest.split_once(')')?)));
@@ -120,9 +120,10 @@ fn substituted(line: &str) -> (String, &str) {
 
 /// Returns the long flags in a text, without their dashes.
 fn flags(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
+    let words =
+        text.split(|character: char| !character.is_ascii_alphanumeric() && character != '-');
     let flags = words.filter_map(|word| word.strip_prefix("--"));
-    flags.filter(|flag| flag.starts_with(|it: char| it.is_ascii_lowercase()))
+    flags.filter(|flag| flag.starts_with(|character: char| character.is_ascii_lowercase()))
 }
 
 /// Returns the visible flags of a command and its subcommands.
@@ -155,8 +156,9 @@ impl Quote {
     /// Returns the reason why this command line is invalid, if it is.
     fn fault(&self, parser: &Command, may_be_hidden: bool) -> Option<String> {
         let words = self.arguments(parser)?;
-        let is_placeholder =
-            |word: &&str| word.contains(|it: char| it.is_ascii_uppercase() || it == '{');
+        let is_placeholder = |word: &&str| {
+            word.contains(|character: char| character.is_ascii_uppercase() || character == '{')
+        };
         let mut command = parser;
         for word in &words {
             match command.find_subcommand(word) {
@@ -208,7 +210,10 @@ fn faults(parser: &Command, place: &str, text: &str, known: &BTreeSet<String>) -
         Some(format!("{place}: `{}`: {fault}", quote.text.trim()))
     });
     let quoted: BTreeSet<_> = quotes.iter().flat_map(|quote| flags(&quote.text)).collect();
-    let is_ours = !may_be_hidden && !OF_OTHER_PROGRAMS.iter().any(|it| place.starts_with(it));
+    let is_ours = !may_be_hidden
+        && !PATHS_WITH_FOREIGN_FLAGS
+            .iter()
+            .any(|prefix| place.starts_with(prefix));
     let unknown =
         flags(&rest).filter(|flag| is_ours && !known.contains(*flag) && !quoted.contains(flag));
     wrong
@@ -233,7 +238,11 @@ fn pages_and_hints_name_only_what_the_parser_understands() {
         "wit",
     ];
     let texts: Vec<_> = folders.into_iter().flat_map(texts).collect();
-    assert!(texts.iter().any(|(path, _)| path == "docs/operators/operating.md"));
+    assert!(
+        texts
+            .iter()
+            .any(|(path, _)| path == "docs/operators/operating.md")
+    );
     let found = texts
         .iter()
         .flat_map(|(path, text)| match path.ends_with(".rs") {
@@ -250,7 +259,7 @@ fn a_help_page_names_only_flags_of_its_own_command() {
     while let Some(mut command) = waiting.pop() {
         let below = command
             .get_subcommands()
-            .filter(|it| it.get_name() != "help" && !it.is_hide_set());
+            .filter(|command| command.get_name() != "help" && !command.is_hide_set());
         waiting.extend(below.cloned());
         let page = command.render_long_help().to_string();
         let usage = command.render_usage().to_string();

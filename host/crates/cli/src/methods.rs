@@ -7,8 +7,8 @@ use coracle_contract::{
     FILL_INDEXES, Method, MethodKind, ON_MEMBERS, ON_START, Parameter, Schema, Type, printable,
 };
 
-use super::times::moment;
-use super::{call, words};
+use super::times::format_timestamp;
+use super::{call, display};
 
 /// The timeout for fetching the schema and timers. Callers continue without them.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,10 +20,10 @@ const REASON_LINES: usize = 3;
 const WIDTH: usize = 100;
 
 /// The timer methods that the host calls directly, and for which plugins never set timers.
-const HOOKS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
+const HOST_CALLED_METHODS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
 
 /// Fetches an fsm's schema and timers. Returns `None` if the fsm has no methods or does not respond.
-pub(super) async fn of(client: &Client, name: &str) -> Option<(Schema, FsmTimers)> {
+pub(super) async fn fetch(client: &Client, name: &str) -> Option<(Schema, FsmTimers)> {
     let fsm = client.fsm(name);
     let both = async { Some((call::schema(&fsm).await.ok()?, fsm.timers().await.ok()?)) };
     tokio::time::timeout(SCHEMA_TIMEOUT, both).await.ok()?
@@ -36,17 +36,23 @@ pub(super) fn lines(schema: &Schema) -> Vec<String> {
     let methods = methods.filter(|(method, _)| method.name != FILL_INDEXES);
     let methods = methods.map(|(method, signature)| {
         let doc = method.doc.lines().next();
-        let doc = doc.map(|it| format!("  # {}", printable(it)));
+        let doc = doc.map(|line| format!("  # {}", printable(line)));
         let kind = method.kind.word();
         format!("{kind:<8} {signature}{}", doc.unwrap_or_default())
     });
-    let topics = outline.events.iter().map(|it| format!("event    {it}"));
-    let types = outline.types.iter().map(|(name, it)| {
-        let line = format!("type     {name} = {}", it.notation);
-        if line.len() <= WIDTH || it.fields.is_empty() {
+    let topics = outline
+        .events
+        .iter()
+        .map(|event| format!("event    {event}"));
+    let types = outline.types.iter().map(|(name, definition)| {
+        let line = format!("type     {name} = {}", definition.notation);
+        if line.len() <= WIDTH || definition.fields.is_empty() {
             return line;
         }
-        let fields = it.fields.values().map(|it| format!("           {it},\n"));
+        let fields = definition
+            .fields
+            .values()
+            .map(|field| format!("           {field},\n"));
         let fields: String = fields.collect();
         format!("type     {name} = {{\n{fields}         }}")
     });
@@ -55,7 +61,7 @@ pub(super) fn lines(schema: &Schema) -> Vec<String> {
 
 pub(super) fn table_line(table: &FsmTable) -> String {
     let name = printable(&table.name);
-    let rows = words::count(table.rows, "row");
+    let rows = display::count(table.rows, "row");
     format!("table    {name}: {rows}, {} bytes", table.bytes)
 }
 
@@ -63,7 +69,7 @@ pub(super) fn table_line(table: &FsmTable) -> String {
 pub(super) fn summary(timers: &FsmTimers) -> String {
     let next = timers
         .next_ms
-        .map(|due| format!(", the next at {}", moment(due / 1000)));
+        .map(|due| format!(", the next at {}", format_timestamp(due / 1000)));
     format!("timers: {}{}", timers.pending, next.unwrap_or_default())
 }
 
@@ -73,10 +79,10 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
     let reason = last
         .reason
         .as_ref()
-        .map(|it| {
+        .map(|reason| {
             format!(
                 ": {}",
-                Vec::from_iter(it.lines().take(REASON_LINES)).join("; ")
+                Vec::from_iter(reason.lines().take(REASON_LINES)).join("; ")
             )
         })
         .unwrap_or_default();
@@ -84,7 +90,7 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
         "timers of {fsm} that have failed: {}; the last was `{}`, due at {} ({}{reason})",
         timers.failed,
         last.method,
-        moment(last.due_ms / 1000),
+        format_timestamp(last.due_ms / 1000),
         last.code
     );
     if timers.dormant > 0 {
@@ -97,30 +103,36 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
 }
 
 /// Returns the timer methods of `old` whose pending timers may be incompatible with `new`.
-pub(super) fn stranded<'a>(old: &'a Schema, new: &Schema) -> impl Iterator<Item = &'a str> {
-    let own = old
-        .methods
-        .iter()
-        .filter(|it| it.kind == MethodKind::Timer && !HOOKS.contains(&&*it.name));
-    let stranded = own.filter(|old| {
-        let new = new.method(old.name.as_bytes());
-        !new.is_some_and(|new| takes_calls_of(new, old))
+pub(super) fn incompatible_timers<'a>(
+    old: &'a Schema,
+    new: &Schema,
+) -> impl Iterator<Item = &'a str> {
+    let own = old.methods.iter().filter(|method| {
+        method.kind == MethodKind::Timer && !HOST_CALLED_METHODS.contains(&&*method.name)
     });
-    stranded.map(|it| &*it.name)
+    let incompatible_timers = own.filter(|old| {
+        let new = new.method(old.name.as_bytes());
+        !new.is_some_and(|new| accepts_calls_of(new, old))
+    });
+    incompatible_timers.map(|method| &*method.name)
 }
 
-fn takes_calls_of(new: &Method, old: &Method) -> bool {
+fn accepts_calls_of(new: &Method, old: &Method) -> bool {
     let (Some(wanted), Some(given)) = (&new.params, &old.params) else {
         return new.kind != MethodKind::Query;
     };
     let is_known = given.iter().all(|old| {
-        let mut same = wanted.iter().filter(|it| it.name == old.name);
+        let mut same = wanted.iter().filter(|parameter| parameter.name == old.name);
         same.any(|new| {
             is_answer(new) && is_answer(old) || new.shape.to_string() == old.shape.to_string()
         })
     });
-    let mut needed = wanted.iter().filter(|it| !it.optional);
-    let is_given = needed.all(|new| given.iter().any(|it| it.name == new.name && !it.optional));
+    let mut needed = wanted.iter().filter(|parameter| !parameter.optional);
+    let is_given = needed.all(|new| {
+        given
+            .iter()
+            .any(|parameter| parameter.name == new.name && !parameter.optional)
+    });
     new.kind != MethodKind::Query && is_known && is_given
 }
 
@@ -143,7 +155,7 @@ mod tests {
     fn the_method_that_fills_indexes_is_neither_listed_nor_missed() {
         let (old, new) = (schema(FILL_INDEXES, ""), schema("expire", ""));
         assert_eq!((lines(&old).len(), lines(&new).len()), (0, 1));
-        assert_eq!(stranded(&old, &new).next(), None);
+        assert_eq!(incompatible_timers(&old, &new).next(), None);
     }
 
     #[test]
@@ -156,8 +168,15 @@ mod tests {
         ]
         .map(callback);
         for old in &callbacks {
-            assert!(callbacks.iter().all(|new| stranded(old, new).count() == 0));
-            assert_eq!(stranded(old, &callback(r#"{"type":"string"}"#)).count(), 1);
+            assert!(
+                callbacks
+                    .iter()
+                    .all(|new| incompatible_timers(old, new).count() == 0)
+            );
+            assert_eq!(
+                incompatible_timers(old, &callback(r#"{"type":"string"}"#)).count(),
+                1
+            );
         }
     }
 
@@ -180,11 +199,14 @@ mod tests {
             (schema("end", id), true),
         ] {
             assert_eq!(
-                stranded(&old, &new).next(),
+                incompatible_timers(&old, &new).next(),
                 is_stranded.then_some("expire"),
                 "{new:?}"
             );
         }
-        assert_eq!(stranded(&schema(ON_START, ""), &old).next(), None);
+        assert_eq!(
+            incompatible_timers(&schema(ON_START, ""), &old).next(),
+            None
+        );
     }
 }

@@ -10,11 +10,11 @@ use super::{Exit, Failure};
 /// without an explanation. The hook prints a hint and exits with code 1. No data is flushed, as if the process had been
 /// killed.
 pub(super) fn install(json: bool) {
-    let told = panic::take_hook();
+    let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         match coracle_node::output::detached() {
             Some(lines) => lines.say(tracing::Level::ERROR, &text(panic)),
-            None => told(panic),
+            None => default_hook(panic),
         }
         if coracle_log::engine_cannot_unwind() {
             engine_failed().print(json);
@@ -171,12 +171,15 @@ mod tests {
             .output()
             .unwrap();
 
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert_eq!(ended.status.code(), Some(1), "{said}");
+        let stderr = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(ended.status.code(), Some(1), "{stderr}");
         assert!(
-            said.contains(r#""message":"the log's storage engine panicked twice"#),
-            "{said}"
+            stderr.contains(r#""message":"the log's storage engine panicked twice"#),
+            "{stderr}"
         );
-        assert!(said.contains(r#""hint":"start the node again"#), "{said}");
+        assert!(
+            stderr.contains(r#""hint":"start the node again"#),
+            "{stderr}"
+        );
     }
 }

@@ -56,18 +56,18 @@ pub(super) struct Set {
 struct OrNone<T>(Option<T>);
 
 /// Parses a number of replicas.
-pub(super) fn count(text: &str) -> Result<u8, String> {
+pub(super) fn parse_count(text: &str) -> Result<u8, String> {
     let count = text.parse::<u8>().ok();
-    let count = count.filter(|it| (1..=MAX_REPLICAS).contains(it));
+    let count = count.filter(|count| (1..=MAX_REPLICAS).contains(count));
     count.ok_or_else(|| format!("expected a number from 1 to {MAX_REPLICAS}"))
 }
 
 fn count_or_none(text: &str) -> Result<OrNone<u8>, String> {
-    or_none(text, count)
+    or_none(text, parse_count)
 }
 
 fn seconds_or_none(text: &str) -> Result<OrNone<u64>, String> {
-    or_none(text, |it| Ok(times::lifetime(it)?.as_secs()))
+    or_none(text, |text| Ok(times::lifetime(text)?.as_secs()))
 }
 
 fn or_none<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<OrNone<T>, String> {
@@ -100,21 +100,21 @@ impl Set {
         before: &ClusterPlacement,
     ) -> Result<ClusterPlacement, Failure> {
         if let Some(tenant) = &self.tenant {
-            let rule = self.over(before.tenants.get(tenant).copied().unwrap_or_default());
+            let rule = self.apply_to(before.tenants.get(tenant).copied().unwrap_or_default());
             return Ok(client.set_tenant_placement(tenant, rule).await?);
         }
         let seconds = self
             .replace_after
-            .map_or(before.replace_after_seconds, |it| it.0);
+            .map_or(before.replace_after_seconds, |given| given.0);
         Ok(client
-            .set_placement(self.over(before.rule), seconds)
+            .set_placement(self.apply_to(before.rule), seconds)
             .await?)
     }
 
-    fn over(&self, mut rule: ReplicaRule) -> ReplicaRule {
-        rule.replicas = self.replicas.map_or(rule.replicas, |it| it.0);
-        rule.min = self.min.map_or(rule.min, |it| it.0);
-        rule.max = self.max.map_or(rule.max, |it| it.0);
+    fn apply_to(&self, mut rule: ReplicaRule) -> ReplicaRule {
+        rule.replicas = self.replicas.map_or(rule.replicas, |given| given.0);
+        rule.min = self.min.map_or(rule.min, |given| given.0);
+        rule.max = self.max.map_or(rule.max, |given| given.0);
         rule
     }
 }
@@ -163,24 +163,25 @@ pub(super) fn remaining(replicas: &RemainingReplicas) -> String {
 }
 
 fn rules(placement: &ClusterPlacement) -> String {
-    let number = |it: Option<u8>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
-    let row = |whose: &str, it: &ReplicaRule| {
+    let number =
+        |count: Option<u8>| count.map_or_else(|| "-".to_owned(), |value| value.to_string());
+    let row = |owner: &str, rule: &ReplicaRule| {
         vec![
-            whose.to_owned(),
-            number(it.replicas),
-            number(it.min),
-            number(it.max),
+            owner.to_owned(),
+            number(rule.replicas),
+            number(rule.min),
+            number(rule.max),
         ]
     };
     let head = ["TENANT", "REPLICAS", "MIN", "MAX"].map(str::to_owned);
     let mut rows = vec![head.to_vec(), row("(cluster)", &placement.rule)];
-    rows.extend(placement.tenants.iter().map(|(name, it)| row(name, it)));
-    let fate = match placement.replace_after_seconds.map(Duration::from_secs) {
+    rows.extend(placement.tenants.iter().map(|(name, rule)| row(name, rule)));
+    let policy = match placement.replace_after_seconds.map(Duration::from_secs) {
         Some(time) => format!("replaced after {}", times::span(time)),
         None => "not replaced".to_owned(),
     };
     let table = console::table(&rows);
-    format!("{table}\nthe replicas of a node that is down are {fate}")
+    format!("{table}\nthe replicas of a node that is down are {policy}")
 }
 
 /// Formats a table of replica moves and their reasons.
@@ -190,12 +191,12 @@ pub(super) fn moves(all: &[ReplicaMove]) -> String {
             .map(str::to_owned)
             .to_vec(),
     ];
-    let row = |it: &ReplicaMove| {
+    let row = |replica_move: &ReplicaMove| {
         vec![
-            it.fsm.clone(),
-            names(&it.from),
-            names(&it.to),
-            it.reason.clone(),
+            replica_move.fsm.clone(),
+            names(&replica_move.from),
+            names(&replica_move.to),
+            replica_move.reason.clone(),
         ]
     };
     rows.extend(all.iter().map(row));
@@ -204,7 +205,7 @@ pub(super) fn moves(all: &[ReplicaMove]) -> String {
 
 /// Formats an fsm's nodes and its current move, if any.
 pub(super) fn of_fsm(fsm: &FsmReplicas) -> String {
-    let wanted = fsm.replicas.map(|it| format!(" of {it}"));
+    let wanted = fsm.replicas.map(|count| format!(" of {count}"));
     let (has, nodes) = (fsm.nodes.len(), names(&fsm.nodes));
     let line = format!("replicas: {has}{}, on {nodes}", wanted.unwrap_or_default());
     match fsm.moving.as_slice() {
@@ -217,6 +218,6 @@ pub(super) fn of_fsm(fsm: &FsmReplicas) -> String {
 pub(super) fn names(nodes: &[u64]) -> String {
     match nodes {
         [] => "-".to_owned(),
-        _ => Vec::from_iter(nodes.iter().map(|it| format!("n{it}"))).join(", "),
+        _ => Vec::from_iter(nodes.iter().map(|node| format!("n{node}"))).join(", "),
     }
 }

@@ -30,9 +30,9 @@ pub(super) async fn show(
 
 fn text(plan: &UpgradePlan) -> String {
     let limits = plan.limits.iter();
-    let limits = limits.map(|it| {
-        let note = match it.name.as_str() {
-            "store_bytes" if plan.sampled && it.after > it.limit => {
+    let limits = limits.map(|usage| {
+        let note = match usage.name.as_str() {
+            "store_bytes" if plan.sampled && usage.after > usage.limit => {
                 " (estimated): raise the limit with `coracle fsm limits` before you upgrade"
             }
             "store_bytes" if plan.sampled && !plan.tables.is_empty() => " (estimated)",
@@ -42,12 +42,12 @@ fn text(plan: &UpgradePlan) -> String {
         };
         format!(
             "{}: needs {} -> {} of {}{note}",
-            it.name, it.before, it.after, it.limit
+            usage.name, usage.before, usage.after, usage.limit
         )
     });
     let rehearsal = match &plan.refusal {
         Some(why) => format!("refused: {why}"),
-        None => verification::words(plan.rehearsal.as_ref()),
+        None => verification::describe(plan.rehearsal.as_ref()),
     };
     let replay = plan
         .replay
@@ -81,12 +81,12 @@ fn text(plan: &UpgradePlan) -> String {
             "plugin",
             vec![format!("{} -> {}", plugin(&plan.from), plugin(&plan.to))],
         ),
-        ("methods", or(declared(&plan.methods), "no change")),
-        ("events", declared(&plan.events)),
-        ("types", declared(&plan.types)),
+        ("methods", or(declaration_diff(&plan.methods), "no change")),
+        ("events", declaration_diff(&plan.events)),
+        ("types", declaration_diff(&plan.types)),
         (
             "fields",
-            or(signed(&plan.removed_fields, &plan.added_fields), fields),
+            or(diff_lines(&plan.removed_fields, &plan.added_fields), fields),
         ),
         ("values", changed_values(plan.changed_values.as_ref())),
         ("tables", tables.collect()),
@@ -98,17 +98,18 @@ fn text(plan: &UpgradePlan) -> String {
 }
 
 /// Formats changed declarations as a diff. `~` marks an unchanged declaration that refers to a changed type.
-fn declared(changes: &[MethodChange]) -> Vec<String> {
-    let lines = changes.iter().flat_map(|it| match &it.before {
-        Some(same) if it.before == it.after => vec![format!("~ {same}")],
-        _ => signed(it.before.as_slice(), it.after.as_slice()),
+fn declaration_diff(changes: &[MethodChange]) -> Vec<String> {
+    let lines = changes.iter().flat_map(|change| match &change.before {
+        Some(same) if change.before == change.after => vec![format!("~ {same}")],
+        _ => diff_lines(change.before.as_slice(), change.after.as_slice()),
     });
     lines.collect()
 }
 
-fn signed(gone: &[String], new: &[String]) -> Vec<String> {
-    let gone = gone.iter().map(|it| format!("- {it}"));
-    gone.chain(new.iter().map(|it| format!("+ {it}"))).collect()
+fn diff_lines(gone: &[String], new: &[String]) -> Vec<String> {
+    let gone = gone.iter().map(|line| format!("- {line}"));
+    gone.chain(new.iter().map(|line| format!("+ {line}")))
+        .collect()
 }
 
 /// Formats groups of lines next to their headings. The lines are escaped, because they may contain text from a plugin.
@@ -158,10 +159,10 @@ pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
             "entries {from} to {through}, commands: {commands}, answers that differ: {differences}"
         ),
     }];
-    for it in &replay.examples {
+    for example in &replay.examples {
         lines.push(format!(
             "  at {}: `{}` was `{}`, would be `{}`",
-            it.index, it.command, it.was, it.would_be
+            example.index, example.command, example.was, example.would_be
         ));
     }
     lines.extend(log_end.map(|end| {
@@ -178,14 +179,18 @@ pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
         ("events", &replay.events),
         ("messages sent", &replay.sends),
     ] {
-        lines.extend(found.iter().flat_map(|it| differing(what, it)));
+        lines.extend(
+            found
+                .iter()
+                .flat_map(|differences| difference_lines(what, differences)),
+        );
     }
     match &replay.state {
         Some(found) if found.count == 0 && log_end.is_some() => {
             lines.push(format!("at entry {through} the state would be the same"));
         }
         Some(found) if found.count == 0 => lines.push("the state would be the same".into()),
-        Some(found) => lines.extend(differing("values of the state", found)),
+        Some(found) => lines.extend(difference_lines("values of the state", found)),
         None => {}
     }
     let unknown = replay.no_state.iter();
@@ -195,16 +200,25 @@ pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
 
 /// Formats the values that a plugin changes when it restores a state.
 pub(super) fn changed_values(found: Option<&Differences>) -> Vec<String> {
-    found.map_or_else(Vec::new, |it| differing("values of the state", it))
+    found.map_or_else(Vec::new, |differences| {
+        difference_lines("values of the state", differences)
+    })
 }
 
 /// Formats a count of differences with examples. Returns no lines if nothing differs.
-fn differing(what: &str, found: &Differences) -> Vec<String> {
-    let value = |it: &Option<String>| it.as_ref().map_or("none".into(), |it| format!("`{it}`"));
-    let examples = found.examples.iter().map(|it| {
-        let at = it.index.map(|it| format!("at {it}: ")).unwrap_or_default();
-        let (was, would_be) = (value(&it.was), value(&it.would_be));
-        format!("  {at}`{}` was {was}, would be {would_be}", it.name)
+fn difference_lines(what: &str, found: &Differences) -> Vec<String> {
+    let value = |value: &Option<String>| {
+        value
+            .as_ref()
+            .map_or("none".into(), |text| format!("`{text}`"))
+    };
+    let examples = found.examples.iter().map(|example| {
+        let at = example
+            .index
+            .map(|index| format!("at {index}: "))
+            .unwrap_or_default();
+        let (was, would_be) = (value(&example.was), value(&example.would_be));
+        format!("  {at}`{}` was {was}, would be {would_be}", example.name)
     });
     let head = (found.count > 0).then(|| format!("{what} that differ: {}", found.count));
     head.into_iter().chain(examples).collect()

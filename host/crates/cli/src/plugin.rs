@@ -80,7 +80,7 @@ impl Plugin {
         match self {
             Self::Show { file } => show(global, &read_or_fetch(global, file).await?),
             Self::Examples { folder } => {
-                let files = examples::write(folder)?.map(|it| it.display().to_string());
+                let files = examples::write(folder)?.map(|file| file.display().to_string());
                 match global.json() {
                     true => console::json(&serde_json::json!({ "files": files })),
                     false => console::data(&files.join("\n")),
@@ -122,9 +122,10 @@ impl Plugin {
 
 fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
     let staged = build::engine().and_then(|engine| engine.stage(bytes));
-    let plugin = staged.map_err(|error| Failure::other(format!("cannot load the plugin: {error}")))?;
+    let plugin =
+        staged.map_err(|error| Failure::other(format!("cannot load the plugin: {error}")))?;
     let (name, version, digest) = (plugin.name(), plugin.version(), digest(bytes).to_string());
-    let obstacle = plugin.obstacle().map(|it| it.to_string());
+    let obstacle = plugin.obstacle().map(|obstacle| obstacle.to_string());
     if global.json() {
         let (bytes, imaged) = (bytes.len(), obstacle.is_none());
         return console::json(&serde_json::json!({
@@ -195,7 +196,7 @@ fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
     let path = signature::beside(file);
     std::fs::write(&path, lines.concat())
         .map_err(|e| Failure::other(format!("cannot write {}: {e}", path.display())))?;
-    console::say(&format!(
+    console::message(&format!(
         "signed {}; the signature is in {}",
         file.display(),
         path.display()
@@ -225,10 +226,16 @@ pub(super) async fn upload(client: &Client, file: &Path) -> Result<PluginInfo, F
     let (bytes, signatures) = (read(file)?, signatures(file)?);
     let label = format!("uploading {}", file.display());
     let progress = Arc::new(Progress::new(label, Unit::Bytes, Some(bytes.len() as u64)));
-    let told = Arc::clone(&progress);
+    let reporter = Arc::clone(&progress);
     let plugin = DigestHex(digest(&bytes).0);
-    let uploaded = client.put_plugin(bytes, move |sent| told.set(sent));
-    let stages = async || client.staging(plugin).await.ok().and_then(|it| busy(&it));
+    let uploaded = client.put_plugin(bytes, move |sent| reporter.set(sent));
+    let stages = async || {
+        client
+            .staging(plugin)
+            .await
+            .ok()
+            .and_then(|staging| describe_staging(&staging))
+    };
     let uploaded = progress.during(uploaded, stages).await;
     progress.finish();
     let mut info = uploaded.map_err(|e| Failure::from(e).at(&file.display().to_string()))?;
@@ -242,19 +249,23 @@ pub(super) async fn upload(client: &Client, file: &Path) -> Result<PluginInfo, F
 }
 
 /// Describes the nodes that are compiling the plugin or waiting to. Returns `None` if there are none.
-fn busy(staging: &Staging) -> Option<String> {
+fn describe_staging(staging: &Staging) -> Option<String> {
     let of = |stage, doing| {
-        let nodes = staging.nodes.iter().filter(|its| its.stage == stage);
-        let nodes = nodes.map(|its| format!("{} ({} s)", NodeId(its.node), its.seconds));
+        let nodes = staging
+            .nodes
+            .iter()
+            .filter(|node_status| node_status.stage == stage);
+        let nodes = nodes
+            .map(|node_status| format!("{} ({} s)", NodeId(node_status.node), node_status.seconds));
         let nodes: Vec<_> = nodes.collect();
         (!nodes.is_empty()).then(|| format!("{doing} on {}", nodes.join(", ")))
     };
-    let said = [
+    let description = [
         of(Stage::Compiling, "compiling"),
         of(Stage::Waiting, "waiting for another plugin"),
     ];
-    let said: Vec<_> = said.into_iter().flatten().collect();
-    (!said.is_empty()).then(|| format!("sent; {}", said.join("; ")))
+    let description: Vec<_> = description.into_iter().flatten().collect();
+    (!description.is_empty()).then(|| format!("sent; {}", description.join("; ")))
 }
 
 /// Reads a plugin from a file, or downloads it if `given` is a plugin's name or digest.
@@ -264,7 +275,7 @@ pub(super) async fn read_or_fetch(global: &Global, given: &Path) -> Result<Bytes
     };
     let client = global.client()?;
     let found = named::find(&client, word).await;
-    let digest = found.map_err(|it| it.at(&format!("there is no file {word}")))?;
+    let digest = found.map_err(|failure| failure.at(&format!("there is no file {word}")))?;
     Ok(client.plugin_file(digest).await?)
 }
 
@@ -293,23 +304,23 @@ mod tests {
 
     #[test]
     fn an_upload_says_which_nodes_compile_and_for_how_long() {
-        let its = |node, stage, seconds| NodeStaging {
+        let node_status = |node, stage, seconds| NodeStaging {
             node,
             stage,
             seconds,
         };
         let nodes = vec![
-            its(1, Stage::Ready, 0),
-            its(2, Stage::Compiling, 12),
-            its(3, Stage::Compiling, 9),
-            its(4, Stage::Waiting, 3),
+            node_status(1, Stage::Ready, 0),
+            node_status(2, Stage::Compiling, 12),
+            node_status(3, Stage::Compiling, 9),
+            node_status(4, Stage::Waiting, 3),
         ];
-        let said = busy(&Staging { nodes });
+        let description = describe_staging(&Staging { nodes });
         let wanted =
             "sent; compiling on n2 (12 s), n3 (9 s); waiting for another plugin on n4 (3 s)";
-        assert_eq!(said.as_deref(), Some(wanted));
-        let nodes = vec![its(1, Stage::Missing, 0)];
-        assert_eq!(busy(&Staging { nodes }), None);
+        assert_eq!(description.as_deref(), Some(wanted));
+        let nodes = vec![node_status(1, Stage::Missing, 0)];
+        assert_eq!(describe_staging(&Staging { nodes }), None);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::Failure;
 /// restarts, and above the ports that the tests use.
 const RANGE: Range<u16> = 30_000..32_700;
 /// The maximum number of base ports to try in [`RANGE`].
-const MAX_DRAWS: usize = 64;
+const MAX_ATTEMPTS: usize = 64;
 
 /// A reservation of node addresses, which other local clusters avoid until it is dropped.
 ///
@@ -27,10 +27,11 @@ impl Ports {
     /// Reserves ports for `nodes` nodes, starting at `base_port` or at any free port.
     pub(super) fn reserve(nodes: u64, base_port: Option<u16>) -> Result<Self, Failure> {
         let Some(base) = base_port else {
-            return Self::draw(nodes);
+            return Self::reserve_any(nodes);
         };
         Self::guard(init::local_addresses(nodes, base)?).map_err(|Addresses { quic, http }| {
-            let text = format!("{quic} or {http} is in use, or you lack permission to listen there");
+            let text =
+                format!("{quic} or {http} is in use, or you lack permission to listen there");
             Failure::usage(text).hint("choose another --base-port, or omit the option")
         })
     }
@@ -39,12 +40,12 @@ impl Ports {
         &self.addresses
     }
 
-    fn draw(nodes: u64) -> Result<Self, Failure> {
+    fn reserve_any(nodes: u64) -> Result<Self, Failure> {
         // Each process starts at a different offset. Base ports are always even, so that overlapping reservations
         // compete for the same guard sockets.
         let pair = std::process::id() % u32::from((RANGE.end - RANGE.start) / 2);
         let mut base = RANGE.start + 2 * pair as u16;
-        for _ in 0..MAX_DRAWS {
+        for _ in 0..MAX_ATTEMPTS {
             if let Ok(ports) = Self::guard(init::local_addresses(nodes, base)?) {
                 return Ok(ports);
             }
@@ -62,10 +63,12 @@ impl Ports {
     /// Binds each node's guard socket. Fails with the first addresses that are unavailable.
     fn guard(addresses: Vec<Addresses>) -> Result<Self, Addresses> {
         // Bind the guard first, because probing another cluster's port could prevent its node from starting.
-        let guard = |its: &Addresses| match UdpSocket::bind((Ipv4Addr::LOCALHOST, its.http.port()))
-        {
-            Ok(guard) if is_free(its) => Ok(guard),
-            _ => Err(its.clone()),
+        let guard = |node_addresses: &Addresses| match UdpSocket::bind((
+            Ipv4Addr::LOCALHOST,
+            node_addresses.http.port(),
+        )) {
+            Ok(guard) if is_free(node_addresses) => Ok(guard),
+            _ => Err(node_addresses.clone()),
         };
         Ok(Self {
             _guards: addresses.iter().map(guard).collect::<Result<_, _>>()?,
@@ -91,7 +94,7 @@ mod tests {
         let clusters = [3, 1, 5].map(|nodes| Ports::reserve(nodes, None).unwrap());
 
         let addresses = clusters.iter().flat_map(Ports::addresses);
-        let ports = addresses.flat_map(|it| [it.quic.port(), it.http.port()]);
+        let ports = addresses.flat_map(|node| [node.quic.port(), node.http.port()]);
         assert_eq!(ports.collect::<BTreeSet<_>>().len(), 18);
         let taken = clusters[0].addresses()[2].quic.port();
         assert!(Ports::reserve(1, Some(taken)).is_err());

@@ -12,7 +12,7 @@ use super::console;
 /// The interval between progress lines if stderr is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between status updates if stderr is a terminal.
-const ASK_INTERVAL: Duration = Duration::from_secs(1);
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between spinner frames.
 const TICK: Duration = Duration::from_millis(120);
 
@@ -30,12 +30,12 @@ pub(super) struct Progress {
     label: String,
     unit: Unit,
     total: Option<u64>,
-    shown: Shown,
+    renderer: Renderer,
     added: AtomicU64,
 }
 
 #[derive(Debug)]
-enum Shown {
+enum Renderer {
     Bar(ProgressBar),
     Lines {
         started: Instant,
@@ -46,14 +46,14 @@ enum Shown {
 impl Progress {
     pub(super) fn new(label: impl Into<String>, unit: Unit, total: Option<u64>) -> Self {
         let label = label.into();
-        let shown = if console::is_watched() {
+        let renderer = if console::stderr_is_terminal() {
             let bar = total.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
             bar.set_style(style(unit, total.is_some()));
             bar.set_message(label.clone());
-            Shown::Bar(bar)
+            Renderer::Bar(bar)
         } else {
             let started = Instant::now();
-            Shown::Lines {
+            Renderer::Lines {
                 started,
                 last: Mutex::new(started),
             }
@@ -62,7 +62,7 @@ impl Progress {
             label,
             unit,
             total,
-            shown,
+            renderer,
             added: AtomicU64::new(0),
         }
     }
@@ -74,14 +74,14 @@ impl Progress {
 
     /// Sets the completed amount.
     pub(super) fn set(&self, done: u64) {
-        match &self.shown {
-            Shown::Bar(bar) => bar.set_position(done),
-            Shown::Lines { started, last } => {
+        match &self.renderer {
+            Renderer::Bar(bar) => bar.set_position(done),
+            Renderer::Lines { started, last } => {
                 // A poisoned lock only means that another thread panicked while it printed.
                 let mut last = last.lock().unwrap_or_else(|e| e.into_inner());
                 if last.elapsed() >= LINE_INTERVAL {
                     *last = Instant::now();
-                    console::say(&line(
+                    console::message(&line(
                         &self.label,
                         self.unit,
                         done,
@@ -93,30 +93,32 @@ impl Progress {
         }
     }
 
-    /// Awaits `work`, and periodically shows the status text that `ask` returns.
+    /// Awaits `work`, and periodically shows the status text that `fetch_status` returns.
     pub(super) async fn during<T>(
         &self,
         work: impl Future<Output = T>,
-        ask: impl AsyncFn() -> Option<String>,
+        fetch_status: impl AsyncFn() -> Option<String>,
     ) -> T {
         let label = &self.label;
-        let interval = match self.shown {
-            Shown::Bar(_) => ASK_INTERVAL,
-            Shown::Lines { .. } => LINE_INTERVAL,
+        let interval = match self.renderer {
+            Renderer::Bar(_) => STATUS_INTERVAL,
+            Renderer::Lines { .. } => LINE_INTERVAL,
         };
-        let show = |said: Option<String>| match (&self.shown, said) {
-            (Shown::Bar(bar), Some(said)) => bar.set_message(format!("{label}: {said}")),
-            (Shown::Bar(bar), None) => bar.set_message(label.clone()),
-            (Shown::Lines { .. }, Some(said)) => console::say(&format!("{label}: {said}")),
+        let show = |message: Option<String>| match (&self.renderer, message) {
+            (Renderer::Bar(bar), Some(message)) => bar.set_message(format!("{label}: {message}")),
+            (Renderer::Bar(bar), None) => bar.set_message(label.clone()),
+            (Renderer::Lines { .. }, Some(message)) => {
+                console::message(&format!("{label}: {message}"))
+            }
             // `set` prints the amount separately.
-            (Shown::Lines { .. }, None) => {}
+            (Renderer::Lines { .. }, None) => {}
         };
-        asking(work, interval, ask, show).await
+        poll_while(work, interval, fetch_status, show).await
     }
 
     /// Removes the progress bar.
     pub(super) fn finish(&self) {
-        if let Shown::Bar(bar) = &self.shown {
+        if let Renderer::Bar(bar) = &self.renderer {
             bar.finish_and_clear();
         }
     }
@@ -169,7 +171,7 @@ pub(super) async fn with_status<T, F: Future<Output = Option<String>>>(
     work: impl Future<Output = T>,
     status: impl Fn() -> F,
 ) -> T {
-    if console::is_watched() {
+    if console::stderr_is_terminal() {
         let spinner = ProgressBar::new_spinner().with_message(label.to_owned());
         spinner.enable_steady_tick(TICK);
         let show = |text: Option<String>| {
@@ -177,16 +179,16 @@ pub(super) async fn with_status<T, F: Future<Output = Option<String>>>(
                 text.map_or_else(|| label.to_owned(), |text| format!("{label}: {text}")),
             );
         };
-        let result = asking(work, ASK_INTERVAL, async || status().await, show).await;
+        let result = poll_while(work, STATUS_INTERVAL, async || status().await, show).await;
         spinner.finish_and_clear();
         return result;
     }
     let started = Instant::now();
     let show = |text: Option<String>| {
         let text = text.unwrap_or_else(|| HumanDuration(started.elapsed()).to_string());
-        console::say(&format!("{label}: {text}"));
+        console::message(&format!("{label}: {text}"));
     };
-    asking(work, LINE_INTERVAL, async || status().await, show).await
+    poll_while(work, LINE_INTERVAL, async || status().await, show).await
 }
 
 /// Runs blocking `work`, and shows a spinner if stderr is a terminal.
@@ -198,22 +200,22 @@ pub(super) fn spinning<T>(label: &'static str, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Awaits `work`, and passes the result of `ask` to `show` at each interval.
-async fn asking<T>(
+/// Awaits `work`, and passes the result of `fetch_status` to `show` at each interval.
+async fn poll_while<T>(
     work: impl Future<Output = T>,
     interval: Duration,
-    ask: impl AsyncFn() -> Option<String>,
+    fetch_status: impl AsyncFn() -> Option<String>,
     show: impl Fn(Option<String>),
 ) -> T {
-    let tell = async {
+    let report = async {
         loop {
             tokio::time::sleep(interval).await;
-            show(ask().await);
+            show(fetch_status().await);
         }
     };
     tokio::select! {
         result = work => result,
-        () = tell => unreachable!("invariant: the loop has no end"),
+        () = report => unreachable!("invariant: the loop has no end"),
     }
 }
 

@@ -92,7 +92,7 @@ impl Query {
             let millis = u64::try_from(staleness.as_millis()).unwrap_or(u64::MAX);
             object.insert("staleness_ms".into(), millis.into());
         }
-        console::reply_members(&mut object, &answer.reply);
+        console::add_reply_fields(&mut object, &answer.reply);
         console::json(&object)
     }
 }

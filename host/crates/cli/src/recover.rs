@@ -54,7 +54,7 @@ pub(super) struct Recover {
     configs: Vec<PathBuf>,
     /// The nodes to keep as members, e.g. n2,n3 [default: the node with the most up-to-date log]
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
-    survivors: Vec<Name>,
+    survivors: Vec<NodeName>,
     /// Where to store the safety copies [default: next to each original directory]
     #[arg(long, value_name = "DIR")]
     copies: Option<PathBuf>,
@@ -65,9 +65,9 @@ pub(super) struct Recover {
 
 /// The id of a node, written `n2`.
 #[derive(Debug, Clone, Copy)]
-struct Name(NodeId);
+struct NodeName(NodeId);
 
-impl FromStr for Name {
+impl FromStr for NodeName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -86,13 +86,13 @@ impl Recover {
             copies: self.copies.clone(),
             write: self.yes,
         };
-        let report = recover(&request, &console::say)?;
+        let report = recover(&request, &console::message)?;
         if global.json() {
             console::json(&report)?;
         } else {
             console::data(&text(&report))?;
         }
-        console::say(&closing(&report));
+        console::message(&closing_message(&report));
         Ok(())
     }
 
@@ -100,20 +100,24 @@ impl Recover {
     fn folders(&self) -> Result<Vec<PathBuf>, Failure> {
         let configs = self.configs.iter().map(|file| Config::load(file));
         let configs = configs.collect::<Result<Vec<_>, _>>()?;
-        if let Some([one, other]) = configs.windows(2).find(|it| it[0].cluster != it[1].cluster) {
+        if let Some([one, other]) = configs
+            .windows(2)
+            .find(|pair| pair[0].cluster != pair[1].cluster)
+        {
             let (one, other) = (&one.cluster, &other.cluster);
-            let text = format!("the configuration files belong to different clusters, {one} and {other}");
+            let text =
+                format!("the configuration files belong to different clusters, {one} and {other}");
             return Err(Failure::usage(text));
         }
         let configured = configs.into_iter().map(|config| config.data_dir);
         let exact = self.data_dirs.iter().cloned().chain(configured).map(Ok);
-        let named = self.nodes.iter().map(|node| data_folder(node));
+        let named = self.nodes.iter().map(|node| resolve_data_dir(node));
         named.chain(exact).collect()
     }
 }
 
 /// Resolves a node's directory, configuration file or data directory to its data directory.
-fn data_folder(node: &Path) -> Result<PathBuf, Failure> {
+fn resolve_data_dir(node: &Path) -> Result<PathBuf, Failure> {
     let config = start::configuration(node);
     match config.is_file() {
         true => Ok(Config::load(&config)?.data_dir),
@@ -206,11 +210,11 @@ fn warnings(report: &Report) -> Vec<String> {
         ));
     }
     lines.extend(report.closed_replays.iter().map(|fsm| replay_warning(fsm)));
-    lines.extend(report.backups.as_ref().map(about_backups));
+    lines.extend(report.backups.as_ref().map(backup_advice));
     for (fsm, links) in &report.held_links {
         let remedies = links
             .iter()
-            .map(|it| format!("\n  coracle fsm link {fsm} {it}"));
+            .map(|link| format!("\n  coracle fsm link {fsm} {link}"));
         lines.push(format!(
             "HELD: all links from and to {fsm}{}",
             String::from_iter(remedies)
@@ -246,11 +250,11 @@ pub(super) fn replay_warning(fsm: &str) -> String {
 }
 
 /// Explains the suspended pruning. Backups may contain the only copy of data that the surviving logs lack.
-fn about_backups(backups: &ScheduleReport) -> String {
+fn backup_advice(backups: &ScheduleReport) -> String {
     let schedule = &backups.schedule;
     let to = printable(&schedule.to);
     let key = schedule.key_file.as_ref();
-    let key = key.map_or_else(String::new, |it| format!(" --key {}", printable(it)));
+    let key = key.map_or_else(String::new, |file| format!(" --key {}", printable(file)));
     format!(
         "BACKUPS: the schedule continues, but prunes nothing, because a backup may have more than these logs. Once \
          the nodes run, take the ID of the last backup from before the loss. The second command restores the lost \
@@ -264,7 +268,7 @@ fn about_backups(backups: &ScheduleReport) -> String {
     )
 }
 
-fn closing(report: &Report) -> String {
+fn closing_message(report: &Report) -> String {
     if !report.written {
         return "nothing was written; add --yes to perform the recovery".to_owned();
     }

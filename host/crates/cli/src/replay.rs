@@ -1,7 +1,7 @@
 //! `coracle replay`: checks whether a new build of a plugin produces the same outcomes as the old build.
 
 mod bundle;
-pub(super) mod sides;
+pub(super) mod replica;
 
 use std::path::PathBuf;
 
@@ -9,14 +9,14 @@ use bytes::Bytes;
 use clap::Args;
 use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, FILL_INDEXES};
-use coracle_driver::fsm::{RoundTripError, DifferenceSummary, Unverified, compare_rows};
+use coracle_driver::fsm::{DifferenceSummary, RoundTripError, Unverified, compare_rows};
 use coracle_proto::{Entry, Index};
 use serde_json::{Map, Value};
 
-use self::sides::Side;
+use self::replica::LocalReplica;
 use super::calls::{Call, effect_text};
+use super::display;
 use super::history::History;
-use super::words;
 use super::{Failure, Global, console, plugin, progress};
 use coracle_node::entries::{self, Content};
 
@@ -58,7 +58,7 @@ pub(super) struct Replay {
 
 /// The results of a replay.
 #[derive(Debug, Default)]
-struct Found {
+struct ReplayReport {
     /// The first and last index that both builds applied.
     range: Option<(Index, Index)>,
     commands: u64,
@@ -92,9 +92,9 @@ impl Replay {
             return bundle::run(global, &self.source).await;
         };
         let new = plugin::read_or_fetch(global, new).await?;
-        let history = History::of(global, &self.source).await?;
+        let history = History::load(global, &self.source).await?;
         let (from, to) = self.range(&history)?;
-        let replay = sides::with_stack(move || replay(&history, &new, from, to));
+        let replay = replica::run_on_plugin_thread(move || replay(&history, &new, from, to));
         let found = progress::during("replaying", replay).await?;
         match global.json() {
             true => console::json(&found.object())?,
@@ -107,7 +107,9 @@ impl Replay {
         let (Some(first), Some(last)) = (history.entries.first(), history.entries.last()) else {
             return match (self.from, self.to) {
                 (None, None) => Ok((0, 0)),
-                _ => Err(Failure::usage("cannot use --from or --to: the source contains no log entries")),
+                _ => Err(Failure::usage(
+                    "cannot use --from or --to: the source contains no log entries",
+                )),
             };
         };
         let (from, to) = (self.from, self.to);
@@ -116,28 +118,30 @@ impl Replay {
             return Ok((from, to));
         }
         let (first, last) = (first.index, last.index);
-        let text = format!("cannot replay entries {from} to {to}: only entries {first} to {last} are available");
+        let text = format!(
+            "cannot replay entries {from} to {to}: only entries {first} to {last} are available"
+        );
         Err(Failure::usage(text))
     }
 }
 
-fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Found, Failure> {
-    let (engine, digest) = (sides::engine()?, plugin::digest(new));
-    let new = &sides::stage(&engine, new)?;
-    let mut found = Found::default();
+fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<ReplayReport, Failure> {
+    let (engine, digest) = (replica::engine()?, plugin::digest(new));
+    let new = &replica::stage(&engine, new)?;
+    let mut found = ReplayReport::default();
     let begin = history.snapshot.as_deref();
     let plugin = history.plugin.as_ref();
     let Some(plugin) = plugin.filter(|_| !history.entries.is_empty()) else {
-        found.take_over(Side::with(new, begin)?, digest)?;
+        found.take_over(LocalReplica::from_snapshot(new, begin)?, digest)?;
         return Ok(found);
     };
-    let plugin = sides::stage(&engine, plugin)?;
-    let mut old = Side::begin(&plugin, history, from - 1)?;
+    let plugin = replica::stage(&engine, plugin)?;
+    let mut old = LocalReplica::begin(&plugin, history, from - 1)?;
     old.finish()?;
     let taken_over = match old.runs() {
         true => old.hand_over(new)?,
         false => {
-            let mut fresh = Side::begin(new, history, from - 1)?;
+            let mut fresh = LocalReplica::begin(new, history, from - 1)?;
             fresh.finish()?;
             Ok(fresh)
         }
@@ -150,7 +154,7 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
         }
     };
     found.range = Some((from, to));
-    old.give(history, to);
+    old.enqueue(history, to);
     let rows = found.compare(&mut old, new_side, history, to)?;
     found.compare_rows(&old, &rows)?;
     found.chain = Some(old.chain());
@@ -165,9 +169,13 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
     Ok(found)
 }
 
-impl Found {
+impl ReplayReport {
     /// Records whether the new build, identified by `digest`, restored the old build's state completely.
-    fn take_over(&mut self, new: Result<Side, String>, digest: Digest) -> Result<(), Failure> {
+    fn take_over(
+        &mut self,
+        new: Result<LocalReplica, String>,
+        digest: Digest,
+    ) -> Result<(), Failure> {
         match new.map(|new| new.rehearse(digest)) {
             Err(reason) => self.cannot_restore = Some(reason),
             Ok(finding) => match finding? {
@@ -183,28 +191,28 @@ impl Found {
         Ok(())
     }
 
-    fn compare_rows(&mut self, old: &Side, new: &Rows) -> Result<(), Failure> {
+    fn compare_rows(&mut self, old: &LocalReplica, new: &Rows) -> Result<(), Failure> {
         let compared = compare_rows([old.rows(), new.clone()]);
-        self.rows = compared.map_err(|it| Failure::other(it.to_string()))?;
+        self.rows = compared.map_err(|error| Failure::other(error.to_string()))?;
         Ok(())
     }
 
     /// Applies the entries up to `to` to both builds and records the differences. Returns the new build's final rows.
     fn compare(
         &mut self,
-        old: &mut Side,
-        mut new: Side,
+        old: &mut LocalReplica,
+        mut new: LocalReplica,
         history: &History,
         to: Index,
     ) -> Result<Rows, Failure> {
-        new.give(history, to);
+        new.enqueue(history, to);
         while let (Some(mut was), Some(mut is)) = (old.step()?, new.step()?) {
-            was.calls.retain(|it| !fills_indexes(it));
-            is.calls.retain(|it| !fills_indexes(it));
+            was.calls.retain(|call| !fills_indexes(call));
+            is.calls.retain(|call| !fills_indexes(call));
             if let (_, Content::Commands(batch)) = entries::content(&was.entry) {
                 self.commands += batch.len() as u64;
             }
-            self.timers += was.calls.iter().filter(|it| it.timer.is_some()).count() as u64;
+            self.timers += was.calls.iter().filter(|call| call.timer.is_some()).count() as u64;
             for at in 0..was.calls.len().max(is.calls.len()) {
                 let (old, new) = (was.calls.get(at), is.calls.get(at));
                 if old.zip(new).is_some_and(|(old, new)| old.is_like(new)) {
@@ -249,7 +257,8 @@ impl Found {
             lines.push(format!("differences in the tables: {}", self.rows.count));
         }
         for row in &self.rows.examples {
-            let [old, new] = [&row.was, &row.would_be].map(|it| it.as_deref().unwrap_or("nothing"));
+            let [old, new] =
+                [&row.was, &row.would_be].map(|value| value.as_deref().unwrap_or("nothing"));
             lines.push(format!("  {}: old {old}, new {new}", row.at));
         }
         // The reasons contain untrusted text from the plugin.
@@ -283,7 +292,9 @@ impl Found {
         ];
         let rows = (self.rows.count > 0).then(|| ("table_differences", self.rows.count.into()));
         let fields = fields.into_iter().chain(rows);
-        fields.map(|(name, it)| (name.to_owned(), it)).collect()
+        fields
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect()
     }
 
     fn verdict(&self) -> Result<(), Failure> {
@@ -301,7 +312,7 @@ impl Found {
 impl Difference {
     fn command(&self) -> String {
         match entries::content(&self.entry).1 {
-            Content::Commands(batch) => words::text(batch.body(self.at)),
+            Content::Commands(batch) => display::text(batch.body(self.at)),
             Content::Other(text) => text,
         }
     }
@@ -310,7 +321,7 @@ impl Difference {
         let mut object = Map::new();
         object.insert("index".into(), self.entry.index.into());
         match entries::content(&self.entry).1 {
-            Content::Commands(batch) => words::command_members(&mut object, &batch, self.at),
+            Content::Commands(batch) => display::add_command_fields(&mut object, &batch, self.at),
             Content::Other(text) => drop(object.insert("text".into(), text.into())),
         }
         for (name, call) in self.sides() {
@@ -332,7 +343,7 @@ impl Difference {
 fn fills_indexes(call: &Call) -> bool {
     call.timer
         .as_ref()
-        .is_some_and(|it| it.command == FILL_INDEXES)
+        .is_some_and(|timer| timer.command == FILL_INDEXES)
 }
 
 /// Formats one build's result for a command or timer.
@@ -340,9 +351,12 @@ fn side_lines(name: &str, call: Option<&Call>) -> Vec<String> {
     let Some(call) = call else {
         return vec![format!("  {name}  no timer fires")];
     };
-    let timer = call.timer.as_ref().map(|it| words::text(&it.command));
-    let timer = timer.map_or_else(String::new, |it| format!("{it}  => "));
-    let head = format!("  {name}  {timer}{}", words::outcome(&call.answer));
+    let timer = call
+        .timer
+        .as_ref()
+        .map(|timer| display::text(&timer.command));
+    let timer = timer.map_or_else(String::new, |command| format!("{command}  => "));
+    let head = format!("  {name}  {timer}{}", display::outcome(&call.answer));
     let effects = call.effects.iter().map(effect_text);
     let effects = effects.map(|text| format!("         {text}"));
     std::iter::once(head).chain(effects).collect()
@@ -362,9 +376,9 @@ mod tests {
                 rows.put("orders", b"a", row, u64::MAX).unwrap();
                 rows
             });
-            Found {
+            ReplayReport {
                 rows: compare_rows(both).unwrap(),
-                ..Found::default()
+                ..ReplayReport::default()
             }
         };
         assert!(found(["[1,2]", "[1, 2]"]).verdict().is_ok());
@@ -376,9 +390,9 @@ mod tests {
 
     #[test]
     fn the_reason_of_a_guest_stays_text() {
-        let found = Found {
+        let found = ReplayReport {
             cannot_restore: Some("no\x1b[2J\nthe new build can read the state".into()),
-            ..Found::default()
+            ..ReplayReport::default()
         };
         let shown = "the new build cannot take over the state: no\\u{1b}[2J\n  the new build can read the state";
         assert_eq!(found.text(), shown);

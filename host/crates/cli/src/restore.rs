@@ -2,15 +2,15 @@
 
 pub(crate) mod awaiting;
 mod cuts;
+mod dependencies;
 pub(crate) mod links;
 mod missing;
-mod namesakes;
 mod new_cluster;
 pub(crate) mod operation;
 mod plan;
 mod running;
 mod stepwise;
-mod surroundings;
+mod tenant_identity;
 mod trial;
 mod upload;
 
@@ -21,7 +21,7 @@ use coracle_backup::Scope;
 use coracle_client::Client;
 use coracle_node::backup::saved::Saved;
 
-use super::backup::place::Choice;
+use super::backup::selection::BackupSelector;
 use super::failure::Exit;
 use super::{Failure, Global};
 
@@ -38,7 +38,7 @@ Examples:
   coracle restore backups --new-cluster cluster --hosts db1,db2,db3 --ca-key safe/ca.key")]
 pub(super) struct Restore {
     #[command(flatten)]
-    choice: Choice,
+    choice: BackupSelector,
     #[command(flatten)]
     running: running::Options,
     #[command(flatten)]
@@ -74,9 +74,9 @@ impl Restore {
         let names_owner = matches!(self.choice.wanted().scope, Some(Scope::Tenant(_)))
             || self.running.name.is_some();
         let (tenant_ids, excluded) = if names_owner {
-            (namesakes::TenantIds::new(), None)
+            (tenant_identity::TenantIds::new(), None)
         } else {
-            namesakes::exclude(&client, &mut saved).await?
+            tenant_identity::exclude(&client, &mut saved).await?
         };
         let lacking = self.lacking(&client, &saved).await?;
         let failed = self

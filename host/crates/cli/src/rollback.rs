@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_client::{
-    Client, ClientError, Code, DigestHex, FsmChange, Rollback as Order, RollbackPlan, Way, WayBack,
+    Client, ClientError, Code, DigestHex, FsmChange, Rollback as RollbackRequest, RollbackPlan,
+    Way, WayBack,
 };
 use coracle_contract::printable;
 use serde_json::json;
@@ -13,11 +14,11 @@ use tokio::time::timeout;
 
 use super::failure::Exit;
 use super::plan::{self, plugin, replay_lines, sections};
-use super::times::{moment, span};
+use super::times::{format_timestamp, span};
 use super::{Failure, Global, console, progress, upgrade_status};
 
 /// The timeout for the optional requests that locate the pre-upgrade state.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -49,7 +50,7 @@ pub(super) struct Rollback {
 impl Rollback {
     pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let following = match !self.code && is_kept_elsewhere(client, &self.name).await {
-            true => Some(global.following_client().await?),
+            true => Some(global.discovering_client().await?),
             false => None,
         };
         let client = following.as_ref().unwrap_or(client);
@@ -59,8 +60,8 @@ impl Rollback {
             _ => return self.compare(client, global).await,
         };
         let order = match self.yes {
-            true => Order::new(way, true),
-            false => ask(&self.plan(client, way).await?).await?,
+            true => RollbackRequest::new(way, true),
+            false => confirm(&self.plan(client, way).await?).await?,
         };
         let label = format!("rolling {} back", self.name);
         let done = client.roll_back(&self.name, &order);
@@ -69,7 +70,7 @@ impl Rollback {
             return console::json(&done);
         }
         if self.yes {
-            console::say(&text(&done.plan));
+            console::message(&text(&done.plan));
         }
         console::index(done.index, &format!("{} is rolled back at", self.name))
     }
@@ -83,13 +84,15 @@ impl Rollback {
         let (mut plans, mut closed) = (Vec::new(), Vec::new());
         for way in [Way::Code, Way::Replay] {
             match self.plan(client, way).await {
-                Err(ClientError::Problem(it)) if it.code == Code::Conflict => {
-                    closed.push(WayBack::new(way, Some(it.detail)))
+                Err(ClientError::Problem(problem)) if problem.code == Code::Conflict => {
+                    closed.push(WayBack::new(way, Some(problem.detail)))
                 }
                 Err(error) => {
                     // Print the plans so far, because the user may only need the other option.
                     if !global.json() {
-                        plans.iter().try_for_each(|it| console::data(&text(it)))?;
+                        plans
+                            .iter()
+                            .try_for_each(|plan| console::data(&text(plan)))?;
                     }
                     return Err(error.into());
                 }
@@ -99,9 +102,9 @@ impl Rollback {
         if global.json() {
             console::json(&json!({ "plans": plans, "closed": closed }))?;
         } else {
-            let closed = closed
-                .into_iter()
-                .map(|it| sections(&[(&format!("--{}", it.way), Vec::from_iter(it.reason))]));
+            let closed = closed.into_iter().map(|option| {
+                sections(&[(&format!("--{}", option.way), Vec::from_iter(option.reason))])
+            });
             console::data(
                 &plans
                     .iter()
@@ -112,10 +115,13 @@ impl Rollback {
             )?;
         }
         if plans.is_empty() {
-            return Err(Failure::new(Exit::Conflict, "no rollback option is available"));
+            return Err(Failure::new(
+                Exit::Conflict,
+                "no rollback option is available",
+            ));
         }
         let flags = Vec::from_iter(plans.iter().map(|plan| format!("--{}", plan.way)));
-        console::say(&format!(
+        console::message(&format!(
             "nothing has changed: choose a rollback option with {}",
             flags.join(" or ")
         ));
@@ -128,14 +134,14 @@ impl Rollback {
 /// Prints a warning, because those members may be unreachable. This is not an error, because the endpoint may be a load
 /// balancer.
 async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
-    if let Ok(Ok(history)) = timeout(LOOK_TIMEOUT, client.stale_history(fsm)).await
-        && let Some(kept) = history.kept.filter(|it| !it.nodes.is_empty())
-        && let Ok(Ok(status)) = timeout(LOOK_TIMEOUT, client.status()).await
+    if let Ok(Ok(history)) = timeout(STATUS_TIMEOUT, client.stale_history(fsm)).await
+        && let Some(kept) = history.kept.filter(|kept| !kept.nodes.is_empty())
+        && let Ok(Ok(status)) = timeout(STATUS_TIMEOUT, client.status()).await
         && !kept.nodes.contains(&status.node)
     {
         if client.endpoints().len() == 1 {
             let nodes = Vec::from_iter(kept.nodes.iter().map(|node| format!("n{node}")));
-            console::say(&format!(
+            console::message(&format!(
                 "warning: n{} lacks the state from before the upgrade, so the replay needs {}; if the command \
                  hangs, pass that node's address with --endpoint",
                 status.node,
@@ -148,8 +154,8 @@ async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
 }
 
 /// Prints a plan, and asks for confirmation if it has losses.
-async fn ask(plan: &RollbackPlan) -> Result<Order, Failure> {
-    console::say(&text(plan));
+async fn confirm(plan: &RollbackPlan) -> Result<RollbackRequest, Failure> {
+    console::message(&text(plan));
     if plan.losses.is_empty() {
         // Allow commands that arrive after the plan, as long as nothing is lost.
         let mut order = plan.accept();
@@ -157,17 +163,18 @@ async fn ask(plan: &RollbackPlan) -> Result<Order, Failure> {
         return Ok(order);
     }
     if io::stdin().is_terminal() {
-        console::say("Accept these losses? [y/N]");
+        console::message("Accept these losses? [y/N]");
         let line = tokio::task::spawn_blocking(|| io::stdin().lines().next()?.ok()).await;
         if line
             .ok()
             .flatten()
-            .is_some_and(|it| matches!(&*it.trim().to_lowercase(), "y" | "yes"))
+            .is_some_and(|line| matches!(&*line.trim().to_lowercase(), "y" | "yes"))
         {
             return Ok(plan.accept());
         }
     }
-    Err(Failure::new(Exit::Conflict, "nothing has changed").hint("add --yes to accept these losses"))
+    Err(Failure::new(Exit::Conflict, "nothing has changed")
+        .hint("add --yes to accept these losses"))
 }
 
 fn text(plan: &RollbackPlan) -> String {
@@ -197,7 +204,7 @@ pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Resu
     let history = match client.history(fsm).await {
         Err(error) if error.code() == Some(Code::Unavailable) => {
             let stale = client.stale_history(fsm).await.map_err(|_| error)?;
-            console::say(
+            console::message(
                 "warning: no leader has confirmed this history, so it may lack the newest changes",
             );
             stale
@@ -213,11 +220,11 @@ pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Resu
     let rows: Vec<_> = std::iter::once(head)
         .chain(history.changes.iter().map(row))
         .collect();
-    let kept = history.kept.iter().map(|it| {
-        let (old, until) = (plugin(&it.plugin), moment(it.until_ms / 1000));
+    let kept = history.kept.iter().map(|kept| {
+        let (old, until) = (plugin(&kept.plugin), format_timestamp(kept.until_ms / 1000));
         format!(
             "{old} until {until}, with {} of at most {} bytes",
-            it.bytes, it.max_bytes
+            kept.bytes, kept.max_bytes
         )
     });
     let ways = history.ways.iter().flat_map(plan::way);
@@ -226,23 +233,26 @@ pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Resu
 }
 
 fn row(change: &FsmChange) -> Vec<String> {
-    let probation = change.probation.iter().map(|it| {
+    let probation = change.probation.iter().map(|probation| {
         let (time, state) = (
-            span(Duration::from_millis(it.duration_ms)),
-            it.state.replace('_', " "),
+            span(Duration::from_millis(probation.duration_ms)),
+            probation.state.replace('_', " "),
         );
-        let why = it
+        let why = probation
             .reason
             .as_ref()
             .map(|why| format!(": {why}"))
             .unwrap_or_default();
-        format!("probation of {}% for {time}: {state}{why}", it.percent)
+        format!(
+            "probation of {}% for {time}: {state}{why}",
+            probation.percent
+        )
     });
     let dropped =
         (!change.dropped.is_empty()).then(|| format!("dropped {}", change.dropped.join(", ")));
     let cells = [
         change.index.to_string(),
-        moment(change.time_ms / 1000),
+        format_timestamp(change.time_ms / 1000),
         if change.by.is_empty() {
             "-"
         } else {
@@ -253,14 +263,21 @@ fn row(change: &FsmChange) -> Vec<String> {
         plugin(&change.to),
         probation.chain(dropped).collect(),
     ];
-    cells.iter().map(|it| printable(it).into_owned()).collect()
+    cells
+        .iter()
+        .map(|cell| printable(cell).into_owned())
+        .collect()
 }
 
-/// Warns after an upgrade from the plugin `ran` if the cluster does not record upgrade histories yet.
-pub(super) async fn warn_if_unrecorded(client: &Client, fsm: &str, ran: Option<DigestHex>) {
+/// Warns after an upgrade from the plugin `previous_plugin` if the cluster does not record upgrade histories yet.
+pub(super) async fn warn_if_unrecorded(
+    client: &Client,
+    fsm: &str,
+    previous_plugin: Option<DigestHex>,
+) {
     // Check the stale history first, because fetching the current history tests both rollback options, which is slow.
     let stale = client.stale_history(fsm).await;
-    if stale.is_ok_and(|it| it.changes.is_empty())
+    if stale.is_ok_and(|history| history.changes.is_empty())
         && let Ok(history) = client.history(fsm).await
         && let (
             [],
@@ -274,9 +291,9 @@ pub(super) async fn warn_if_unrecorded(client: &Client, fsm: &str, ran: Option<D
         && client
             .get_fsm(fsm)
             .await
-            .is_ok_and(|it| Some(it.plugin) != ran)
+            .is_ok_and(|info| Some(info.plugin) != previous_plugin)
     {
-        console::say(&format!(
+        console::message(&format!(
             "warning: this upgrade cannot be rolled back: {why}"
         ));
     }

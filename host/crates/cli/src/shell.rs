@@ -8,7 +8,7 @@ use coracle_client::{Client, QueryOptions};
 use serde_json::{Map, Value};
 
 use super::local::LocalCluster;
-use super::status::{self, View};
+use super::status::{self, NodeView};
 use super::{Failure, console, fsm};
 use coracle_node::api::http::ui::demo::DemoConsole;
 
@@ -38,15 +38,15 @@ enum Line {
 }
 
 /// The result of a line.
-pub(super) enum Said {
+pub(super) enum ShellOutput {
     /// The result as text, and as the fields of a JSON object.
     Result(String, Map<String, Value>),
     Quit,
 }
 
-fn said(text: String, members: &[(&str, Value)]) -> Said {
+fn output(text: String, members: &[(&str, Value)]) -> ShellOutput {
     let members = members.iter().map(|(k, v)| ((*k).to_owned(), v.clone()));
-    Said::Result(text, members.collect())
+    ShellOutput::Result(text, members.collect())
 }
 
 pub(super) struct Shell<'a> {
@@ -70,19 +70,21 @@ impl<'a> Shell<'a> {
     /// Prints a link to the web console. A failure is not fatal, because the shell works without the console.
     pub(super) async fn show_link(&self) {
         match self.link().await {
-            Ok(link) => console::say(&format!("console: {link}")),
+            Ok(link) => console::message(&format!("console: {link}")),
             Err(failure) => failure.at("cannot create a console link").print(false),
         }
     }
 
     async fn link(&self) -> Result<String, Failure> {
         match self.demo {
-            Some(demo) => demo.link().map_err(|it| Failure::other(it.to_string())),
+            Some(demo) => demo
+                .link()
+                .map_err(|error| Failure::other(error.to_string())),
             None => self.cluster.link().await,
         }
     }
 
-    pub(super) async fn run(&mut self, line: &str) -> Result<Said, Failure> {
+    pub(super) async fn run(&mut self, line: &str) -> Result<ShellOutput, Failure> {
         Ok(match parse(line)? {
             Line::Apply(command) => self.apply(command).await?,
             Line::Query(command) => self.query(command).await?,
@@ -90,28 +92,28 @@ impl<'a> Shell<'a> {
             Line::Restart(node) => self.restart(node).await?,
             Line::Upgrade(name, file) => {
                 let example = self.cluster.folder().join(&file);
-                let found = [&file, &example].into_iter().find(|it| it.is_file());
+                let found = [&file, &example].into_iter().find(|path| path.is_file());
                 let index = fsm::upgrade(&self.client, &name, found.unwrap_or(&file), false)
                     .await?
                     .done
                     .index;
                 let text = format!("{name} runs {} from index {index} on", file.display());
-                said(text, &[("index", index.into())])
+                output(text, &[("index", index.into())])
             }
             Line::Status => {
                 let views = self.cluster.views().await?;
-                Said::Result(status::text(&views), status::document(&views)?)
+                ShellOutput::Result(status::text(&views), status::document(&views)?)
             }
             Line::Ui => {
                 let url = self.link().await?;
-                said(url.clone(), &[("url", url.into())])
+                output(url.clone(), &[("url", url.into())])
             }
-            Line::Help => said(HELP.to_owned(), &[("help", HELP.into())]),
-            Line::Quit => Said::Quit,
+            Line::Help => output(HELP.to_owned(), &[("help", HELP.into())]),
+            Line::Quit => ShellOutput::Quit,
         })
     }
 
-    async fn apply(&self, command: String) -> Result<Said, Failure> {
+    async fn apply(&self, command: String) -> Result<ShellOutput, Failure> {
         let started = Instant::now();
         let applied = self.client.apply(self.fsm, Bytes::from(command)).await?;
         let reply = String::from_utf8_lossy(&applied.reply);
@@ -122,11 +124,11 @@ impl<'a> Shell<'a> {
             ("index".to_owned(), applied.index.into()),
             ("replayed".to_owned(), applied.replayed.into()),
         ]);
-        console::reply_members(&mut members, &applied.reply);
-        Ok(Said::Result(text, members))
+        console::add_reply_fields(&mut members, &applied.reply);
+        Ok(ShellOutput::Result(text, members))
     }
 
-    async fn query(&self, command: String) -> Result<Said, Failure> {
+    async fn query(&self, command: String) -> Result<ShellOutput, Failure> {
         let options = QueryOptions::default();
         let answer = self
             .client
@@ -134,11 +136,11 @@ impl<'a> Shell<'a> {
             .await?;
         let text = String::from_utf8_lossy(&answer.reply).into_owned();
         let mut members = Map::from_iter([("index".to_owned(), answer.index.into())]);
-        console::reply_members(&mut members, &answer.reply);
-        Ok(Said::Result(text, members))
+        console::add_reply_fields(&mut members, &answer.reply);
+        Ok(ShellOutput::Result(text, members))
     }
 
-    async fn kill(&mut self, node: u64) -> Result<Said, Failure> {
+    async fn kill(&mut self, node: u64) -> Result<ShellOutput, Failure> {
         let before = leader(&self.cluster.views().await?, self.fsm);
         self.cluster.kill_node(node).await?;
         if !self.cluster.has_majority() {
@@ -148,7 +150,7 @@ impl<'a> Shell<'a> {
                 "n{node} is killed; {running} of {all} nodes run, which is no majority: nothing is \
                  applied until one comes back (.restart n{node})"
             );
-            return Ok(said(
+            return Ok(output(
                 text,
                 &[("killed", node.into()), ("leader", Value::Null)],
             ));
@@ -166,15 +168,15 @@ impl<'a> Shell<'a> {
             format!("n{node} is killed; n{leader} leads {fsm} after {time}")
         };
         let members = [("killed", node.into()), ("leader", leader.into())];
-        Ok(said(text, &members))
+        Ok(output(text, &members))
     }
 
-    async fn restart(&mut self, node: u64) -> Result<Said, Failure> {
+    async fn restart(&mut self, node: u64) -> Result<ShellOutput, Failure> {
         let started = Instant::now();
         self.cluster.start_node(node).await?;
         if !self.cluster.has_majority() {
             let text = format!("n{node} runs again; still no majority");
-            return Ok(said(text, &[("restarted", node.into())]));
+            return Ok(output(text, &[("restarted", node.into())]));
         }
         let fsm = self.fsm;
         let caught_up = self.cluster.wait_for("the node to catch up", |views| {
@@ -189,7 +191,7 @@ impl<'a> Shell<'a> {
         let time = millis(started);
         let text = format!("n{node} is back and has applied {index} after {time}");
         let members = [("restarted", node.into()), ("applied_index", index.into())];
-        Ok(said(text, &members))
+        Ok(output(text, &members))
     }
 }
 
@@ -198,7 +200,7 @@ fn millis(since: Instant) -> String {
 }
 
 /// Returns the node that reports itself as the leader of `fsm`.
-fn leader(views: &[View], fsm: &str) -> Option<u64> {
+fn leader(views: &[NodeView], fsm: &str) -> Option<u64> {
     views.iter().find_map(|view| {
         let status = view.status.as_ref().ok()?;
         let leads = |f: &&coracle_client::FsmStatus| f.name == fsm && f.leader == Some(status.node);
@@ -206,7 +208,7 @@ fn leader(views: &[View], fsm: &str) -> Option<u64> {
     })
 }
 
-fn applied(views: &[View], node: u64, fsm: &str) -> Option<u64> {
+fn applied(views: &[NodeView], node: u64, fsm: &str) -> Option<u64> {
     let statuses = views.iter().filter_map(|view| view.status.as_ref().ok());
     let status = statuses.into_iter().find(|status| status.node == node)?;
     status
@@ -217,7 +219,7 @@ fn applied(views: &[View], node: u64, fsm: &str) -> Option<u64> {
 }
 
 /// Returns whether `word` starts a built-in shell command.
-pub(super) fn is_own(word: &str) -> bool {
+pub(super) fn is_builtin(word: &str) -> bool {
     matches!(word, "apply" | "query") || word.starts_with('.')
 }
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use coracle_client::SlowCommand;
 
-use super::times::moment;
+use super::times::format_timestamp;
 use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
@@ -38,13 +38,13 @@ impl Slow {
             return console::json(&slow);
         }
         for node in &slow.missing {
-            console::say(&format!(
+            console::message(&format!(
                 "the records of n{node} are missing: the node does not respond, or runs an older release"
             ));
         }
         match (slow.threshold_ms, slow.commands.len()) {
-            (0, _) => console::say("nothing is recorded while metrics.slow_command_ms is 0"),
-            (ms, 0) => console::say(&format!("no command of {ms} ms or more is on record")),
+            (0, _) => console::message("nothing is recorded while metrics.slow_command_ms is 0"),
+            (ms, 0) => console::message(&format!("no command of {ms} ms or more is on record")),
             _ => {}
         }
         if slow.commands.is_empty() {
@@ -58,13 +58,13 @@ impl Slow {
 }
 
 fn row(command: &SlowCommand) -> Vec<String> {
-    let (none, millis) = (|| "-".to_owned(), |it: f64| format!("{it:.1}"));
+    let (none, millis) = (|| "-".to_owned(), |millis: f64| format!("{millis:.1}"));
     let mut row = vec![
-        moment(command.time_ms / 1000),
+        format_timestamp(command.time_ms / 1000),
         command.fsm.clone(),
         command.method.clone().unwrap_or_else(none),
         command.principal.clone(),
-        command.index.map_or_else(none, |it| it.to_string()),
+        command.index.map_or_else(none, |index| index.to_string()),
         match command.count {
             1 => command.outcome.clone(),
             count => format!("{} x{count}", command.outcome),
@@ -72,9 +72,17 @@ fn row(command: &SlowCommand) -> Vec<String> {
         millis(command.total_ms),
     ];
     match &command.entry {
-        Some(it) => {
-            row.extend([it.queue_ms, it.log_ms, it.quorum_ms, it.guest_ms].map(millis));
-            row.extend([it.fuel, it.commands].map(|it| it.to_string()));
+        Some(entry) => {
+            row.extend(
+                [
+                    entry.queue_ms,
+                    entry.log_ms,
+                    entry.quorum_ms,
+                    entry.guest_ms,
+                ]
+                .map(millis),
+            );
+            row.extend([entry.fuel, entry.commands].map(|number| number.to_string()));
         }
         None => row.extend(vec![none(); 6]),
     }

@@ -6,11 +6,13 @@ use clap::{Args, Subcommand};
 use coracle_client::{Checked, Client, DigestHex, Restore, SnapshotInfo};
 
 use super::failure::Exit;
-use super::{Failure, Global, console, former, progress, verification};
+use super::{Failure, Global, console, legacy, progress, verification};
 
 mod file;
 
-pub(super) use file::{Image, bring, inspect, limits_for_new, must_not_exist, save};
+pub(super) use file::{
+    SnapshotMetadata, inspect, limits_for_new, must_not_exist, save, upload_file,
+};
 
 #[derive(Debug, Args)]
 #[command(
@@ -115,7 +117,7 @@ impl Snapshot {
             (Some(Command::Save(save)), _) => save.run(global).await,
             (Some(Command::Inspect { file }), _) => show(global, &inspect(file)?),
             (Some(Command::Restore { fsm, file, from }), _) => {
-                restore(global, fsm, former::either(file, from)).await
+                restore(global, fsm, legacy::either(file, from)).await
             }
             (None, None) => Err(Failure::usage("specify an fsm")),
         }
@@ -139,20 +141,20 @@ async fn list(global: &Global, fsm: &str) -> Result<(), Failure> {
         return console::json(&list);
     }
     let head = ["NODE", "INDEX", "TERM", "BYTES", "FOR", "PLUGIN", "DIGEST"];
-    let rows = list.snapshots.iter().map(|it| {
+    let rows = list.snapshots.iter().map(|snapshot| {
         vec![
             format!("n{}", list.node),
-            it.index.to_string(),
-            it.term.to_string(),
-            it.bytes.to_string(),
-            if it.image_only {
+            snapshot.index.to_string(),
+            snapshot.term.to_string(),
+            snapshot.bytes.to_string(),
+            if snapshot.image_only {
                 "this plugin"
             } else {
                 "any plugin"
             }
             .to_owned(),
-            short(it.plugin),
-            it.digest.to_string(),
+            short(snapshot.plugin),
+            snapshot.digest.to_string(),
         ]
     });
     let head = head.map(str::to_owned).to_vec();
@@ -167,7 +169,7 @@ fn short(digest: DigestHex) -> String {
 impl Save {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.reading_client(&self.fsm).await?;
-        let file = former::either(&self.file, &self.out);
+        let file = legacy::either(&self.file, &self.out);
         must_not_exist(file)?;
         let mut checked = match (self.last, self.index) {
             (false, None) if self.out.is_some() => self.newest(&client).await?,
@@ -182,15 +184,15 @@ impl Save {
         if global.json() {
             return console::json(&checked);
         }
-        console::say(&format!(
+        console::message(&format!(
             "{} holds {} up to log index {}, {}",
             file.display(),
             self.fsm,
             wanted.index,
-            verification::words(checked.verification.as_ref())
+            verification::describe(checked.verification.as_ref())
         ));
         if wanted.image_only {
-            console::say(&format!(
+            console::message(&format!(
                 "the file contains only a memory image: to restore it, a cluster needs plugin {}",
                 wanted.plugin
             ));
@@ -212,12 +214,16 @@ impl Save {
     async fn current(&self, client: &Client) -> Result<Checked<SnapshotInfo>, Failure> {
         let fsm = &self.fsm;
         let acknowledged = client.barrier(fsm).await.map_err(|error| {
-            let hint = format!("`coracle snapshot save {fsm} FILE --last` saves a node's newest snapshot \
-                 without a leader");
+            let hint = format!(
+                "`coracle snapshot save {fsm} FILE --last` saves a node's newest snapshot \
+                 without a leader"
+            );
             Failure::from(error).hint(&hint)
         })?;
         let newest = client.snapshots(fsm).await?.snapshots.pop();
-        if let Some(newest) = newest.filter(|it| it.index >= acknowledged.index && !it.image_only) {
+        if let Some(newest) =
+            newest.filter(|snapshot| snapshot.index >= acknowledged.index && !snapshot.image_only)
+        {
             return self.verify(client, newest).await;
         }
         let label = format!("taking a snapshot of {fsm}");
@@ -226,8 +232,9 @@ impl Save {
         client.barrier(fsm).await?;
         let found = self.find(client, Some(taken.done.index)).await?;
         if found.image_only {
-            let text =
-                format!("the node saved only a memory image of {fsm}, because it lacks memory or disk space");
+            let text = format!(
+                "the node saved only a memory image of {fsm}, because it lacks memory or disk space"
+            );
             let hint = "try again, or save the image with `--last`; restoring an image requires its plugin";
             return Err(Failure::other(text).hint(hint));
         }
@@ -249,7 +256,7 @@ impl Save {
     async fn find(&self, client: &Client, index: Option<u64>) -> Result<SnapshotInfo, Failure> {
         let list = client.snapshots(&self.fsm).await?;
         let mut newest_first = list.snapshots.into_iter().rev();
-        let found = newest_first.find(|it| index.is_none_or(|index| index == it.index));
+        let found = newest_first.find(|snapshot| index.is_none_or(|index| index == snapshot.index));
         found.ok_or_else(|| {
             let (fsm, node) = (&self.fsm, list.node);
             let text = match index {
@@ -262,7 +269,7 @@ impl Save {
     }
 }
 
-fn show(global: &Global, image: &Image) -> Result<(), Failure> {
+fn show(global: &Global, image: &SnapshotMetadata) -> Result<(), Failure> {
     if global.json() {
         return console::json(image);
     }
@@ -273,16 +280,16 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
     let client = global.client()?;
     let image = inspect(file)?;
     image.note_other_name(fsm);
-    bring(&client, file, &image).await?;
+    upload_file(&client, file, &image).await?;
     let wanted = Restore {
         image: image.digest,
         fresh: false,
     };
     let label = format!("restoring {fsm}");
     let restored = progress::during(&label, client.restore_sized(fsm, wanted, image.bytes)).await?;
-    super::restore::links::warn_of_held(&client, fsm).await;
+    super::restore::links::warn_about_held_links(&client, fsm).await;
     if restored.index <= image.index {
-        console::say(&format!(
+        console::message(&format!(
             "warning: the log index of {fsm} is {}, and the snapshot was saved at {}, so fencing tokens may repeat.\n\
              To prevent that, {}.",
             restored.index,

@@ -16,7 +16,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
 
-use super::{Failure, console, former, given_token, tidy};
+use super::{Failure, console, credentials, legacy, trimmed_value_parser};
 use coracle_node::api::Service;
 use coracle_node::config::{Config, ConfigError, zone_name};
 use coracle_node::init::CONFIGURATION;
@@ -62,7 +62,7 @@ pub(super) struct Start {
     )]
     join: Option<OsString>,
     /// Create or join a cluster of these nodes, separated by commas; use the same list on every node
-    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = tidy::<String>())]
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = trimmed_value_parser::<String>())]
     #[arg(requires = "announce", conflicts_with_all = ["quic", "http", "announce_http", "name", "zone"])]
     peers: Vec<String>,
     /// With --peers: settings that override coracle.toml, e.g. 'zone = "a"'
@@ -82,7 +82,7 @@ pub(super) struct Start {
     http: Option<Address>,
     /// The address at which other nodes reach a new node, such as a DNS name or NAT address [default: its listen
     /// address]
-    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE", value_parser = tidy::<String>(), requires = "new")]
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE", value_parser = trimmed_value_parser::<String>(), requires = "new")]
     announce: Option<String>,
     /// The address at which clients reach a new node [default: the host of --announce, the port of --http]
     #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
@@ -114,10 +114,11 @@ pub(super) struct Start {
 
 impl Start {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        output::detach(self.log_format).map_err(|e| Failure::other(format!("cannot set up logging: {e}")))?;
+        output::detach(self.log_format)
+            .map_err(|e| Failure::other(format!("cannot set up logging: {e}")))?;
         let path = self.node();
         if let Some(ticket) = &self.join {
-            return join::run(self, given_token::ticket(ticket)?, path).await;
+            return join::run(self, credentials::ticket(ticket)?, path).await;
         }
         if let Some(announce) = &self.announce {
             return bootstrap::run(self, announce, path).await;
@@ -146,11 +147,11 @@ impl Start {
     /// Returns the node's directory or configuration file, from the positional argument or a former flag.
     fn node(&self) -> &Path {
         let Some(config) = &self.config else {
-            return former::either(&self.path, &self.data_dir);
+            return legacy::either(&self.path, &self.data_dir);
         };
         if let Some(folder) = &self.data_dir {
             let folder = folder.display();
-            console::say(&format!(
+            console::message(&format!(
                 "{folder} is not used: the configuration file sets the data directory"
             ));
         }

@@ -13,8 +13,8 @@ use coracle_contract::printable;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use super::availability::{self, Fetched};
-use super::times::moment;
+use super::availability::{self, AvailabilityResult};
+use super::times::format_timestamp;
 use super::{Failure, Global, console, links, placement};
 
 #[derive(Debug, Args)]
@@ -36,21 +36,21 @@ pub(super) struct Status {}
 
 /// The status response of one endpoint.
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct NodeView {
     pub(super) endpoint: String,
     pub(super) status: Result<StatusReport, ClientError>,
     /// The versions and features of all nodes. A node of version 0.1.0 reports only its own version.
     releases: Option<Releases>,
     /// The availability of fsms, which is requested from only one node.
-    availability: Option<Fetched>,
+    availability: Option<AvailabilityResult>,
 }
 
-impl View {
+impl NodeView {
     /// Fetches the status of `endpoint`, which must be the client's only endpoint.
-    pub(super) async fn of(endpoint: &Endpoint, client: &Client) -> Self {
+    pub(super) async fn fetch(endpoint: &Endpoint, client: &Client) -> Self {
         let status = client.status_report().await;
         let releases = match status {
-            Ok(_) => releases::ask(client).await,
+            Ok(_) => releases::fetch(client).await,
             Err(_) => None,
         };
         Self {
@@ -68,7 +68,7 @@ impl View {
 
 impl Status {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let mut views = ask_any(global).await?;
+        let mut views = fetch_cluster_status(global).await?;
         add_availability(&mut views, global).await?;
         if global.json() {
             console::json(&document(&views)?)
@@ -80,7 +80,7 @@ impl Status {
 
 /// Fetches the availability of fsms from one node. Prefers the leader of the cluster directory, because a partitioned
 /// node would give a misleading result.
-async fn add_availability(views: &mut [View], global: &Global) -> Result<(), Failure> {
+async fn add_availability(views: &mut [NodeView], global: &Global) -> Result<(), Failure> {
     let best = views.iter_mut().max_by_key(|view| {
         let status = view.status.as_ref().ok()?;
         Some((
@@ -101,8 +101,8 @@ async fn add_availability(views: &mut [View], global: &Global) -> Result<(), Fai
 }
 
 /// Returns the fsms whose links are unknown because none of their replicas responded.
-fn fsms_with_unknown_links(views: &[View]) -> BTreeSet<&str> {
-    let mut features = fullest(views)
+fn fsms_with_unknown_links(views: &[NodeView]) -> BTreeSet<&str> {
+    let mut features = most_complete_releases(views)
         .into_iter()
         .flat_map(|releases| &releases.features);
     if !features.any(|feature| feature.in_use && feature.name == "messages") {
@@ -120,13 +120,13 @@ fn fsms_with_unknown_links(views: &[View]) -> BTreeSet<&str> {
     &names(true) - &names(false)
 }
 
-fn availability_in(views: &[View]) -> Option<&Fetched> {
+fn availability_in(views: &[NodeView]) -> Option<&AvailabilityResult> {
     views.iter().find_map(|view| view.availability.as_ref())
 }
 
 /// Fetches the status of all nodes. Fails if no node responds.
-pub(super) async fn ask_any(global: &Global) -> Result<Vec<View>, Failure> {
-    let mut views = ask_all(global).await?;
+pub(super) async fn fetch_cluster_status(global: &Global) -> Result<Vec<NodeView>, Failure> {
+    let mut views = fetch_all_views(global).await?;
     if views.iter().all(|view| view.status.is_err())
         && let Err(error) = views.swap_remove(0).status
     {
@@ -136,40 +136,40 @@ pub(super) async fn ask_any(global: &Global) -> Result<Vec<View>, Failure> {
 }
 
 /// Fetches the status of the configured endpoints, and then of the remaining members.
-async fn ask_all(global: &Global) -> Result<Vec<View>, Failure> {
+async fn fetch_all_views(global: &Global) -> Result<Vec<NodeView>, Failure> {
     let given = global.endpoints()?;
-    let (views, members) = tokio::join!(ask(global, given.clone(), true), global.find_members());
+    let (views, members) = tokio::join!(fetch(global, given.clone(), true), global.find_members());
     let mut views = views?;
     let answered = views
         .iter()
-        .filter_map(|it| Some(it.status.as_ref().ok()?.node));
+        .filter_map(|view| Some(view.status.as_ref().ok()?.node));
     let answered: Vec<u64> = answered.collect();
     let others = members?.into_iter();
     let others = others.filter(|(node, at)| !answered.contains(node) && !given.contains(at));
-    views.extend(ask(global, others.map(|(_, at)| at).collect(), false).await?);
+    views.extend(fetch(global, others.map(|(_, at)| at).collect(), false).await?);
     Ok(views)
 }
 
 /// Fetches the status of `endpoints` concurrently. Returns the results in the same order.
-async fn ask(
+async fn fetch(
     global: &Global,
     endpoints: Vec<Endpoint>,
     retries: bool,
-) -> Result<Vec<View>, Failure> {
+) -> Result<Vec<NodeView>, Failure> {
     let mut tasks = JoinSet::new();
     for (position, endpoint) in endpoints.into_iter().enumerate() {
         let client = global
             .builder(vec![endpoint.clone()])?
             .retries(retries)
             .build()?;
-        tasks.spawn(async move { (position, View::of(&endpoint, &client).await) });
+        tasks.spawn(async move { (position, NodeView::fetch(&endpoint, &client).await) });
     }
     let mut views = tasks.join_all().await;
     views.sort_by_key(|(position, _)| *position);
     Ok(views.into_iter().map(|(_, view)| view).collect())
 }
 
-pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
+pub(super) fn document(views: &[NodeView]) -> Result<Map<String, Value>, Failure> {
     let value = |status: &StatusReport| {
         serde_json::to_value(status).map_err(|e| Failure::other(e.to_string()))
     };
@@ -187,7 +187,7 @@ pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
         })
     });
     document.insert("nodes".into(), nodes.collect::<Result<Value, Failure>>()?);
-    if let Some(releases) = fullest(views) {
+    if let Some(releases) = most_complete_releases(views) {
         document.insert("releases".into(), json!(releases));
     }
     if let Some(fetched) = availability_in(views) {
@@ -201,17 +201,21 @@ pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
 }
 
 /// Returns the most complete release information that any node reported.
-fn fullest(views: &[View]) -> Option<&Releases> {
-    let known = |it: &&Releases| {
-        let versions = it.nodes.iter().filter(|node| node.version.is_some());
-        (it.tokenless, it.features.len(), versions.count())
+fn most_complete_releases(views: &[NodeView]) -> Option<&Releases> {
+    let known = |releases: &&Releases| {
+        let versions = releases.nodes.iter().filter(|node| node.version.is_some());
+        (
+            releases.tokenless,
+            releases.features.len(),
+            versions.count(),
+        )
     };
     let all = views.iter().filter_map(|view| view.releases.as_ref());
     all.rev().max_by_key(known)
 }
 
 /// Formats the node table, the replica table and any warnings.
-pub(super) fn text(views: &[View]) -> String {
+pub(super) fn text(views: &[NodeView]) -> String {
     let head = |cells: &[&str]| cells.iter().map(|c| (*c).to_owned()).collect::<Vec<_>>();
     let mut nodes = vec![head(&["NODE", "HTTP", "LEADER", "TERM", "VERSION"])];
     let mut fsms = vec![head(&[
@@ -242,9 +246,11 @@ pub(super) fn text(views: &[View]) -> String {
     }
     let shown: Vec<u64> = views
         .iter()
-        .filter_map(|it| Some(it.status.as_ref().ok()?.node))
+        .filter_map(|view| Some(view.status.as_ref().ok()?.node))
         .collect();
-    for line in fullest(views).map_or_else(Vec::new, |it| releases::lines(it, &shown)) {
+    for line in
+        most_complete_releases(views).map_or_else(Vec::new, |known| releases::lines(known, &shown))
+    {
         text = format!("{text}\n{line}");
     }
     for line in zones::lines(&reports().collect::<Vec<_>>()) {
@@ -261,8 +267,8 @@ pub(super) fn text(views: &[View]) -> String {
         text = format!("{text}\n{line}");
     }
     // The leader of the cluster directory has the most recent information.
-    let newest = reports().max_by_key(|it| (it.term, it.leader == Some(it.node)));
-    if let Some(report) = newest.filter(|it| !it.moves.is_empty()) {
+    let newest = reports().max_by_key(|report| (report.term, report.leader == Some(report.node)));
+    if let Some(report) = newest.filter(|report| !report.moves.is_empty()) {
         text = format!("{text}\n\n{}", placement::moves(&report.moves));
     }
     for operation in newest.iter().flat_map(|report| &report.operations) {
@@ -275,8 +281,8 @@ pub(super) fn text(views: &[View]) -> String {
         text = format!("{text}\nlinks of {fsm}: unknown, because no replica answered");
     }
     for report in reports() {
-        for it in &report.unfit {
-            let (node, detail) = (report.node, printable(&it.detail));
+        for finding in &report.unfit {
+            let (node, detail) = (report.node, printable(&finding.detail));
             text = format!("{text}\nwarning: n{node} must not lead: {detail}");
         }
         for line in super::time::warnings(report) {
@@ -288,11 +294,11 @@ pub(super) fn text(views: &[View]) -> String {
                 text = format!("{text}\nwarning: {line}");
             }
         }
-        for it in &report.unexportable {
-            let (fsm, node, index) = (&it.fsm, report.node, it.index);
+        for finding in &report.unexportable {
+            let (fsm, node, index) = (&finding.fsm, report.node, finding.index);
             let line = format!(
                 "{fsm} cannot be exported, as n{node} has found at log index {index}: {}",
-                it.reason
+                finding.reason
             );
             text = format!("{text}\nwarning: {}", printable(&line));
         }
@@ -308,7 +314,7 @@ fn recovery(node: u64, recovered: &RecoveredInfo) -> String {
         .collect();
     format!(
         "n{node} was recovered by force at {}, without {}",
-        moment(recovered.at),
+        format_timestamp(recovered.at),
         removed.join(", ")
     )
 }
@@ -316,14 +322,14 @@ fn recovery(node: u64, recovered: &RecoveredInfo) -> String {
 /// Returns one row per replica, and one row for each fsm whose replicas are unknown.
 fn fsm_rows<'a>(
     reports: impl Iterator<Item = &'a StatusReport>,
-    fetched: Option<&'a Fetched>,
+    fetched: Option<&'a AvailabilityResult>,
     answering: &[u64],
 ) -> Vec<Vec<String>> {
-    let all = reports.flat_map(|report| report.fsms.iter().map(move |it| (report.node, it)));
+    let all = reports.flat_map(|report| report.fsms.iter().map(move |fsm| (report.node, fsm)));
     let (absent, present): (Vec<_>, Vec<_>) =
-        all.partition(|(_, it)| it.state == FsmState::Elsewhere);
-    let mut shown = BTreeSet::from_iter(present.iter().map(|(_, it)| it.name.as_str()));
-    let mut rows = Vec::from_iter(present.iter().map(|(node, it)| replica_row(*node, it)));
+        all.partition(|(_, fsm)| fsm.state == FsmState::Elsewhere);
+    let mut shown = BTreeSet::from_iter(present.iter().map(|(_, fsm)| fsm.name.as_str()));
+    let mut rows = Vec::from_iter(present.iter().map(|(node, fsm)| replica_row(*node, fsm)));
     for fsm in fetched.into_iter().flatten().flat_map(|list| &list.fsms) {
         for node in fsm.nodes.iter().filter(|node| !answering.contains(node)) {
             shown.insert(fsm.name.as_str());
@@ -377,7 +383,7 @@ mod tests {
 
     use super::*;
 
-    fn view(node: u64) -> View {
+    fn view(node: u64) -> NodeView {
         let status = NodeStatus {
             node,
             leader: Some(1),
@@ -388,7 +394,7 @@ mod tests {
         };
         let mut releases = Releases::default();
         releases.nodes = vec![NodeRelease::new(node, Some("0.1.0".into()))];
-        View {
+        NodeView {
             availability: None,
             releases: Some(releases),
             endpoint: format!("http://n{node}"),
@@ -396,9 +402,9 @@ mod tests {
         }
     }
 
-    fn silent() -> View {
+    fn silent() -> NodeView {
         let status = Err(ClientError::Unreachable(Vec::new()));
-        View {
+        NodeView {
             endpoint: "http://gone".into(),
             availability: None,
             releases: None,

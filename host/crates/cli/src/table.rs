@@ -127,7 +127,7 @@ impl Scan {
             let (shown, total) = (page.rows.len(), page.total);
             // The JSON escape keeps an apostrophe from ending the shell's quotes.
             let next = next.replace('\'', r"\u0027");
-            console::say(&format!(
+            console::message(&format!(
                 "{shown} of {total} rows; continue with --after '{next}'"
             ));
         }

@@ -73,15 +73,15 @@ pub(super) struct Change {
 }
 
 fn quota(text: &str) -> Result<(String, Option<u64>), String> {
-    let (quota, most) = text.split_once('=').ok_or("expected QUOTA=NUMBER")?;
-    let most = match most {
+    let (quota, maximum) = text.split_once('=').ok_or("expected QUOTA=NUMBER")?;
+    let maximum = match maximum {
         "none" => None,
         number => {
             let parsed = number.parse();
             Some(parsed.map_err(|_| format!("{number:?} is neither a number nor `none`"))?)
         }
     };
-    Ok((quota.to_owned(), most))
+    Ok((quota.to_owned(), maximum))
 }
 
 impl Tenant {
@@ -100,12 +100,12 @@ impl Tenant {
                         return Err(Failure::new(Exit::Conflict, text));
                     }
                 }
-                let made = change.onto(&client, BTreeMap::new()).await?;
+                let made = change.merge_into(&client, BTreeMap::new()).await?;
                 print(vec![made], global, true)
             }
             Self::Quota(change) => {
                 let before = client.get_tenant(&change.name).await?;
-                let changed = change.onto(&client, before.quotas).await?;
+                let changed = change.merge_into(&client, before.quotas).await?;
                 print(vec![changed], global, true)
             }
             Self::List => list(client.list_tenants().await?, global),
@@ -127,7 +127,7 @@ impl Tenant {
                 if global.json() {
                     return console::json(&removed);
                 }
-                console::say(&format!("tenant {name} is removed"));
+                console::message(&format!("tenant {name} is removed"));
                 Ok(())
             }
         }
@@ -136,24 +136,24 @@ impl Tenant {
 
 impl Change {
     /// Merges the given quotas into `quotas` and stores the result in the cluster.
-    async fn onto(
+    async fn merge_into(
         &self,
         client: &Client,
         mut quotas: BTreeMap<String, u64>,
     ) -> Result<TenantInfo, Failure> {
-        for (quota, most) in &self.quotas {
-            match most {
-                Some(most) => quotas.insert(quota.clone(), *most),
+        for (quota, maximum) in &self.quotas {
+            match maximum {
+                Some(maximum) => quotas.insert(quota.clone(), *maximum),
                 None => quotas.remove(quota),
             };
         }
-        too_small(&quotas).for_each(|warning| console::say(&warning));
+        quota_warnings(&quotas).for_each(|warning| console::message(&warning));
         Ok(client.set_tenant(&self.name, &SetTenant { quotas }).await?)
     }
 }
 
 /// Returns a warning for each quota that is too small for the `fsms` quota at the default limits.
-fn too_small(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
+fn quota_warnings(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
     let usual = Limits::default();
     let each = [
         ("memory_bytes", usual.memory_bytes),
@@ -161,10 +161,10 @@ fn too_small(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
         ("store_bytes", usual.store_bytes),
     ];
     each.into_iter().filter_map(|(quota, each)| {
-        let (fsms, room) = (*quotas.get("fsms")?, quotas.get(quota)? / each);
-        (room < fsms).then(|| {
+        let (fsms, capacity) = (*quotas.get("fsms")?, quotas.get(quota)? / each);
+        (capacity < fsms).then(|| {
             format!(
-                "warning: the quota {quota} allows only {room} of the {fsms} fsms at the built-in limit of \
+                "warning: the quota {quota} allows only {capacity} of the {fsms} fsms at the built-in limit of \
                  {each} each; raise the quota, or create the fsms with `--limit {quota}=...`"
             )
         })
@@ -179,7 +179,7 @@ fn list(list: TenantList, global: &Global) -> Result<(), Failure> {
     let rows = list.tenants.iter().map(|tenant| {
         let quotas = tenant.quotas.iter();
         let quotas: Vec<_> = quotas
-            .map(|(quota, most)| format!("{quota}={most}"))
+            .map(|(quota, maximum)| format!("{quota}={maximum}"))
             .collect();
         let fsms = tenant.used.get("fsms").copied().unwrap_or_default();
         let quotas = match quotas.is_empty() {
@@ -237,8 +237,10 @@ mod tests {
             ("memory_bytes", 10 << 28),
             ("snapshot_bytes", 1 << 30),
         ];
-        let quotas = quotas.map(|(name, most)| (name.to_owned(), most)).into();
-        let warnings: Vec<_> = too_small(&quotas).collect();
+        let quotas = quotas
+            .map(|(name, maximum)| (name.to_owned(), maximum))
+            .into();
+        let warnings: Vec<_> = quota_warnings(&quotas).collect();
         assert!(
             matches!(&warnings[..], [one] if one.contains("snapshot_bytes allows only 1 of the 10"))
         );

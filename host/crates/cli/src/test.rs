@@ -14,13 +14,13 @@ use coracle_runtime::{CONTRACTS, STACK_BYTES};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Failure, Global, build, console, former, fsm, plugin, progress};
+use super::{Failure, Global, build, console, fsm, legacy, plugin, progress};
 
 /// The file name of the default script, next to the plugin.
 const SCRIPT: &str = "script.txt";
 
 /// The fallback script, with commands that many plugins accept.
-const GUESSES: &str = include_str!("test/guesses.txt");
+const DEFAULT_SCRIPT: &str = include_str!("test/guesses.txt");
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -83,10 +83,10 @@ pub(super) struct Test {
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// A configuration value for the plugin; may be repeated
-    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = fsm::setting)]
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = fsm::parse_setting)]
     settings: Vec<(String, String)>,
     /// Override a sandbox limit; may be repeated
-    #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = fsm::limit)]
+    #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = fsm::parse_limit)]
     limits: Vec<(String, u64)>,
     /// Also write the results to this file as JUnit XML
     #[arg(long, value_name = "FILE")]
@@ -94,7 +94,7 @@ pub(super) struct Test {
 }
 
 /// The plugin under test and all inputs of the test.
-struct Subject {
+struct TestInputs {
     file: PathBuf,
     bytes: Bytes,
     older: Option<Bytes>,
@@ -122,14 +122,14 @@ impl Test {
             .join()
             .map_err(|_| Failure::other("the test panicked: this is a bug in Coracle"))??;
         if let Some(path) = &self.junit {
-            fs::write(path, junit(&file, &done)).map_err(build::not_written(path))?;
+            fs::write(path, junit(&file, &done)).map_err(build::write_error(path))?;
         }
         verdict(&done)
     }
 
     /// Reads and validates all inputs, and then builds the plugin. The build comes last, because it may take minutes
     /// and may overwrite the older build.
-    fn subject(&self) -> Result<Subject, Failure> {
+    fn subject(&self) -> Result<TestInputs, Failure> {
         let given = self.plugin.as_deref().unwrap_or(Path::new("."));
         let (file, built) = match given.is_dir() {
             true => (Project::find(given)?.component(), None),
@@ -139,20 +139,23 @@ impl Test {
         let beside = self.script.as_ref().unwrap_or(&file);
         let joined = script
             .files()
-            .map(|it| Ok((it.to_owned(), component(&beside.with_file_name(it))?)));
+            .map(|path| Ok((path.to_owned(), component(&beside.with_file_name(path))?)));
         let joined = joined.collect::<Result<_, Failure>>();
-        let joined = joined.map_err(|it| {
-            it.hint("`join` expects the path of a built plugin, relative to the script's directory")
+        let joined = joined.map_err(|failure| {
+            failure.hint(
+                "`join` expects the path of a built plugin, relative to the script's directory",
+            )
         })?;
-        let limits = coracle_node::config::new_fsm_limits().with(&fsm::given_limits(&self.limits)?);
+        let limits =
+            coracle_node::config::new_fsm_limits().with(&fsm::to_stored_limits(&self.limits)?);
         let limits = limits.map_err(|error| Failure::usage(error.to_string()))?;
         let older = self.from.as_deref().map(component).transpose()?;
-        self.junit.as_deref().map(make_room).transpose()?;
+        self.junit.as_deref().map(check_writable).transpose()?;
         let bytes = match built {
             Some(bytes) => bytes,
-            None => plugin::read(&build::build(given, build::For::Test)?)?,
+            None => plugin::read(&build::build(given, build::BuildPurpose::Test)?)?,
         };
-        Ok(Subject {
+        Ok(TestInputs {
             file,
             bytes,
             older,
@@ -172,8 +175,8 @@ impl Test {
                 let text = format!(
                     "there is no {SCRIPT} next to the plugin, so a generic script is used; see `coracle test --help`"
                 );
-                console::say(&text);
-                return parse("the built-in script", GUESSES);
+                console::message(&text);
+                return parse("the built-in script", DEFAULT_SCRIPT);
             }
         };
         let text = coracle_node::text::read(path);
@@ -194,28 +197,28 @@ fn component(file: &Path) -> Result<Bytes, Failure> {
 }
 
 /// Creates the report's directory and checks that the report can be written.
-fn make_room(report: &Path) -> Result<(), Failure> {
+fn check_writable(report: &Path) -> Result<(), Failure> {
     let folder = report.parent().map_or(Ok(()), fs::create_dir_all);
     let opened = folder.and_then(|()| match report.exists() {
         true => fs::File::options().append(true).open(report).map(drop),
         // Remove the file again, because an empty file could be mistaken for a report if the build fails.
         false => fs::write(report, "").and_then(|()| fs::remove_file(report)),
     });
-    opened.map_err(build::not_written(report))
+    opened.map_err(build::write_error(report))
 }
 
 fn parse(name: &str, text: &str) -> Result<Script, Failure> {
     Script::parse(text).map_err(|error| Failure::usage(format!("{name}, {error}")))
 }
 
-impl Subject {
+impl TestInputs {
     fn examine(self, checks: &mpsc::UnboundedSender<Check>) -> Result<(), Failure> {
         let engine = build::engine();
         let engine = engine.map_err(|error| Failure::other(error.to_string()))?;
         let lab = |bytes: &[u8]| {
             let plugin = engine.stage(bytes);
-            let plugin =
-                plugin.map_err(|error| Failure::other(format!("the plugin cannot be used: {error}")))?;
+            let plugin = plugin
+                .map_err(|error| Failure::other(format!("the plugin cannot be used: {error}")))?;
             let spec = MachineSpec {
                 plugin: plugin::digest(bytes),
                 config: self.settings.clone(),
@@ -229,13 +232,16 @@ impl Subject {
         let older = self.older.as_deref().map(lab).transpose()?;
         let mut joined = BTreeMap::new();
         for (file, bytes) in &self.joined {
-            joined.insert(file.clone(), lab(bytes).map_err(|it| it.at(file))?);
+            joined.insert(
+                file.clone(),
+                lab(bytes).map_err(|failure| failure.at(file))?,
+            );
         }
-        let tell = |check| {
+        let send_check = |check| {
             // The receiver is dropped if printing a result failed.
             let _ = checks.send(check);
         };
-        let examined = examine_joined(&newer, older.as_ref(), &joined, &self.script, tell);
+        let examined = examine_joined(&newer, older.as_ref(), &joined, &self.script, send_check);
         examined.map_err(|fault| Failure::other(format!("the plugin does not start: {fault}")))
     }
 }
@@ -244,7 +250,7 @@ fn show(check: &Check, json: bool) -> Result<(), Failure> {
     if json {
         return console::json(&document(check));
     }
-    let name = former::title(check.name);
+    let name = legacy::title(check.name);
     match &check.finding {
         Finding::Good(what) => console::data(&format!("ok       {name}: {}", printable(what))),
         Finding::Skipped(why) => console::data(&format!("skipped  {name}: {why}")),
@@ -259,12 +265,12 @@ fn document(check: &Check) -> Value {
     let (result, detail) = match &check.finding {
         Finding::Good(what) => ("ok", json!(what)),
         Finding::Skipped(why) => ("skipped", json!(why)),
-        Finding::Flawed(flaws) => ("failed", flaws.iter().map(described).collect()),
+        Finding::Flawed(flaws) => ("failed", flaws.iter().map(flaw_json).collect()),
     };
     json!({ "check": check.name, "result": result, "detail": detail })
 }
 
-fn described(flaw: &Flaw) -> Value {
+fn flaw_json(flaw: &Flaw) -> Value {
     json!({ "rule": flaw.rule.code(), "message": flaw.to_string() })
 }
 
@@ -338,6 +344,6 @@ mod tests {
 
     #[test]
     fn the_built_in_script_is_one() {
-        assert!(parse("guesses", GUESSES).is_ok());
+        assert!(parse("guesses", DEFAULT_SCRIPT).is_ok());
     }
 }

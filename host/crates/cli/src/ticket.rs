@@ -10,8 +10,8 @@ use coracle_client::{CreateTicket, MemberRole, TicketCreated};
 use coracle_driver::directory::MAX_TOKEN_USES;
 use serde::Serialize;
 
-use super::times::{ends, lifetime, moment, span};
-use super::{Failure, Global, console, given_token};
+use super::times::{ends, format_timestamp, lifetime, span};
+use super::{Failure, Global, console, credentials};
 use coracle_node::server::MAX_TOKEN_TTL;
 use coracle_node::ticket::TicketError;
 
@@ -67,7 +67,7 @@ fn uses() -> RangedI64ValueParser<u32> {
 
 /// The output of `ticket show`.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct TicketDetails {
     cluster: String,
     authority: String,
     addresses: Vec<String>,
@@ -102,7 +102,7 @@ impl Create {
             return console::json(&made);
         }
         console::data(&made.ticket)?;
-        console::say(&hint(&made, self.ttl));
+        console::message(&hint(&made, self.ttl));
         Ok(())
     }
 }
@@ -128,9 +128,9 @@ async fn list(global: &Global) -> Result<(), Failure> {
         return console::json(&list);
     }
     let head = ["TICKET", "ROLE", "USES LEFT", "ENDS"].map(str::to_owned);
-    let rows = list.tickets.into_iter().map(|it| {
-        let (role, left) = (it.role.to_string(), it.uses_left.to_string());
-        vec![it.id, role, left, ends(Some(it.expires))]
+    let rows = list.tickets.into_iter().map(|ticket| {
+        let (role, left) = (ticket.role.to_string(), ticket.uses_left.to_string());
+        vec![ticket.id, role, left, ends(Some(ticket.expires))]
     });
     let rows: Vec<_> = std::iter::once(head.to_vec()).chain(rows).collect();
     console::data(&console::table(&rows))
@@ -141,15 +141,15 @@ async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     if global.json() {
         return console::json(&revoked);
     }
-    console::say(&format!("ticket {} is revoked", revoked.id));
+    console::message(&format!("ticket {} is revoked", revoked.id));
     Ok(())
 }
 
 /// Prints a ticket's contents. `id` is the label for the ticket's id.
 pub(super) fn show(given: &OsStr, id: &'static str, global: &Global) -> Result<(), Failure> {
-    let ticket = given_token::ticket(given)?;
+    let ticket = credentials::ticket(given)?;
     let authority = ticket.pin.iter().map(|byte| format!("{byte:02x}"));
-    let shown = Shown {
+    let shown = TicketDetails {
         cluster: ticket.cluster.clone(),
         authority: authority.collect(),
         addresses: ticket.addresses.iter().map(ToString::to_string).collect(),
@@ -167,7 +167,7 @@ pub(super) fn show(given: &OsStr, id: &'static str, global: &Global) -> Result<(
         ("addresses", shown.addresses.join(", ")),
         (id, ticket.token_id()),
         ("role", shown.role.to_string()),
-        ("expires", moment(shown.expires)),
+        ("expires", format_timestamp(shown.expires)),
         ("expired", shown.expired.to_string()),
     ];
     let rows = rows.map(|(key, value)| vec![key.to_owned(), value]);

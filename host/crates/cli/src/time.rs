@@ -12,7 +12,7 @@ use super::{Failure, Global, console, status};
 /// The maximum number of groups named on one line of `status`.
 const MAX_NAMED: usize = 5;
 
-const MEANING: &str = "\
+const REWIND_EFFECTS: &str = "\
 After a rewind, an fsm sees its time run backwards once, even on its monotonic clock. Stored data does not
 change: expired locks and leases stay expired, and those granted while the time was ahead last until their
 incorrect expiry date, unless a command releases them. Tokens and tickets that expired under the incorrect
@@ -42,7 +42,7 @@ impl Time {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Accept => accept(global).await,
-            Self::Rewind { yes: false } => foresee(global).await,
+            Self::Rewind { yes: false } => preview_rewind(global).await,
             Self::Rewind { yes: true } => rewind(global).await,
         }
     }
@@ -56,35 +56,38 @@ async fn accept(global: &Global) -> Result<(), Failure> {
     let ClocksAccepted {
         accepted, silent, ..
     } = &done;
-    say_accepted(accepted);
+    print_accepted(accepted);
     if accepted.is_empty() {
-        console::say("no node is ignoring a clock jump");
+        console::message("no node is ignoring a clock jump");
     }
     for node in silent {
-        console::say(&format!("warning: n{node} does not answer"));
+        console::message(&format!("warning: n{node} does not answer"));
     }
     Ok(())
 }
 
-async fn foresee(global: &Global) -> Result<(), Failure> {
-    let views = status::ask_any(global).await?;
+async fn preview_rewind(global: &Global) -> Result<(), Failure> {
+    let views = status::fetch_cluster_status(global).await?;
     let reports = || views.iter().filter_map(|view| view.status.as_ref().ok());
     if global.json() {
-        let clocks = reports().map(|it| serde_json::json!({"node": it.node, "clock": it.clock}));
+        let clocks =
+            reports().map(|report| serde_json::json!({"node": report.node, "clock": report.clock}));
         console::json(&serde_json::json!({"nodes": Vec::from_iter(clocks)}))?;
-    } else if reports().all(|it| it.clock.is_none()) {
+    } else if reports().all(|report| report.clock.is_none()) {
         console::data("no time is ahead on the nodes that were asked")?;
     } else {
         console::data(&Vec::from_iter(reports().flat_map(warnings)).join("\n"))?;
     }
-    console::say(MEANING);
-    console::say("Nothing was written. Once the clocks are correct, run: coracle time rewind --yes");
+    console::message(REWIND_EFFECTS);
+    console::message(
+        "Nothing was written. Once the clocks are correct, run: coracle time rewind --yes",
+    );
     Ok(())
 }
 
 async fn rewind(global: &Global) -> Result<(), Failure> {
     let done = global.client()?.rewind_time().await?;
-    say_accepted(&done.accepted);
+    print_accepted(&done.accepted);
     if global.json() {
         console::json(&done)?;
     } else {
@@ -93,16 +96,16 @@ async fn rewind(global: &Global) -> Result<(), Failure> {
             console::data(&format!("the time of {name} is brought back by {by}"))?;
         }
     }
-    console::say(match done.groups.is_empty() {
+    console::message(match done.groups.is_empty() {
         true => "nothing to rewind: no time is ahead of the clocks",
-        false => MEANING,
+        false => REWIND_EFFECTS,
     });
     Ok(())
 }
 
-fn say_accepted(nodes: &[u64]) {
+fn print_accepted(nodes: &[u64]) {
     for node in nodes {
-        console::say(&format!("n{node} trusts its clock again"));
+        console::message(&format!("n{node} trusts its clock again"));
     }
 }
 
@@ -115,7 +118,7 @@ pub(super) fn warnings(report: &StatusReport) -> Vec<String> {
     if !["trusted", "wrong"].contains(&clock.standing.as_str()) {
         lines.push(format!("n{node}: {}", printable(&clock.detail)));
     }
-    if let Some(most) = clock.ahead.iter().max_by_key(|it| it.ahead_ms) {
+    if let Some(furthest) = clock.ahead.iter().max_by_key(|group| group.ahead_ms) {
         let mut names: Vec<_> = clock.ahead.iter().take(MAX_NAMED).map(name).collect();
         let more = clock.ahead.len() - names.len();
         names.extend((more > 0).then(|| format!("{more} more")));
@@ -123,7 +126,7 @@ pub(super) fn warnings(report: &StatusReport) -> Vec<String> {
             "n{node} finds the time of {} up to {} ahead of the clocks, so that it stands still; see \
              `coracle time rewind`",
             names.join(", "),
-            by(most)
+            by(furthest)
         ));
     }
     lines

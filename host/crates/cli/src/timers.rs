@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::times::moment;
+use super::times::format_timestamp;
 use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ impl Timers {
         for timer in page.timers {
             let state = if timer.dormant { "dormant" } else { "pending" };
             lines.push(vec![
-                moment(timer.due_ms / 1000),
+                format_timestamp(timer.due_ms / 1000),
                 state.to_owned(),
                 timer.method,
                 timer.arguments,
@@ -48,7 +48,7 @@ impl Timers {
         }
         console::data(&console::table(&lines))?;
         if let Some(next) = page.next {
-            console::say(&format!("more timers follow; continue with --after {next}"));
+            console::message(&format!("more timers follow; continue with --after {next}"));
         }
         Ok(())
     }

@@ -6,11 +6,11 @@ use coracle_client::parse_duration;
 use humantime::{format_duration, format_rfc3339_seconds};
 
 /// The last second that RFC 3339 can represent: the end of the year 9999.
-const LAST: u64 = 253_402_300_799;
+const MAX_TIMESTAMP: u64 = 253_402_300_799;
 
 /// Formats a Unix timestamp as RFC 3339 in UTC.
-pub(super) fn moment(seconds: u64) -> String {
-    if seconds > LAST {
+pub(super) fn format_timestamp(seconds: u64) -> String {
+    if seconds > MAX_TIMESTAMP {
         return format!("{seconds} s after 1970");
     }
     format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
@@ -33,7 +33,7 @@ pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
 /// Returns whether the Unix timestamp `expires` is in the past.
 pub(super) fn has_ended(expires: Option<u64>) -> bool {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    expires.is_some_and(|it| Duration::from_secs(it) < now.unwrap_or_default())
+    expires.is_some_and(|seconds| Duration::from_secs(seconds) < now.unwrap_or_default())
 }
 
 /// Formats an expiry time relative to now.
@@ -53,10 +53,13 @@ mod tests {
 
     #[test]
     fn moments_and_spans_are_written_for_people() {
-        assert_eq!(moment(0), "1970-01-01T00:00:00Z");
-        assert_eq!(moment(1_795_296_000), "2026-11-21T21:20:00Z");
-        assert_eq!(moment(LAST), "9999-12-31T23:59:59Z");
-        assert_eq!(moment(u64::MAX), "18446744073709551615 s after 1970");
+        assert_eq!(format_timestamp(0), "1970-01-01T00:00:00Z");
+        assert_eq!(format_timestamp(1_795_296_000), "2026-11-21T21:20:00Z");
+        assert_eq!(format_timestamp(MAX_TIMESTAMP), "9999-12-31T23:59:59Z");
+        assert_eq!(
+            format_timestamp(u64::MAX),
+            "18446744073709551615 s after 1970"
+        );
         assert_eq!(span(Duration::from_millis(3_600_999)), "1h");
         assert_eq!(span(Duration::from_secs(5400)), "1h 30m");
     }

@@ -109,7 +109,7 @@ impl Access {
             && let Err(error) = client.get_fsm(fsm).await
             && error.code() == Some(Code::NotFound)
         {
-            console::say(&format!(
+            console::message(&format!(
                 "warning: there is no fsm {fsm}, so the token cannot be used until that fsm is created; see \
                  `coracle fsm list`"
             ));
@@ -119,8 +119,11 @@ impl Access {
         }
         let (shown, use_it) = match (&made.token, &made.certificate) {
             (Some(token), _) => (token.as_str(), "to use the token, put it in CORACLE_TOKEN"),
-            (None, Some(certificate)) => (certificate.trim_end(), "present it as the TLS client certificate at \
-                 an https:// endpoint"),
+            (None, Some(certificate)) => (
+                certificate.trim_end(),
+                "present it as the TLS client certificate at \
+                 an https:// endpoint",
+            ),
             (None, None) => {
                 return Err(Failure::other(
                     "the node returned neither a token nor a certificate",
@@ -130,7 +133,7 @@ impl Access {
         console::data(shown)?;
         let place = place(self.fsm.as_deref(), self.tenant.as_deref());
         let (id, principal, role) = (&made.id, &self.principal, self.role);
-        console::say(&format!(
+        console::message(&format!(
             "token {id}: {principal} has the role {role} on {place}; {use_it}"
         ));
         Ok(())
@@ -154,7 +157,7 @@ fn place(fsm: Option<&str>, tenant: Option<&str>) -> String {
 /// Revokes the access token or join ticket identified by `id`.
 async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     let client = global.client()?;
-    let id = &id_of(&client, id).await?;
+    let id = &resolve_id(&client, id).await?;
     let (what, id) = match client.revoke_access(id).await {
         Err(no_token) if no_token.code() == Some(Code::NotFound) => {
             match client.revoke_ticket(id).await {
@@ -167,19 +170,19 @@ async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     if global.json() {
         return console::json(&TicketRevoked { id });
     }
-    console::say(&format!("{what} {id} is revoked"));
+    console::message(&format!("{what} {id} is revoked"));
     Ok(())
 }
 
 /// Resolves a token id or a unique caller name to a token id.
-async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
-    if text.len() == 16 && text.bytes().all(|it| it.is_ascii_hexdigit()) {
+async fn resolve_id(client: &Client, text: &str) -> Result<String, Failure> {
+    if text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(text.to_owned());
     }
     let tokens = client.access().await?.tokens.into_iter();
     let ids: Vec<_> = tokens
-        .filter(|it| it.principal == text)
-        .map(|it| it.id)
+        .filter(|token| token.principal == text)
+        .map(|token| token.id)
         .collect();
     match ids.as_slice() {
         [] => Err(
@@ -187,16 +190,17 @@ async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
                 .hint("see `coracle token list`"),
         ),
         [id] => Ok(id.clone()),
-        _ => Err(
-            Failure::usage(format!("several tokens have the caller {text}: {}", ids.join(", ")))
-                .hint("specify one of these ids"),
-        ),
+        _ => Err(Failure::usage(format!(
+            "several tokens have the caller {text}: {}",
+            ids.join(", ")
+        ))
+        .hint("specify one of these ids")),
     }
 }
 
 /// The JSON output of `token list`.
 #[derive(Debug, Serialize)]
-struct Listed {
+struct TokenListing {
     access: Vec<serde_json::Value>,
     /// The tickets, under their former name.
     tokens: Vec<TicketInfo>,
@@ -222,7 +226,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
             token
         });
         let access = exact.collect();
-        return console::json(&Listed { access, tokens });
+        return console::json(&TokenListing { access, tokens });
     }
     let head = ["TOKEN", "FOR", "MAY", "ENDS"].map(str::to_owned).to_vec();
     let access = access.tokens.iter().enumerate().map(|(at, token)| {

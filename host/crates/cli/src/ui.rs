@@ -26,7 +26,7 @@ pub(super) struct Ui {
 
 impl Ui {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = |it| Ok(global.builder(vec![it])?.retries(false).build()?);
+        let client = |endpoint| Ok(global.builder(vec![endpoint])?.retries(false).build()?);
         let (url, link) = link(global.known_endpoints()?, client, self.ttl).await?;
         let (within, ttl) = (link.link_seconds, link.ttl_seconds);
         if global.json() {
@@ -34,8 +34,8 @@ impl Ui {
                 &json!({ "url": url, "link_seconds": within, "ttl_seconds": ttl }),
             );
         }
-        let [within, ttl] = [within, ttl].map(|it| span(Duration::from_secs(it)));
-        console::say(&format!(
+        let [within, ttl] = [within, ttl].map(|seconds| span(Duration::from_secs(seconds)));
+        console::message(&format!(
             "open this link within {within}; it works once, and starts a session of {ttl}"
         ));
         console::data(&url)

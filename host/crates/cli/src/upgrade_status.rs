@@ -29,7 +29,7 @@ pub(super) async fn cancel(client: &Client, fsm: &str, global: &Global) -> Resul
     if global.json() {
         return console::json(&status);
     }
-    console::say(&format!("cancelled: {fsm} keeps its plugin and its rows"));
+    console::message(&format!("cancelled: {fsm} keeps its plugin and its rows"));
     Ok(())
 }
 

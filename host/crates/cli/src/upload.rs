@@ -5,18 +5,18 @@ use coracle_client::{Client, ClientError, Code, DigestHex};
 use crate::Failure;
 
 /// The maximum number of attempts. An upload restarts when a different node responds.
-const MAX_BEGINNINGS: u32 = 4;
+const MAX_ATTEMPTS: u32 = 4;
 
 /// Calls `send` to upload the parts, and then completes the upload.
 ///
 /// `send` must resume from what the node has received. It returns the upload's size, or `None` if the responding node
 /// lacks earlier parts.
-pub(crate) async fn to_one_node(
+pub(crate) async fn upload_to_one_node(
     client: &Client,
     upload: DigestHex,
     mut send: impl AsyncFnMut() -> Result<Option<u64>, Failure>,
 ) -> Result<(), Failure> {
-    for _ in 0..MAX_BEGINNINGS {
+    for _ in 0..MAX_ATTEMPTS {
         let Some(bytes) = send().await? else {
             continue;
         };

@@ -6,12 +6,12 @@ use coracle_contract::printable;
 use super::{Failure, progress};
 
 /// Returns `verified`, or `not verified` with the reason. `None` means that the node reported no result.
-pub(super) fn words(verification: Option<&Verification>) -> String {
+pub(super) fn describe(verification: Option<&Verification>) -> String {
     match verification {
-        Some(it) if it.verified => "verified".to_owned(),
-        Some(it) => format!(
+        Some(result) if result.verified => "verified".to_owned(),
+        Some(result) => format!(
             "not verified: {}",
-            printable(it.reason.as_deref().unwrap_or_default())
+            printable(result.reason.as_deref().unwrap_or_default())
         ),
         None => "not verified: the node's release does not support verification".to_owned(),
     }

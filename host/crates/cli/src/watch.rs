@@ -55,7 +55,7 @@ impl<S: Subscriber> Layer<S> for PrintWarnings {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         event.record(&mut |field: &Field, value: &dyn Debug| {
             if field.name() == "message" {
-                console::say(&format!("warning: {value:?}"));
+                console::message(&format!("warning: {value:?}"));
             }
         });
     }
@@ -68,7 +68,7 @@ impl Watch {
             (None, Some(index)) => WatchFrom::Index(index),
             (None, None) => WatchFrom::Now,
         };
-        let fsm = global.following_client().await?.fsm(&self.fsm);
+        let fsm = global.discovering_client().await?.fsm(&self.fsm);
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
         let mut watch = fsm.watch(&topics, from).await?;
         if let Some(patience) = self.patience {
@@ -76,7 +76,7 @@ impl Watch {
         }
         let subscriber = tracing_subscriber::registry().with(PrintWarnings);
         let warnings = Dispatch::new(subscriber.with(LevelFilter::WARN));
-        console::say(&format!("watching {}", self.fsm));
+        console::message(&format!("watching {}", self.fsm));
         for _ in 0..self.count.unwrap_or(u64::MAX) {
             let event = watch.next().with_subscriber(warnings.clone()).await?;
             let line = if global.json() {

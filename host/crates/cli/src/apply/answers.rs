@@ -18,7 +18,7 @@ pub(super) fn print(
                 ("index".to_owned(), applied.index.into()),
                 ("replayed".to_owned(), applied.replayed.into()),
             ]);
-            console::reply_members(&mut object, &applied.reply);
+            console::add_reply_fields(&mut object, &applied.reply);
             console::json(&object)
         }
         Ok(applied) => console::bytes(&applied.reply),

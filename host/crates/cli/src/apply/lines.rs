@@ -12,10 +12,10 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::super::progress::{Progress, Unit};
-use super::super::{Failure, console, words};
+use super::super::{Failure, console, display};
 use super::answers;
-use super::how::How;
-use super::source::{self, Piece};
+use super::options::LoadOptions;
+use super::source::{self, LineChunk};
 
 /// The statistics that are printed at the end of a load.
 #[derive(Debug, Default, Serialize)]
@@ -36,24 +36,27 @@ pub(super) async fn run(
     client: &Client,
     fsm: &str,
     file: &Path,
-    how: &How,
+    options: &LoadOptions,
     json: bool,
 ) -> Result<(), Failure> {
-    let how = &how.as_it_began()?;
-    let (pieces, total) = source::open(file, how.verbatim)?;
+    let options = &options.with_resumed_options()?;
+    let (chunks, total) = source::open(file, options.verbatim)?;
     let started = Instant::now();
-    let session = client.session(fsm, how.options()).await?;
-    let name = session.id().map(|id| how.name(id));
-    console::say(&match &name {
+    let session = client.session(fsm, options.session_options()).await?;
+    let name = session.id().map(|id| options.resume_token(id));
+    console::message(&match &name {
         Some(id) => format!("if this load is interrupted, continue with --resume {id}"),
-        None => "cannot open a session (there is a proxy, or a node runs an older release or has never \
-             connected): sending one line at a time".into(),
+        None => {
+            "cannot open a session (there is a proxy, or a node runs an older release or has never \
+             connected): sending one line at a time"
+                .into()
+        }
     });
     let unit = total.map_or(Unit::Commands, |_| Unit::Bytes);
     // A progress bar would be mixed up with the replies.
-    let has_progress = !(how.answers && io::stdout().is_terminal());
+    let has_progress = !(options.answers && io::stdout().is_terminal());
     let mut load = Load {
-        how,
+        options,
         json,
         unit,
         progress: has_progress.then(|| Progress::new(format!("applying to {fsm}"), unit, total)),
@@ -62,11 +65,11 @@ pub(super) async fn run(
             ..Summary::default()
         },
     };
-    let result = load.apply(session, pieces).await;
+    let result = load.apply(session, chunks).await;
     if let Some(progress) = &load.progress {
         progress.finish();
     }
-    load.summary.print(started, json, how.answers)?;
+    load.summary.print(started, json, options.answers)?;
     result
 }
 
@@ -79,7 +82,7 @@ impl Summary {
         }
         let mut text = format!(
             "applied {} in {:.2} s, {:.0}/s, last index {}",
-            words::count(self.count, "command"),
+            display::count(self.count, "command"),
             self.seconds,
             self.rate,
             self.last_index
@@ -95,7 +98,7 @@ impl Summary {
         }
         if after_answers {
             // On stdout, the summary could be mistaken for a reply.
-            console::say(&text);
+            console::message(&text);
             return Ok(());
         }
         console::data(&text)
@@ -103,7 +106,7 @@ impl Summary {
 }
 
 struct Load<'a> {
-    how: &'a How,
+    options: &'a LoadOptions,
     json: bool,
     unit: Unit,
     progress: Option<Progress>,
@@ -114,12 +117,12 @@ impl Load<'_> {
     async fn apply(
         &mut self,
         session: Session,
-        mut pieces: mpsc::Receiver<Piece>,
+        mut chunks: mpsc::Receiver<LineChunk>,
     ) -> Result<(), Failure> {
         let (sent, unread) = (RefCell::new(VecDeque::new()), RefCell::new(None));
-        let from_line = self.how.from_line;
-        let lines = stream::poll_fn(|context| pieces.poll_recv(context)).flat_map(|piece| {
-            let lines = piece
+        let from_line = self.options.from_line;
+        let lines = stream::poll_fn(|context| chunks.poll_recv(context)).flat_map(|chunk| {
+            let lines = chunk
                 .map_err(|failure| unread.replace(Some(failure)))
                 .unwrap_or_default();
             stream::iter(
@@ -135,12 +138,14 @@ impl Load<'_> {
         let mut first = None;
         while let Some(answer) = answers.next().await {
             let (number, offset) = sent.borrow_mut().pop_front().unwrap_or_default();
-            if self.how.answers {
+            if self.options.answers {
                 answers::print(number, &answer, self.json)?;
             }
-            let is_resumed = self.how.resume.is_some() && self.summary.count == 0;
+            let is_resumed = self.options.resume.is_some() && self.summary.count == 0;
             match answer {
-                Err(ClientError::Forgotten) if self.how.keep_going => self.summary.forgotten += 1,
+                Err(ClientError::Forgotten) if self.options.keep_going => {
+                    self.summary.forgotten += 1
+                }
                 Err(ClientError::Forgotten) if is_resumed => self.summary.earlier += 1,
                 Ok(applied) if is_resumed && applied.replayed => self.summary.earlier += 1,
                 Err(ClientError::Forgotten) => self.summary.count += 1,
@@ -162,28 +167,30 @@ impl Load<'_> {
 
     /// Records a failed line. Returns `Ok` with the failure if the load continues, or `Err` if the load stops.
     fn failed(&mut self, number: u64, error: ClientError) -> Result<Failure, Failure> {
-        let had_its_turn = error.problem().is_some_and(|it| it.index.is_some());
+        let was_logged = error
+            .problem()
+            .is_some_and(|problem| problem.index.is_some());
         let is_certain = error.outcome() != Outcome::Unknown;
         let has_ended = matches!(error.code(), Some(Code::SessionEnded | Code::BadRequest));
-        let mend = if error.code() == Some(Code::TooLarge) {
+        let remedy = if error.code() == Some(Code::TooLarge) {
             "shorten the line, and "
         } else {
             ""
         };
         let failure = Failure::from(error).at(&format!("line {number}"));
-        self.summary.failed += u64::from(had_its_turn);
-        if had_its_turn && self.how.keep_going {
-            console::say(failure.message());
+        self.summary.failed += u64::from(was_logged);
+        if was_logged && self.options.keep_going {
+            console::message(failure.message());
             return Ok(failure);
         }
         Err(match &self.summary.session {
-            _ if had_its_turn => failure.then(&format!(
+            _ if was_logged => failure.then(&format!(
                 "no later line was applied: fix this line and continue with --from-line {number}"
             )),
             Some(id) if !is_certain => failure.hint(&format!(
                 "this line and later ones may have been applied; continue with --resume {id}"
             )),
-            Some(id) if !has_ended => failure.then(&format!("{mend}continue with --resume {id}")),
+            Some(id) if !has_ended => failure.then(&format!("{remedy}continue with --resume {id}")),
             _ => failure,
         })
     }

@@ -12,9 +12,9 @@ use super::super::Failure;
 use coracle_node::text::{Lines, MAX_LINE_BYTES};
 
 /// The maximum number of lines in a chunk.
-const PIECE_LINES: usize = 8192;
+const MAX_CHUNK_LINES: usize = 8192;
 /// The maximum number of chunks that are read ahead of the consumer.
-const READ_AHEAD: usize = 4;
+const READ_AHEAD_CHUNKS: usize = 4;
 
 /// An input line and its position in the source.
 pub(crate) struct Line {
@@ -25,13 +25,13 @@ pub(crate) struct Line {
 }
 
 /// A group of consecutive lines, or the error that ended reading.
-pub(crate) type Piece = Result<Vec<Line>, Failure>;
+pub(crate) type LineChunk = Result<Vec<Line>, Failure>;
 
 /// Starts reading a file, or stdin for `-`. Returns the receiver of the lines and the source's size, if known.
 pub(crate) fn open(
     file: &Path,
     verbatim: bool,
-) -> Result<(mpsc::Receiver<Piece>, Option<u64>), Failure> {
+) -> Result<(mpsc::Receiver<LineChunk>, Option<u64>), Failure> {
     let is_stdin = file == Path::new("-");
     let name = match is_stdin {
         true => "stdin".to_owned(),
@@ -52,36 +52,40 @@ pub(crate) fn open(
         true => Lines::verbatim(MAX_LINE_BYTES),
         false => Lines::new(MAX_LINE_BYTES),
     };
-    let (sender, pieces) = mpsc::channel(READ_AHEAD);
+    let (sender, chunks) = mpsc::channel(READ_AHEAD_CHUNKS);
     thread::spawn(move || {
         if let Err(error) = read(source, lines, &sender) {
-            let _unheard = sender.blocking_send(Err(failed(error)));
+            let _ignored = sender.blocking_send(Err(failed(error)));
         }
     });
-    Ok((pieces, total))
+    Ok((chunks, total))
 }
 
 /// Reads lines until the input ends, an error occurs or the receiver is dropped.
-fn read(mut source: impl Read, mut lines: Lines, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
+fn read(
+    mut source: impl Read,
+    mut lines: Lines,
+    sender: &mpsc::Sender<LineChunk>,
+) -> io::Result<()> {
     let mut bytes = 0;
     loop {
-        let mut piece = Vec::new();
-        while piece.len() < PIECE_LINES {
+        let mut chunk = Vec::new();
+        while chunk.len() < MAX_CHUNK_LINES {
             match lines.take() {
                 Ok(Some(line)) if line.is_blank() => {}
-                Ok(Some(line)) => piece.push(Line {
+                Ok(Some(line)) => chunk.push(Line {
                     number: line.number,
                     command: line.bytes,
                     offset: u64::saturating_sub(bytes, lines.waiting() as u64),
                 }),
-                Err(error) if piece.is_empty() => return Err(error.into()),
+                Err(error) if chunk.is_empty() => return Err(error.into()),
                 // `take` returns the error again after the preceding lines have been sent.
                 Ok(None) | Err(_) => break,
             }
         }
         // Send the buffered lines before blocking on more input.
-        if !piece.is_empty() {
-            if sender.blocking_send(Ok(piece)).is_err() {
+        if !chunk.is_empty() {
+            if sender.blocking_send(Ok(chunk)).is_err() {
                 return Ok(());
             }
         } else if lines.has_ended() {
@@ -101,8 +105,8 @@ mod tests {
         read(text, Lines::new(MAX_LINE_BYTES), &sender).expect("readable");
         drop(sender);
         let mut lines = Vec::new();
-        while let Some(piece) = receiver.blocking_recv() {
-            for line in piece.expect("readable") {
+        while let Some(chunk) = receiver.blocking_recv() {
+            for line in chunk.expect("readable") {
                 lines.push((line.number, line.command.to_vec(), line.offset));
             }
         }

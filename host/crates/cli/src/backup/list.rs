@@ -5,31 +5,31 @@ use coracle_driver::backups::{OwnedBackup, VerificationStatus};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
-use super::place::{Place, warn_of_strays};
+use super::selection::{LocationArgs, warn_about_stray_files};
 use crate::{Failure, Global, console};
 use coracle_node::backup::catalog::Contents;
 
-pub(super) async fn run(global: &Global, place: &Place) -> Result<(), Failure> {
+pub(super) async fn run(global: &Global, place: &LocationArgs) -> Result<(), Failure> {
     let contents = place.contents().await?;
     let oldest_first = contents.catalog.backups().iter().rev();
     let all = Vec::from_iter(
-        oldest_first.filter_map(|it| Some((it, contents.survey.get(&it.listing.id)?))),
+        oldest_first.filter_map(|owned| Some((owned, contents.survey.get(&owned.listing.id)?))),
     );
-    warn_of_strays(&contents);
+    warn_about_stray_files(&contents);
     if global.json() {
-        let backups = Vec::from_iter(all.iter().map(|it| described(&contents, *it)));
+        let backups = Vec::from_iter(all.iter().map(|backup| backup_json(&contents, *backup)));
         console::json(&json!({ "backups": backups }))?;
     } else {
         let head = ["ID", "CLUSTER", "OF", "FSMS", "SIZE", "NOTE"]
             .map(str::to_owned)
             .to_vec();
         let unread = contents.survey.unread.iter();
-        let unread = unread.map(|it| {
-            [&it.id, "", "", "", "", "unreadable"]
+        let unread = unread.map(|backup| {
+            [&backup.id, "", "", "", "", "unreadable"]
                 .map(str::to_owned)
                 .to_vec()
         });
-        let rows = all.iter().map(|it| row(&contents, *it));
+        let rows = all.iter().map(|backup| row(&contents, *backup));
         console::data(&console::table(&Vec::from_iter(
             [head].into_iter().chain(rows).chain(unread),
         )))?;
@@ -41,45 +41,50 @@ pub(super) async fn run(global: &Global, place: &Place) -> Result<(), Failure> {
 }
 
 /// Returns the reason why a backup cannot be restored, if one is known.
-pub(super) fn flaw(backup: &Surveyed) -> Option<&String> {
+pub(super) fn damage_reason(backup: &Surveyed) -> Option<&String> {
     match &backup.trial {
         Some(Trial::Failed(why)) => backup.hurt.as_ref().or(Some(why)),
         _ => backup.hurt.as_ref(),
     }
 }
 
-fn described(contents: &Contents, (owned, backup): (&OwnedBackup, &Surveyed)) -> Value {
+fn backup_json(contents: &Contents, (owned, backup): (&OwnedBackup, &Surveyed)) -> Value {
     let mut summary = super::summary(&backup.id, &backup.manifest);
     let ancestor = contents.catalog.ancestors(&owned.owner).into_iter().next();
     summary["identity"] = Contents::label(&owned.owner).into();
-    summary["ancestor"] = ancestor.map(|it| Contents::label(&it.0)).into();
+    summary["ancestor"] = ancestor.map(|ancestor| Contents::label(&ancestor.0)).into();
     summary["copy"] = owned.listing.is_copy.into();
     summary["verified"] = (owned.listing.soundness == VerificationStatus::Verified).into();
-    summary["hurt"] = flaw(backup).cloned().into();
+    summary["hurt"] = damage_reason(backup).cloned().into();
     summary
 }
 
 fn row(contents: &Contents, (owned, backup): (&OwnedBackup, &Surveyed)) -> Vec<String> {
     let (listing, manifest, owner) = (&owned.listing, &backup.manifest, &owned.owner);
     let mut all = contents.catalog.backups().iter();
-    let has_namesake = all.any(|it| it.owner.cluster == owner.cluster && it.owner != *owner);
+    let is_name_ambiguous =
+        all.any(|other| other.owner.cluster == owner.cluster && other.owner != *owner);
     let words = [
         (listing.is_scheduled, "scheduled"),
         (listing.is_copy, "a copy"),
-        (listing.soundness == VerificationStatus::Verified, "verified"),
-        (flaw(backup).is_some(), "hurt"),
+        (
+            listing.soundness == VerificationStatus::Verified,
+            "verified",
+        ),
+        (damage_reason(backup).is_some(), "hurt"),
     ];
     let words = words
         .into_iter()
-        .filter(|it| it.0)
-        .map(|it| it.1.to_owned());
+        .filter(|note| note.0)
+        .map(|note| note.1.to_owned());
     let ancestor = contents.catalog.ancestors(owner).into_iter().next();
-    let ancestor = ancestor.map(|it| format!("restored from {}", Contents::label(&it.0)));
-    let lacks =
-        super::lacking(&manifest.missing, &manifest.uncut).map(|name| format!("lacks {name}"));
+    let ancestor =
+        ancestor.map(|ancestor| format!("restored from {}", Contents::label(&ancestor.0)));
+    let lacks = super::describe_missing(&manifest.missing, &manifest.uncut)
+        .map(|name| format!("lacks {name}"));
     vec![
         backup.id.clone(),
-        match has_namesake {
+        match is_name_ambiguous {
             true => Contents::label(owner),
             false => owner.cluster.clone(),
         },

@@ -9,8 +9,8 @@ use coracle_contract::printable;
 use coracle_driver::backups::{Catalog, OwnedBackup, Series};
 use indicatif::HumanBytes;
 
-use super::place::{Place, warn_of_strays};
-use super::verify::on_this_machine;
+use super::selection::{LocationArgs, warn_about_stray_files};
+use super::verify::with_local_verifier;
 use crate::failure::Exit;
 use crate::{Failure, Global, console, progress};
 use coracle_node::backup::catalog::{Contents, catalog_of};
@@ -31,7 +31,7 @@ Examples:
 )]
 pub(super) struct Prune {
     #[command(flatten)]
-    place: Place,
+    place: LocationArgs,
     /// The number of most recent backups to keep
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroU32>,
@@ -58,17 +58,19 @@ impl Prune {
         if self.dry_run {
             contents.repository.keep_notes_in_memory();
         }
-        warn_of_strays(&contents);
+        warn_about_stray_files(&contents);
         let named = self.named(&contents)?;
         let (repository, mut spared) = (contents.repository.clone(), Vec::new());
         if let Some(keep) = self.keep {
-            spared = self.verify_what_stays(contents, keep).await?;
+            spared = self.verify_retained_backups(contents, keep).await?;
         }
         let choose = |survey: &Survey| match self.keep {
             Some(keep) => {
                 let catalog = catalog_of(survey);
-                let going = self.series(&catalog).flat_map(|it| it.to_prune(keep));
-                Vec::from_iter(going.filter(|id| !spared.contains(id)))
+                let expired = self
+                    .series(&catalog)
+                    .flat_map(|series| series.to_prune(keep));
+                Vec::from_iter(expired.filter(|id| !spared.contains(id)))
             }
             None => named.clone(),
         };
@@ -80,12 +82,12 @@ impl Prune {
         let pruned = progress::during("pruning", repository.remove(how, &choose)).await?;
         self.show(global, &pruned)?;
         spared.first().map_or(Ok(()), |id| {
-            let words = format!(
+            let message = format!(
                 "neither {} nor any earlier backup in its series can be restored on this machine, so all of \
                  them were kept",
                 printable(id)
             );
-            Err(Failure::other(words)
+            Err(Failure::other(message)
                 .hint("take a new backup, or remove unwanted backups with --id"))
         })
     }
@@ -99,7 +101,7 @@ impl Prune {
             pruned.kept,
             HumanBytes(pruned.freed_bytes),
         );
-        console::say(&match self.dry_run {
+        console::message(&match self.dry_run {
             true => format!("{removed} would be removed, {kept} kept, {freed} freed"),
             false => format!("{removed} removed, {kept} kept, {freed} freed"),
         });
@@ -112,85 +114,97 @@ impl Prune {
     /// Returns the ids of the backups that `--id` or `--cluster` selects.
     fn named(&self, contents: &Contents) -> Result<Vec<String>, Failure> {
         let absent = |what: String| {
-            let words = format!(
+            let message = format!(
                 "{} has no {}",
                 contents.repository.location(),
                 printable(&what)
             );
-            Failure::new(Exit::NotFound, words).hint("see `coracle backup list`")
+            Failure::new(Exit::NotFound, message).hint("see `coracle backup list`")
         };
         let survey = &contents.survey;
         let exists = |id: &&String| {
             survey.get(id).is_some()
-                || survey.unread.iter().any(|it| it.id == **id)
+                || survey.unread.iter().any(|backup| backup.id == **id)
                 || survey.strays.contains(id)
                 || survey.missing().any(|missing| missing == *id)
         };
-        if let Some(id) = self.id.iter().find(|it| !exists(it)) {
+        if let Some(id) = self.id.iter().find(|id| !exists(id)) {
             return Err(absent(format!("backup {id}")));
         }
         let Some(cluster) = &self.cluster else {
             let mut seen = BTreeSet::new();
-            let distinct = self.id.iter().filter(|it| seen.insert(*it));
+            let distinct = self.id.iter().filter(|id| seen.insert(*id));
             return Ok(distinct.cloned().collect());
         };
         let all = contents.catalog.backups().iter();
-        let its = Vec::from_iter(all.filter(|it| Contents::is_named(&it.owner, Some(cluster))));
-        let first = its
+        let cluster_backups =
+            Vec::from_iter(all.filter(|backup| Contents::is_named(&backup.owner, Some(cluster))));
+        let first = cluster_backups
             .first()
             .ok_or_else(|| absent(format!("backups of {cluster}")))?;
-        if self.all && its.iter().any(|it| it.owner != first.owner) {
-            let words = format!("several clusters are called {}", printable(cluster));
-            return Err(Failure::usage(words).hint("specify the cluster exactly as `coracle backup list` shows it"));
+        if self.all
+            && cluster_backups
+                .iter()
+                .any(|backup| backup.owner != first.owner)
+        {
+            let message = format!("several clusters are called {}", printable(cluster));
+            return Err(Failure::usage(message)
+                .hint("specify the cluster exactly as `coracle backup list` shows it"));
         }
-        let is_successor = |it: &&OwnedBackup| {
-            let ancestors = contents.catalog.ancestors(&it.owner);
-            ancestors.iter().any(|it| it.0 == first.owner)
+        let is_successor = |backup: &&OwnedBackup| {
+            let ancestors = contents.catalog.ancestors(&backup.owner);
+            ancestors.iter().any(|ancestor| ancestor.0 == first.owner)
         };
         // After a restore drill, the ancestor is the production cluster, so its backups need extra protection.
         if self.all
             && !self.ancestor
             && let Some(successor) = contents.catalog.backups().iter().find(is_successor)
         {
-            let [named, successor] = [*first, successor].map(|it| Contents::label(&it.owner));
-            let words = format!(
+            let [named, successor] =
+                [*first, successor].map(|backup| Contents::label(&backup.owner));
+            let message = format!(
                 "{named} is the cluster from which {successor} was restored; nothing was removed"
             );
-            return Err(Failure::usage(words).hint(&format!(
+            return Err(Failure::usage(message).hint(&format!(
                 "to clean up after a restore drill, specify {successor}; if {named} no longer exists, add \
                  --ancestor"
             )));
         }
-        Ok(its.iter().map(|it| it.listing.id.clone()).collect())
+        Ok(cluster_backups
+            .iter()
+            .map(|backup| backup.listing.id.clone())
+            .collect())
     }
 
     fn series<'a>(&'a self, catalog: &'a Catalog) -> impl Iterator<Item = Series<'a>> {
         let all = catalog.series().into_iter();
-        all.filter(|it| Contents::is_named(&it.newest().owner, self.cluster.as_deref()))
+        all.filter(|series| Contents::is_named(&series.newest().owner, self.cluster.as_deref()))
     }
 
     /// Verifies each series that exceeds `keep`, from the newest backup backwards, until a backup restores. Earlier
     /// results are not trusted, because a backup may have been damaged since.
     ///
     /// Returns the backup ids of the series in which no backup restores.
-    async fn verify_what_stays(
+    async fn verify_retained_backups(
         &self,
         contents: Contents,
         keep: NonZeroU32,
     ) -> Result<Vec<String>, Failure> {
-        let too_long = self.series(&contents.catalog).filter(|it| it.exceeds(keep));
+        let too_long = self
+            .series(&contents.catalog)
+            .filter(|series| series.exceeds(keep));
         let all = Vec::from_iter(
-            too_long.map(|series| Vec::from_iter(series.whole().map(|it| it.id.clone()))),
+            too_long.map(|series| Vec::from_iter(series.whole().map(|backup| backup.id.clone()))),
         );
         if all.is_empty() {
             return Ok(Vec::new());
         }
-        on_this_machine(contents, None, move |verifier| {
+        with_local_verifier(contents, None, move |verifier| {
             let mut restores = |id: &String| {
                 let error = verifier.verify(id, None).fsms.err();
-                let warn = |it: &_| {
-                    console::say(&format!(
-                        "warning: cannot restore {}: {it}",
+                let warn = |error: &_| {
+                    console::message(&format!(
+                        "warning: cannot restore {}: {error}",
                         printable(id)
                     ))
                 };

@@ -8,7 +8,7 @@ use coracle_client::{BackupSchedule, BackupStatus};
 use coracle_contract::printable;
 use indicatif::HumanBytes;
 
-use crate::times::{lifetime, moment, span};
+use crate::times::{format_timestamp, lifetime, span};
 use crate::{Failure, Global, console};
 
 const DEFAULT_KEEP: u32 = 7;
@@ -61,11 +61,12 @@ impl Schedule {
                     // The first run starts immediately and prunes, so a forgotten `--keep` must not lower the
                     // retention.
                     let present = client.backup_status().await?.schedule;
-                    present.map_or(DEFAULT_KEEP, |it| it.keep.max(DEFAULT_KEEP))
+                    present.map_or(DEFAULT_KEEP, |schedule| schedule.keep.max(DEFAULT_KEEP))
                 };
                 let mut schedule = BackupSchedule::new(to, self.every.as_secs(), keep);
                 schedule.key_file.clone_from(&self.key);
-                schedule.verify_every_seconds = self.verify_every.map(|it| it.as_secs());
+                schedule.verify_every_seconds =
+                    self.verify_every.map(|interval| interval.as_secs());
                 client.set_backup_schedule(&schedule).await?
             }
             None if self.now => client.run_backup_schedule().await?,
@@ -74,7 +75,7 @@ impl Schedule {
         if global.json() {
             return console::json(&status);
         }
-        console::say(match self.off {
+        console::message(match self.off {
             true => "scheduled backups are disabled",
             false => "a backup is starting: run `coracle backup status` to see the result",
         });
@@ -104,24 +105,24 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     let Some(schedule) = &status.schedule else {
         return console::data("no schedule: see `coracle backup schedule --help`");
     };
-    let seconds = |it| span(Duration::from_secs(it));
+    let seconds = |seconds| span(Duration::from_secs(seconds));
     let (to, every, keep) = (&schedule.to, seconds(schedule.every_seconds), schedule.keep);
     let key = schedule.key_file.as_ref();
     let key = key.map_or_else(
         || "not encrypted".to_owned(),
-        |it| format!("with the key in {it}"),
+        |file| format!("with the key in {file}"),
     );
     console::data(&printable(&format!(
         "to {to} every {every}, keeping {keep}, {key}"
     )))?;
     let last = status
         .age_seconds
-        .map(|it| format!("the last good backup is {} old", seconds(it)));
+        .map(|age| format!("the last good backup is {} old", seconds(age)));
     let next = match status.running_on {
         Some(node) => format!("n{node} takes one now"),
         None => format!(
             "the next is due at {}",
-            moment(status.next.unwrap_or_default())
+            format_timestamp(status.next.unwrap_or_default())
         ),
     };
     console::data(&format!(
@@ -131,7 +132,7 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     if let Some(every) = schedule.verify_every_seconds {
         let newest = status
             .verified_age_seconds
-            .map(|it| format!("the newest that has restored is {} old", seconds(it)));
+            .map(|age| format!("the newest that has restored is {} old", seconds(age)));
         let newest = newest.as_deref().unwrap_or("none has restored yet");
         console::data(&format!(
             "one is verified every {}; {newest}",
@@ -168,7 +169,7 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     ];
     let rows = status.runs.iter().map(|run| {
         vec![
-            moment(run.began),
+            format_timestamp(run.began),
             seconds(run.ended.saturating_sub(run.began)),
             format!("n{}", run.node),
             run.fsms.to_string(),

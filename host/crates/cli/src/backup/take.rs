@@ -8,18 +8,18 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use indicatif::HumanBytes;
 
-use super::place::{Part, Place};
+use super::selection::{LocationArgs, ScopeArgs};
 use crate::progress::{Progress, Unit};
 use crate::{Failure, Global, console};
 use coracle_node::backup::take::{Source, TakeError, take_after};
 
-struct Remote {
+struct ClusterSource {
     client: Client,
     of: BackupOf,
     progress: Progress,
 }
 
-impl Source for Remote {
+impl Source for ClusterSource {
     type Error = ClientError;
 
     async fn inventory(&self) -> Result<Inventory, ClientError> {
@@ -50,7 +50,11 @@ impl Source for Remote {
         let upload = async {
             let inventory = self.inventory().await?;
             // Upload a tenant's private plugin for that tenant only, so that it stays private.
-            match inventory.plugins.get(&digest).map(|it| it.owners.first()) {
+            match inventory
+                .plugins
+                .get(&digest)
+                .map(|plugin| plugin.owners.first())
+            {
                 Some(Some(owner)) => self.client.put_plugin_for(owner, file).await.map(drop),
                 Some(None) => self.client.put_plugin(file, drop).await.map(drop),
                 None => Ok(()),
@@ -59,10 +63,12 @@ impl Source for Remote {
         let then = match upload.await {
             Ok(()) => "the plugin was uploaded to the cluster again".to_owned(),
             Err(error) => {
-                format!("upload it again with `coracle plugin add`, because the automatic upload failed: {error}")
+                format!(
+                    "upload it again with `coracle plugin add`, because the automatic upload failed: {error}"
+                )
             }
         };
-        console::say(&format!(
+        console::message(&format!(
             "warning: no node returned an intact copy of plugin {digest}, so it comes from an earlier backup; \
              {then}"
         ));
@@ -75,11 +81,11 @@ impl Source for Remote {
 
 pub(super) async fn run(
     global: &Global,
-    place: &Place,
-    part: &Part,
+    place: &LocationArgs,
+    part: &ScopeArgs,
     reads_all: bool,
 ) -> Result<(), Failure> {
-    let mut remote = Remote {
+    let mut remote = ClusterSource {
         client: global.client()?,
         of: BackupOf::default(),
         progress: Progress::new("backing up", Unit::Bytes, None),
@@ -115,7 +121,7 @@ pub(super) async fn run(
         summary["written_bytes"] = taken.written_bytes.into();
         console::json(&summary)?;
     } else {
-        console::say(&format!(
+        console::message(&format!(
             "{} contains a backup of {}: fsms {} ({}), plugins {}, tenants {}, tokens {}; {} written",
             repository.location(),
             manifest.inventory.scope,
@@ -132,9 +138,9 @@ pub(super) async fn run(
         .inventory
         .plugins
         .iter()
-        .filter(|it| !it.1.is_readable)
+        .filter(|entry| !entry.1.is_readable)
     {
-        console::say(&format!(
+        console::message(&format!(
             "note: plugin {digest} belongs to the cluster and is not in the backup; a restore requires that the \
              cluster has this plugin"
         ));
@@ -143,25 +149,29 @@ pub(super) async fn run(
         .inventory
         .links
         .iter()
-        .filter(|it| !it.is_open && !it.is_hook())
+        .filter(|link| !link.is_open && !link.is_hook())
     {
         let how = match link
             .ends()
-            .is_some_and(|ends| ends.iter().all(|it| manifest.states.contains_key(*it)))
+            .is_some_and(|ends| ends.iter().all(|fsm| manifest.states.contains_key(*fsm)))
         {
             true => "is not open in the backup",
             false => "has only one end in the backup",
         };
-        console::say(&format!("note: {link} {how}, so it will be held (paused) after a restore"));
+        console::message(&format!(
+            "note: {link} {how}, so it will be held (paused) after a restore"
+        ));
     }
     for digest in &taken.lost_plugins {
-        console::say(&format!(
+        console::message(&format!(
             "warning: no node has an intact copy of plugin {digest}, so the backup lacks it: upload it again \
              with `coracle plugin add`"
         ));
     }
-    let lacks = taken.lacks().map(|words| Failure::other(printable(&words)));
-    lacks.map_or(Ok(()), |it| {
-        Err(it.hint("see `coracle health`; the other fsms were saved"))
+    let lacks = taken
+        .lacks()
+        .map(|message| Failure::other(printable(&message)));
+    lacks.map_or(Ok(()), |failure| {
+        Err(failure.hint("see `coracle health`; the other fsms were saved"))
     })
 }

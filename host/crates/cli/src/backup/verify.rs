@@ -12,10 +12,10 @@ use coracle_runtime::{Engine, SolePlugin};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use super::list::flaw;
-use super::place::{Choice, warn_of_strays};
+use super::list::damage_reason;
+use super::selection::{BackupSelector, warn_about_stray_files};
 use crate::progress::{Progress, Unit};
-use crate::replay::sides::{engine, with_stack};
+use crate::replay::replica::{engine, run_on_plugin_thread};
 use crate::{Failure, Global, console};
 use coracle_node::backup::BackupError;
 use coracle_node::backup::catalog::{Contents, Wanted};
@@ -25,9 +25,9 @@ use coracle_node::backup::verify::{Scratch, Verdict, Verifier};
 /// The maximum number of compiled plugins that are cached across fsms and backups.
 const MAX_STAGED: usize = 8;
 
-const HEALS: &str = "the next backup rewrites damaged files where possible";
+const DAMAGED_FILE_HINT: &str = "the next backup rewrites damaged files where possible";
 
-const NEVER_HEALS: &str = "later backups cannot repair a damaged manifest: remove its backup with \
+const DAMAGED_MANIFEST_HINT: &str = "later backups cannot repair a damaged manifest: remove its backup with \
      `coracle backup prune` and --id";
 
 #[derive(Debug, Args)]
@@ -43,7 +43,7 @@ Examples:
   coracle backup verify backups --all")]
 pub(super) struct Verify {
     #[command(flatten)]
-    choice: Choice,
+    choice: BackupSelector,
     /// Check the files of all backups, restore each backup that is not verified yet, and report damaged (`hurt`)
     /// backups
     #[arg(long, conflicts_with_all = ["id", "tenant", "fsm"])]
@@ -68,19 +68,21 @@ impl Verify {
             Err(BackupError::Repository(_) | BackupError::Unusable { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        let (its, scope, bytes) = (
+        let (backup_id, scope, bytes) = (
             id.clone(),
             wanted.scope.clone(),
             saved.as_ref().map(Saved::bytes),
         );
-        let verdict =
-            on_this_machine(contents, bytes, move |it| Ok(it.verify(&its, scope))).await?;
-        warn_if_unnoted(verdict.unnoted.as_ref());
+        let verdict = with_local_verifier(contents, bytes, move |verifier| {
+            Ok(verifier.verify(&backup_id, scope))
+        })
+        .await?;
+        warn_if_not_recorded(verdict.unnoted.as_ref());
         let fsms = match verdict.fsms {
             Ok(fsms) => fsms,
             Err(error) => {
                 let instead = Contents::of(&repository).await?.instead(&wanted);
-                return Err(Failure::from(error).hint(&format!("{HEALS}; {instead}")));
+                return Err(Failure::from(error).hint(&format!("{DAMAGED_FILE_HINT}; {instead}")));
             }
         };
         if global.json() {
@@ -96,7 +98,8 @@ impl Verify {
                 [head].into_iter().chain(rows),
             )))?;
         }
-        let lacks = saved.and_then(|it| super::lacking(&it.missing, &it.uncut).next());
+        let lacks =
+            saved.and_then(|saved| super::describe_missing(&saved.missing, &saved.uncut).next());
         lacks.map_or(Ok(()), |name| {
             Err(Failure::other(format!("backup {id} lacks {name}")))
         })
@@ -113,8 +116,8 @@ async fn verify_all(
         contents.catalog.backups().iter().rev(),
     );
     let ids = Vec::from_iter(
-        all.filter(|it| Contents::is_named(&it.owner, cluster))
-            .map(|it| it.listing.id.clone()),
+        all.filter(|backup| Contents::is_named(&backup.owner, cluster))
+            .map(|backup| backup.listing.id.clone()),
     );
     if ids.is_empty() && contents.survey.unread.is_empty() {
         let cluster = cluster.map(str::to_owned);
@@ -123,7 +126,7 @@ async fn verify_all(
             ..Wanted::default()
         })?;
     }
-    warn_of_strays(&contents);
+    warn_about_stray_files(&contents);
     let mut chunks = BTreeSet::new();
     for id in &ids {
         match repository.manifest(id).await {
@@ -138,15 +141,15 @@ async fn verify_all(
         .check(chunks, &|bytes| progress.add(bytes))
         .await?;
     progress.finish();
-    warn_if_unnoted(noted.err().as_ref());
-    let mut results = on_this_machine(Contents::of(&repository).await?, None, move |verifier| {
+    warn_if_not_recorded(noted.err().as_ref());
+    let mut results = with_local_verifier(Contents::of(&repository).await?, None, move |verifier| {
         let contents = verifier.contents;
         let found = ids
             .iter()
             .filter_map(|id| contents.catalog.get(id).zip(contents.survey.get(id)));
         let judged = found.map(|(owned, backup)| {
             let why = match owned.listing.soundness {
-                VerificationStatus::Hurt => flaw(backup).cloned(),
+                VerificationStatus::Hurt => damage_reason(backup).cloned(),
                 VerificationStatus::Verified => None,
                 _ => match verifier.verify(&backup.id, None) {
                     Verdict {
@@ -157,10 +160,10 @@ async fn verify_all(
                         return Err(Failure::from(error)
                             .at("the backup cannot be verified on this machine or with this release"));
                     }
-                    verdict => verdict.fsms.err().map(|it| it.to_string()),
+                    verdict => verdict.fsms.err().map(|error| error.to_string()),
                 },
             };
-            let lacks = super::lacking(&backup.manifest.missing, &backup.manifest.uncut)
+            let lacks = super::describe_missing(&backup.manifest.missing, &backup.manifest.uncut)
                 .next()
                 .map(|name| format!("it lacks {name}"));
             Ok((backup.id.clone(), why.or(lacks)))
@@ -173,7 +176,7 @@ async fn verify_all(
             .survey
             .unread
             .iter()
-            .map(|it| (it.id.clone(), Some(it.error.to_string()))),
+            .map(|backup| (backup.id.clone(), Some(backup.error.to_string()))),
     );
     show_all(global, &results, contents.survey.unread.len())
 }
@@ -205,27 +208,28 @@ fn show_all(
     let hurt = Vec::from_iter(
         results
             .iter()
-            .filter(|it| it.1.is_some())
-            .map(|it| it.0.as_str()),
+            .filter(|result| result.1.is_some())
+            .map(|result| result.0.as_str()),
     );
     let Some(newest) = hurt.last() else {
         return Ok(());
     };
-    let words = format!(
+    let message = format!(
         "damaged backups: {} of {}, the last of them {}",
         hurt.len(),
         results.len(),
         printable(newest)
     );
-    let files = (hurt.len() > unread).then(|| format!("{HEALS}; take a backup, and verify again"));
-    let manifests = (unread > 0).then(|| NEVER_HEALS.to_owned());
+    let files = (hurt.len() > unread)
+        .then(|| format!("{DAMAGED_FILE_HINT}; take a backup, and verify again"));
+    let manifests = (unread > 0).then(|| DAMAGED_MANIFEST_HINT.to_owned());
     let hints = Vec::from_iter(files.into_iter().chain(manifests));
-    Err(Failure::other(words).hint(&hints.join("; ")))
+    Err(Failure::other(message).hint(&hints.join("; ")))
 }
 
-fn warn_if_unnoted(error: Option<&coracle_backup::Error>) {
+fn warn_if_not_recorded(error: Option<&coracle_backup::Error>) {
     if let Some(error) = error {
-        console::say(&format!(
+        console::message(&format!(
             "warning: cannot record the result for later backups ({error}); if anything is damaged, take the \
              next backup with --read-all"
         ));
@@ -234,13 +238,13 @@ fn warn_if_unnoted(error: Option<&coracle_backup::Error>) {
 
 /// Runs `work` with a verifier, on a thread whose stack is large enough for plugins. `bytes` is the total for the
 /// progress bar, if known.
-pub(super) async fn on_this_machine<T: Send + 'static>(
+pub(super) async fn with_local_verifier<T: Send + 'static>(
     contents: Contents,
     bytes: Option<u64>,
     work: impl FnOnce(&mut Verifier<'_>) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let runtime = Handle::current();
-    with_stack(move || {
+    run_on_plugin_thread(move || {
         let progress = Progress::new("verifying", Unit::Bytes, bytes);
         let mut scratch = Compiler {
             engine: engine()?,
@@ -276,7 +280,7 @@ impl Scratch for Compiler {
             self.staged.clear();
         }
         let plugin = SolePlugin::stage(Arc::clone(&self.engine), file.to_vec());
-        let plugin = Arc::new(plugin.map_err(|it| format!("cannot load the plugin: {it}"))?);
+        let plugin = Arc::new(plugin.map_err(|error| format!("cannot load the plugin: {error}"))?);
         self.staged.insert(fsm.plugin(), Arc::clone(&plugin));
         Ok(Some(plugin))
     }

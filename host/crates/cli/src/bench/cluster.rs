@@ -11,7 +11,7 @@ use super::super::{Failure, Global, fsm, progress, start};
 
 /// Arguments that choose the cluster.
 #[derive(Debug, Args)]
-pub(super) struct Where {
+pub(super) struct ClusterArgs {
     /// The plugin for fsms that do not exist yet; required without --endpoint
     #[arg(value_name = "PLUGIN")]
     plugin: Option<PathBuf>,
@@ -30,7 +30,7 @@ pub(super) struct Where {
     pub(super) dir: Option<PathBuf>,
 }
 
-impl Where {
+impl ClusterArgs {
     fn plugin(&self) -> Option<&Path> {
         self.plugin.as_deref().or(self.former_plugin.as_deref())
     }
@@ -52,12 +52,12 @@ impl Where {
         let starting = LocalCluster::start(self.nodes, self.dir.as_deref());
         let cluster = progress::during("starting nodes", starting).await?;
         let nodes = cluster.endpoints()?;
-        *global = global.of(nodes.clone(), cluster.token());
+        *global = global.with_cluster(nodes.clone(), cluster.token());
         Ok((nodes, Some(cluster)))
     }
 
     /// Creates the fsm if it does not exist.
-    pub(super) async fn provide(&self, client: &Client, name: &str) -> Result<(), Failure> {
+    pub(super) async fn ensure_fsm(&self, client: &Client, name: &str) -> Result<(), Failure> {
         let missing = |error: &ClientError| error.code() == Some(Code::NotFound);
         match (client.get_fsm(name).await, self.plugin()) {
             (Ok(_), _) => Ok(()),

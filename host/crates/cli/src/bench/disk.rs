@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::super::Failure;
 
 const WRITE_BYTES: usize = 4096;
-const TIME: Duration = Duration::from_millis(500);
+const MEASUREMENT_TIME: Duration = Duration::from_millis(500);
 
 /// Measures the rate of 4 KiB writes, each followed by fdatasync, to one file in `dir`.
 pub(super) async fn fdatasyncs_per_second(dir: PathBuf) -> Result<f64, Failure> {
@@ -24,7 +24,7 @@ fn measure(dir: &Path) -> io::Result<f64> {
     let block = [0x5a; WRITE_BYTES];
     let started = Instant::now();
     let mut count = 0_u32;
-    while started.elapsed() < TIME {
+    while started.elapsed() < MEASUREMENT_TIME {
         file.seek(SeekFrom::Start(0))?;
         file.write_all(&block)?;
         file.sync_data()?;

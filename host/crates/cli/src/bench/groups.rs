@@ -7,15 +7,15 @@ use coracle_client::{Client, Endpoint};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::super::{Failure, Global, console, progress, words};
-use super::cluster::Where;
+use super::super::{Failure, Global, console, display, progress};
+use super::cluster::ClusterArgs;
 use super::{MAX_CLIENTS, MAX_SECONDS};
 
 /// The maximum number of fsms in a run.
 const MAX_GROUPS: u64 = 10_000;
 
 /// The time that newly created groups are given to become idle.
-const SETTLE: Duration = Duration::from_secs(5);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -45,7 +45,7 @@ pub(crate) struct Groups {
     )]
     seconds: u64,
     #[command(flatten)]
-    at: Where,
+    at: ClusterArgs,
 }
 
 /// The results of `bench groups`.
@@ -53,14 +53,14 @@ pub(crate) struct Groups {
 struct Report {
     groups: u64,
     created_per_second: f64,
-    idle: Vec<Idle>,
+    idle: Vec<IdleUsage>,
     commands_per_second: f64,
     errors: u64,
 }
 
 /// The resource usage of one idle node.
 #[derive(Debug, Serialize)]
-struct Idle {
+struct IdleUsage {
     endpoint: String,
     cpu_percent: f64,
     messages_per_second: f64,
@@ -94,10 +94,10 @@ impl Groups {
         console::data(&console::table(&rows))?;
         console::data(&format!(
             "{}, created at {:.1}/s; {:.0} commands/s over all, {}",
-            words::count(report.groups, "group"),
+            display::count(report.groups, "group"),
             report.created_per_second,
             report.commands_per_second,
-            words::count(report.errors, "error")
+            display::count(report.errors, "error")
         ))
     }
 
@@ -105,10 +105,10 @@ impl Groups {
         let client = global.client_of(nodes.to_vec())?;
         let began = Instant::now();
         for number in 1..=self.groups {
-            self.at.provide(&client, &name(number)).await?;
+            self.at.ensure_fsm(&client, &name(number)).await?;
         }
         let created_per_second = self.groups as f64 / began.elapsed().as_secs_f64();
-        tokio::time::sleep(SETTLE).await;
+        tokio::time::sleep(SETTLE_TIME).await;
         let idle = self.idle(global, nodes);
         let idle = progress::during("measuring idle nodes", idle).await?;
         let load = self.load(&client);
@@ -126,7 +126,7 @@ impl Groups {
         Duration::from_secs(self.seconds)
     }
 
-    async fn idle(&self, global: &Global, nodes: &[Endpoint]) -> Result<Vec<Idle>, Failure> {
+    async fn idle(&self, global: &Global, nodes: &[Endpoint]) -> Result<Vec<IdleUsage>, Failure> {
         let mut before = Vec::new();
         for node in nodes {
             before.push(global.client_of(vec![node.clone()])?.metrics().await?);
@@ -136,7 +136,7 @@ impl Groups {
         for (node, before) in nodes.iter().zip(before) {
             let after = global.client_of(vec![node.clone()])?.metrics().await?;
             let rate = |name| (sum(&after, name) - sum(&before, name)) / self.seconds as f64;
-            idle.push(Idle {
+            idle.push(IdleUsage {
                 endpoint: node.to_string(),
                 cpu_percent: rate("coracle_process_cpu_seconds_total") * 100.0,
                 messages_per_second: rate("coracle_quic_messages_total"),

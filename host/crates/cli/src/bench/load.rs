@@ -27,7 +27,7 @@ pub(super) struct Load<'a> {
 
 /// The result of one measurement.
 #[derive(Debug, Serialize)]
-pub(super) struct Cell {
+pub(super) struct Measurement {
     pub(super) clients: u64,
     pub(super) size: u64,
     pub(super) commands: u64,
@@ -39,7 +39,7 @@ pub(super) struct Cell {
     pub(super) errors: u64,
 }
 
-impl Cell {
+impl Measurement {
     pub(super) fn commands_per_fsync(&self) -> Option<f64> {
         self.fsyncs_per_second
             .filter(|f| *f > 0.0)
@@ -47,14 +47,18 @@ impl Cell {
     }
 }
 
-struct Sent {
+struct ClientStats {
     latencies: Histogram,
     errors: u64,
     last_error: Option<Failure>,
 }
 
 impl Load<'_> {
-    pub(super) async fn run(&self, global: &Global, nodes: &[Endpoint]) -> Result<Cell, Failure> {
+    pub(super) async fn run(
+        &self,
+        global: &Global,
+        nodes: &[Endpoint],
+    ) -> Result<Measurement, Failure> {
         let before = statuses(global, nodes).await?;
         let builder = global.builder(leader_first(&self.fsms[0], nodes, &before))?;
         let client = builder.native(!self.http).build()?;
@@ -77,7 +81,7 @@ impl Load<'_> {
                 started + self.time,
             ));
         }
-        let mut all = Sent {
+        let mut all = ClientStats {
             latencies,
             errors: 0,
             last_error: None,
@@ -92,7 +96,7 @@ impl Load<'_> {
             return Err(error);
         }
         let after = statuses(global, nodes).await?;
-        Ok(Cell {
+        Ok(Measurement {
             clients: self.clients,
             size: self.size,
             commands: all.latencies.total(),
@@ -112,8 +116,8 @@ async fn send(
     mut keys: impl Iterator<Item = u64>,
     size: u64,
     end: Instant,
-) -> Sent {
-    let mut sent = Sent {
+) -> ClientStats {
+    let mut sent = ClientStats {
         latencies,
         errors: 0,
         last_error: None,

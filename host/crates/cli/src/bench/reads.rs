@@ -7,8 +7,8 @@ use coracle_client::{Client, Consistency, Endpoint, QueryOptions};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::super::{Failure, Global, console, progress, words};
-use super::cluster::Where;
+use super::super::{Failure, Global, console, display, progress};
+use super::cluster::ClusterArgs;
 use super::histogram::Histogram;
 use super::load::{leader_first, statuses};
 use super::{MAX_CLIENTS, MAX_SECONDS};
@@ -47,12 +47,12 @@ pub(crate) struct Reads {
     #[arg(long, value_name = "NAME", default_value = "kv")]
     fsm: String,
     #[command(flatten)]
-    at: Where,
+    at: ClusterArgs,
 }
 
 /// The result of one measurement.
 #[derive(Debug, Serialize)]
-struct Cell {
+struct Measurement {
     consistency: &'static str,
     clients: u64,
     queries_per_second: f64,
@@ -95,14 +95,18 @@ impl Reads {
         console::data(&console::table(&rows))
     }
 
-    async fn measure(&self, global: &Global, nodes: &[Endpoint]) -> Result<Vec<Cell>, Failure> {
+    async fn measure(
+        &self,
+        global: &Global,
+        nodes: &[Endpoint],
+    ) -> Result<Vec<Measurement>, Failure> {
         let client = global.client_of(nodes.to_vec())?;
-        self.at.provide(&client, &self.fsm).await?;
+        self.at.ensure_fsm(&client, &self.fsm).await?;
         client.apply(&self.fsm, "put bench x".into()).await?;
         let mut cells = Vec::new();
         for (word, consistency) in MODES {
             for &clients in &self.clients {
-                let label = format!("{word}, {}", words::count(clients, "client"));
+                let label = format!("{word}, {}", display::count(clients, "client"));
                 let cell = self.cell(global, nodes, word, consistency, clients);
                 cells.push(progress::during(&label, cell).await?);
             }
@@ -117,14 +121,14 @@ impl Reads {
         word: &'static str,
         consistency: Consistency,
         clients: u64,
-    ) -> Result<Cell, Failure> {
+    ) -> Result<Measurement, Failure> {
         let statuses = statuses(global, nodes).await?;
         let client = global.client_of(leader_first(&self.fsm, nodes, &statuses))?;
         let began = Instant::now();
         let end = began + Duration::from_secs(self.seconds);
         let (mut tasks, all) = (JoinSet::new(), Histogram::new());
         for _ in 0..clients {
-            tasks.spawn(ask(
+            tasks.spawn(run_queries(
                 client.clone(),
                 all.clone(),
                 self.fsm.clone(),
@@ -133,11 +137,11 @@ impl Reads {
             ));
         }
         let mut errors = 0;
-        while let Some(asked) = tasks.join_next().await {
-            let failed = asked.map_err(|e| Failure::other(e.to_string()))?;
+        while let Some(joined) = tasks.join_next().await {
+            let failed = joined.map_err(|e| Failure::other(e.to_string()))?;
             errors += failed;
         }
-        Ok(Cell {
+        Ok(Measurement {
             consistency: word,
             clients,
             queries_per_second: all.total() as f64 / began.elapsed().as_secs_f64(),
@@ -148,7 +152,7 @@ impl Reads {
     }
 }
 
-async fn ask(
+async fn run_queries(
     client: Client,
     latencies: Histogram,
     fsm: String,

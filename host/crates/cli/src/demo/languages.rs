@@ -10,29 +10,30 @@ use coracle_plugin_build::{LANGUAGES, Language, Project, Tool};
 use serde_json::json;
 
 use super::super::local::LocalCluster;
-use super::{FSM, Failure, begin, console, fsm, progress};
+use super::{FSM, Failure, console, create_fsm, fsm, progress};
 
 /// Runs the key-value template in each installed language in turn. Each plugin writes one key and must return the keys
 /// that its predecessors wrote.
-pub(super) async fn relay(
+pub(super) async fn upgrade_through_languages(
     cluster: &LocalCluster,
     client: &Client,
     json: bool,
 ) -> Result<(), Failure> {
     let folder = tempfile::tempdir();
-    let folder = folder.map_err(|e| Failure::other(format!("cannot create a temporary directory: {e}")))?;
+    let folder =
+        folder.map_err(|e| Failure::other(format!("cannot create a temporary directory: {e}")))?;
     let mut written: Vec<&str> = Vec::new();
     for language in LANGUAGES {
         if let Some(tool) = missing(language) {
             let (name, tool, install) = (language.name, tool.name, tool.install);
-            console::say(&format!("skipping {name}: {tool} is missing; {install}"));
+            console::message(&format!("skipping {name}: {tool} is missing; {install}"));
             continue;
         }
         let label = format!("building a plugin in {}", language.name);
         let file = progress::during(&label, build(folder.path(), language)).await?;
         let began = Instant::now();
         match written.is_empty() {
-            true => begin(client, &file).await?,
+            true => create_fsm(client, &file).await?,
             false => fsm::upgrade(client, FSM, &file, false).await.map(drop)?,
         }
         let seconds = began.elapsed().as_secs_f64();
@@ -40,7 +41,7 @@ pub(super) async fn relay(
         client.apply(FSM, Bytes::from(command)).await?;
         written.push(language.name);
         read_all(client, &written).await?;
-        let chain = same_chain(cluster).await?;
+        let chain = wait_for_equal_chains(cluster).await?;
         let size = fs::metadata(&file).map_or(0, |file| file.len());
         if json {
             console::json(&json!({
@@ -103,7 +104,7 @@ async fn read_all(client: &Client, written: &[&str]) -> Result<(), Failure> {
 }
 
 /// Waits until all nodes have the same hash of outcomes, and returns that hash.
-async fn same_chain(cluster: &LocalCluster) -> Result<String, Failure> {
+async fn wait_for_equal_chains(cluster: &LocalCluster) -> Result<String, Failure> {
     let same = cluster.wait_for("all nodes to have the same outcome hash", |views| {
         let mut chains = views.iter().map(|view| {
             let fsms = &view.status.as_ref().ok()?.fsms;

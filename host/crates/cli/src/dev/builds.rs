@@ -19,12 +19,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The result of upgrading an fsm to a new build.
 #[derive(Debug)]
-pub(super) enum Takeover {
+pub(super) enum UpgradeResult {
     Kept,
     /// The old build could not save the state, so the new build replayed the commands.
-    Repeated,
+    Replayed,
     /// The fsm did not exist and was created.
-    Begun,
+    Created,
     /// The upgrade failed, and the old build keeps running.
     Refused(Failure),
 }
@@ -56,15 +56,15 @@ impl<'a> Builds<'a> {
     }
 
     /// Uploads a new build and upgrades the fsm to it.
-    pub(super) async fn take_over(&mut self, file: &Path) -> Result<Takeover, Failure> {
+    pub(super) async fn take_over(&mut self, file: &Path) -> Result<UpgradeResult, Failure> {
         self.newest = upload(self.cluster, &self.client, file).await?;
         match fsm::upgrade(&self.client, self.fsm, &self.named(), false).await {
-            Ok(upgraded) if upgraded.done.unsaved.is_some() => Ok(Takeover::Repeated),
-            Ok(_) => Ok(Takeover::Kept),
-            Err(failure) if failure.is_of_fsm() => Ok(Takeover::Refused(failure)),
+            Ok(upgraded) if upgraded.done.unsaved.is_some() => Ok(UpgradeResult::Replayed),
+            Ok(_) => Ok(UpgradeResult::Kept),
+            Err(failure) if failure.is_plugin_error() => Ok(UpgradeResult::Refused(failure)),
             // The fsm does not exist if the build failed to start at the last reset.
             Err(failure) if failure.has_code(Code::NotFound) => {
-                self.create().await.map(|()| Takeover::Begun)
+                self.create().await.map(|()| UpgradeResult::Created)
             }
             Err(failure) => Err(failure),
         }
@@ -125,7 +125,7 @@ async fn retry_while_slow<T>(
             return Err(failure);
         }
         if std::mem::take(&mut is_first) {
-            console::say(&format!(
+            console::message(&format!(
                 "the plugin is not ready yet; still waiting ({})",
                 failure.message()
             ));
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     /// Returns whether work that first fails with `exit` is retried and succeeds.
-    async fn outlasts(exit: Exit, has_majority: bool) -> bool {
+    async fn is_retried(exit: Exit, has_majority: bool) -> bool {
         let has_failed = Cell::new(false);
         let work = async || match has_failed.replace(true) {
             false => Err(Failure::new(exit, "no")),
@@ -152,8 +152,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_what_is_slow_is_waited_for() {
-        assert!(outlasts(Exit::TimedOut, true).await);
-        assert!(!outlasts(Exit::TimedOut, false).await);
-        assert!(!outlasts(Exit::Refused, true).await);
+        assert!(is_retried(Exit::TimedOut, true).await);
+        assert!(!is_retried(Exit::TimedOut, false).await);
+        assert!(!is_retried(Exit::Refused, true).await);
     }
 }

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::super::{Failure, console, words};
+use super::super::{Failure, console, display};
 
 /// The maximum size of a request, including its headers.
 const MAX_REQUEST_BYTES: u64 = 2 * MAX_MESSAGE_BYTES as u64;
@@ -23,10 +23,10 @@ const MAX_REQUEST_BYTES: u64 = 2 * MAX_MESSAGE_BYTES as u64;
 const MAX_CONNECTIONS: usize = 64;
 
 /// The maximum lifetime of a connection.
-const CONNECTION_TIME: Duration = Duration::from_secs(30);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The delay after a failure to accept a connection.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
 
@@ -59,7 +59,7 @@ impl Server {
             .parse::<SocketAddr>();
         let address = address
             .ok()
-            .filter(|it| it.ip().is_loopback())
+            .filter(|address| address.ip().is_loopback())
             .ok_or_else(wrong)?;
         let url = format!("http://{address}{path}");
         Ok(Self { address, url })
@@ -75,7 +75,8 @@ pub(super) struct Printer {
 
 impl Printer {
     pub(super) async fn start(json: bool) -> Result<Self, Failure> {
-        let failed = |error| Failure::other(format!("cannot start the built-in webhook server: {error}"));
+        let failed =
+            |error| Failure::other(format!("cannot start the built-in webhook server: {error}"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
             .map_err(failed)?;
@@ -105,9 +106,9 @@ async fn serve(listener: TcpListener, json: bool) {
         match listener.accept().await {
             // Errors are ignored here, because the node reports and retries a failed request.
             Ok((stream, _)) => {
-                drop(connections.spawn(timeout(CONNECTION_TIME, answer(stream, json))))
+                drop(connections.spawn(timeout(CONNECTION_TIMEOUT, answer(stream, json))))
             }
-            Err(_) => sleep(PAUSE).await,
+            Err(_) => sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
@@ -116,7 +117,9 @@ async fn answer(mut stream: TcpStream, json: bool) -> io::Result<()> {
     let Request { link, id, body } = read(&mut stream).await?;
     let shown = match json {
         true => console::json(&json!({ "hook": { "link": link, "id": id, "body": body } })),
-        false => console::data(&words::text(format!("hook {link} {id} {body}").as_bytes())),
+        false => console::data(&display::text(
+            format!("hook {link} {id} {body}").as_bytes(),
+        )),
     };
     shown.unwrap_or_else(|failure| failure.print(json));
     stream.write_all(RESPONSE).await
@@ -161,7 +164,7 @@ mod tests {
 
     #[test]
     fn only_a_server_on_this_machine_is_taken() {
-        let url = |text| Server::parse(text).map(|it| it.url);
+        let url = |text| Server::parse(text).map(|server| server.url);
         assert_eq!(
             url("http://localhost:80/a?b").unwrap(),
             "http://127.0.0.1:80/a?b"

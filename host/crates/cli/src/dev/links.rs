@@ -12,22 +12,22 @@ use super::hook::{self, Printer, Server};
 
 /// A parsed `[FSM:]LINK` argument, optionally followed by `=` or whitespace and a target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Wanted<T> {
+pub(super) struct LinkSpec<T> {
     pub(super) sender: String,
     pub(super) link: String,
     pub(super) to: Option<T>,
 }
 
 /// Parses a link whose target is the name of a running machine, a project or a plugin.
-pub(super) fn to_machine(text: &str) -> Result<Wanted<String>, String> {
-    wanted(text, |it| Ok(it.to_owned()))
+pub(super) fn parse_machine_link(text: &str) -> Result<LinkSpec<String>, String> {
+    parse_link(text, |target| Ok(target.to_owned()))
 }
 
-pub(super) fn to_hook(text: &str) -> Result<Wanted<Server>, String> {
-    wanted(text, Server::parse)
+pub(super) fn parse_hook_link(text: &str) -> Result<LinkSpec<Server>, String> {
+    parse_link(text, Server::parse)
 }
 
-fn wanted<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<Wanted<T>, String> {
+fn parse_link<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<LinkSpec<T>, String> {
     let (name, to) = text.split_once(['=', ' ', '\t']).unwrap_or((text, ""));
     let (sender, link) = name.split_once(':').unwrap_or((FSM, name));
     if !is_link_name(link) {
@@ -35,11 +35,11 @@ fn wanted<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<Wanted<T
             "invalid link name {name:?}: expected LINK or FSM:LINK, such as savings or savings:bank"
         ));
     }
-    Ok(Wanted {
+    Ok(LinkSpec {
         sender: sender.to_owned(),
         link: link.to_owned(),
         to: Some(to.trim())
-            .filter(|it| !it.is_empty())
+            .filter(|target| !target.is_empty())
             .map(read)
             .transpose()?,
     })
@@ -84,7 +84,7 @@ impl Links {
     /// Creates a webhook link. Returns a description of its target.
     pub(super) async fn hook(
         &mut self,
-        wanted: &Wanted<Server>,
+        wanted: &LinkSpec<Server>,
         json: bool,
     ) -> Result<String, Failure> {
         let server = match (&wanted.to, &self.printer) {
@@ -124,7 +124,7 @@ impl Links {
             .link(sender, link, &set)
             .await?
             .link(link)
-            .is_some_and(|it| it.backlog > 0)
+            .is_some_and(|link| link.backlog > 0)
         {
             // Retry now, because the next scheduled attempt may be minutes away.
             self.client.retry_link(sender, link).await?;
@@ -134,7 +134,7 @@ impl Links {
     }
 
     /// Removes all links and their queued messages, which would otherwise block the removal of the fsms.
-    pub(super) async fn cut(&self) -> Result<(), Failure> {
+    pub(super) async fn remove_all(&self) -> Result<(), Failure> {
         for (sender, link) in self.made.keys() {
             match self.client.unlink(sender, link, true).await {
                 Err(error) if error.code() != Some(Code::NotFound) => return Err(error.into()),
@@ -145,7 +145,7 @@ impl Links {
     }
 
     /// Recreates all links. A failure is printed and does not affect the other links.
-    pub(super) async fn renew(&self, json: bool) {
+    pub(super) async fn recreate_all(&self, json: bool) {
         for ((sender, link), set) in &self.made {
             if let Err(error) = self.client.link(sender, link, set).await {
                 Failure::from(error)
@@ -169,10 +169,10 @@ mod tests {
             ("savings=../a b", ("dev", "savings", Some("../a b"))),
             ("savings:bank  dev", ("savings", "bank", Some("dev"))),
         ] {
-            let it = to_machine(text).expect(text);
-            assert_eq!((&*it.sender, &*it.link, it.to.as_deref()), wanted);
+            let spec = parse_machine_link(text).expect(text);
+            assert_eq!((&*spec.sender, &*spec.link, spec.to.as_deref()), wanted);
         }
-        assert!(to_machine("../savings").is_err() && to_hook("").is_err());
+        assert!(parse_machine_link("../savings").is_err() && parse_hook_link("").is_err());
     }
 
     #[test]

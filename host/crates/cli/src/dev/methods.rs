@@ -75,7 +75,7 @@ impl Methods {
             Err(failure) => {
                 self.watch = self.watch_from_now().await;
                 if self.watch.is_some() {
-                    console::say(&format!("events may be missing: {}", failure.message()));
+                    console::message(&format!("events may be missing: {}", failure.message()));
                 }
                 Ok(())
             }
@@ -83,21 +83,23 @@ impl Methods {
     }
 
     /// Translates `[call] METHOD NAME=VALUE ...` to an `apply` or `query` line for the shell.
-    pub(super) async fn for_shell(&self, line: &str, kept: &Kept) -> Result<String, Failure> {
+    pub(super) async fn to_shell_line(&self, line: &str, kept: &Kept) -> Result<String, Failure> {
         let wrong = |error: &dyn Display| Failure::usage(error.to_string());
         let first = line.split_whitespace().next().unwrap_or_default();
-        if shell::is_own(first) || self.watch.is_none() {
-            return kept.command(line).map_err(|it| wrong(&it));
+        if shell::is_builtin(first) || self.watch.is_none() {
+            return kept.command(line).map_err(|error| wrong(&error));
         }
         let call = Invocation::parse(Invocation::behind_call(line).unwrap_or(line), kept);
-        let call = call.map_err(|it| wrong(&it))?;
+        let call = call.map_err(|error| wrong(&error))?;
         let schema = call::schema(&self.fsm).await?;
-        let method = schema.find(call.method()).map_err(|it| wrong(&it))?;
+        let method = schema.find(call.method()).map_err(|error| wrong(&error))?;
         let word = match method.kind {
             MethodKind::Query => "query",
             _ => "apply",
         };
-        let arguments = call.arguments(method).map_err(call::unfit(method))?;
+        let arguments = call
+            .arguments(method)
+            .map_err(call::argument_error(method))?;
         Ok(format!("{word} {} {arguments}", method.name))
     }
 }

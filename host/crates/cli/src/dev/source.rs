@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_FILES: usize = 10_000;
 
 /// The directories of build output and dependencies, which are not watched.
-const MADE: [&str; 4] = ["target", "node_modules", "__pycache__", "zig-out"];
+const IGNORED_DIRECTORIES: [&str; 4] = ["target", "node_modules", "__pycache__", "zig-out"];
 
 /// The number of files and their latest modification time.
 type Stamp = (usize, Option<SystemTime>);
@@ -28,7 +28,7 @@ pub(super) struct Source {
     pub(super) file: PathBuf,
     built: Stamp,
     seen: Stamp,
-    next_look: Instant,
+    next_poll: Instant,
 }
 
 impl Source {
@@ -39,23 +39,30 @@ impl Source {
             file: path.to_owned(),
             built: stamp,
             seen: stamp,
-            next_look: Instant::now(),
+            next_poll: Instant::now(),
         };
         source.build().await?;
         Ok(source)
     }
 
     pub(super) fn is_at(&self, path: &Path) -> bool {
-        fs::canonicalize(path).is_ok_and(|it| fs::canonicalize(&self.path).ok() == Some(it))
+        fs::canonicalize(path)
+            .is_ok_and(|canonical| fs::canonicalize(&self.path).ok() == Some(canonical))
     }
 
     /// Builds the project on a blocking thread, so that the cluster's tasks keep running.
     pub(super) async fn build(&mut self) -> Result<(), Failure> {
-        if self.path.is_file() && self.path.extension().is_some_and(|it| it == "wasm") {
+        if self.path.is_file()
+            && self
+                .path
+                .extension()
+                .is_some_and(|extension| extension == "wasm")
+        {
             return Ok(());
         }
         let folder = self.path.clone();
-        let built = tokio::task::spawn_blocking(move || build::build(&folder, build::For::Dev));
+        let built =
+            tokio::task::spawn_blocking(move || build::build(&folder, build::BuildPurpose::Dev));
         let panicked = |_| Failure::other("the build panicked: this is a bug in Coracle");
         self.file = built.await.map_err(panicked)??;
         Ok(())
@@ -66,9 +73,9 @@ impl Source {
     /// The next poll time survives cancellation. Otherwise a steady stream of events would postpone polling forever.
     pub(super) async fn change(&mut self) {
         loop {
-            sleep_until(self.next_look).await;
+            sleep_until(self.next_poll).await;
             let before = std::mem::replace(&mut self.seen, newest(&self.path));
-            self.next_look = Instant::now() + POLL_INTERVAL;
+            self.next_poll = Instant::now() + POLL_INTERVAL;
             if before == self.seen && self.seen != self.built {
                 self.built = self.seen;
                 return;
@@ -91,7 +98,10 @@ fn newest(folder: &Path) -> Stamp {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let name = name.to_string_lossy();
-            if name.starts_with('.') || name.ends_with(".wasm") || MADE.contains(&&*name) {
+            if name.starts_with('.')
+                || name.ends_with(".wasm")
+                || IGNORED_DIRECTORIES.contains(&&*name)
+            {
                 continue;
             }
             let Ok(about) = entry.metadata() else {

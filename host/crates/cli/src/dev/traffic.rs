@@ -15,12 +15,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Polls an fsm and prints changes until the future is dropped. After a failed poll, the next poll catches up.
 pub(super) async fn follow(client: Client, fsm: &'static str) {
     let (mut links, mut timers) = (FsmLinks::default(), FsmTimers::default());
-    let say = |line: String| console::say(&printable(&line));
+    let say = |line: String| console::message(&printable(&line));
     loop {
         sleep(POLL_INTERVAL).await;
         if let Ok(now) = client.links(fsm).await {
             for link in &now.outgoing {
-                for line in news(&links.link(&link.name).cloned().unwrap_or_default(), link) {
+                for line in
+                    describe_changes(&links.link(&link.name).cloned().unwrap_or_default(), link)
+                {
                     say(format!("link {} of {fsm}: {line}", link.name));
                 }
             }
@@ -30,9 +32,13 @@ pub(super) async fn follow(client: Client, fsm: &'static str) {
             for failed in now
                 .failures
                 .iter()
-                .filter(|it| !timers.failures.contains(it))
+                .filter(|failure| !timers.failures.contains(failure))
             {
-                if let Some(remedy) = failed.reason.as_ref().and_then(|it| links::remedy(fsm, it)) {
+                if let Some(remedy) = failed
+                    .reason
+                    .as_ref()
+                    .and_then(|reason| links::remedy(fsm, reason))
+                {
                     say(format!(
                         "the timer {} of {fsm} waits for a link: {remedy}",
                         failed.method
@@ -45,11 +51,11 @@ pub(super) async fn follow(client: Client, fsm: &'static str) {
 }
 
 /// Describes the changes between two polls of a link.
-fn news(before: &OutgoingLink, now: &OutgoingLink) -> Vec<String> {
+fn describe_changes(before: &OutgoingLink, now: &OutgoingLink) -> Vec<String> {
     let (mut lines, mut counts, mut reason) = (Vec::new(), Vec::new(), None);
     for outcome in MessageOutcome::ALL {
         let [old, new] =
-            [before, now].map(|it| it.outcomes.get(outcome.name()).copied().unwrap_or(0));
+            [before, now].map(|link| link.outcomes.get(outcome.name()).copied().unwrap_or(0));
         if new > old {
             counts.push(format!("{} {}", new - old, outcome.name()));
             reason = now
@@ -59,7 +65,9 @@ fn news(before: &OutgoingLink, now: &OutgoingLink) -> Vec<String> {
         }
     }
     if !counts.is_empty() {
-        let reason = reason.map(|it| format!(" ({it})")).unwrap_or_default();
+        let reason = reason
+            .map(|reason| format!(" ({reason})"))
+            .unwrap_or_default();
         lines.push(format!("answered {}{reason}", counts.join(", ")));
     }
     if let Some(error) = now
@@ -87,13 +95,10 @@ mod tests {
         let mut first = OutgoingLink::default();
         first.outcomes = [("ok".into(), 2), ("refused".into(), 1)].into();
         (first.last_reason, first.last_error) = (Some("closed".into()), Some("no response".into()));
-        let told = [
-            "answered 2 ok, 1 refused (closed)",
-            "no response; retrying",
-        ];
-        assert_eq!(news(&OutgoingLink::default(), &first), told);
+        let expected = ["answered 2 ok, 1 refused (closed)", "no response; retrying"];
+        assert_eq!(describe_changes(&OutgoingLink::default(), &first), expected);
         let mut second = first.clone();
         second.outcomes.insert("ok".into(), 3);
-        assert_eq!(news(&first, &second), ["answered 1 ok"]);
+        assert_eq!(describe_changes(&first, &second), ["answered 1 ok"]);
     }
 }

@@ -8,12 +8,12 @@ use coracle_client::{
     FsmToRestore, MAX_INDEX_ABOVE, Outcome, Restore, RestoreFsms, check_fsm_name,
 };
 
-use super::{Properties, resolve};
+use super::{FsmOptions, resolve};
 use crate::failure::Exit;
 use crate::restore::awaiting;
-use crate::restore::links::warn_of_held;
+use crate::restore::links::warn_about_held_links;
 use crate::restore::operation::{self, Attempt};
-use crate::snapshot::Image;
+use crate::snapshot::SnapshotMetadata;
 use crate::{Failure, console, progress, snapshot};
 
 #[derive(Debug, Args)]
@@ -50,7 +50,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=MAX_INDEX_ABOVE))]
     index_above: Option<u64>,
     #[command(flatten)]
-    properties: Properties,
+    properties: FsmOptions,
 }
 
 /// The result of creating an fsm.
@@ -82,7 +82,9 @@ impl Create {
                 spec.plugin = resolve(client, plugin).await?;
                 let index = self.index_above.unwrap_or(0);
                 let Created { info, low_index } = self.create_above(client, &spec, index).await?;
-                low_index.iter().for_each(|warning| console::say(warning));
+                low_index
+                    .iter()
+                    .for_each(|warning| console::message(warning));
                 Ok(info)
             }
             (None, None) => Err(Failure::usage("specify a plugin")),
@@ -105,10 +107,10 @@ impl Create {
         let created = client.create_fsm_with(name, spec, options);
         let why = match progress::during(&label, created).await {
             // Retry without the index. If the error has another cause, the second attempt fails too.
-            Err(ClientError::Problem(it))
-                if index > 0 && matches!(it.code, Code::Conflict | Code::BadRequest) =>
+            Err(ClientError::Problem(problem))
+                if index > 0 && matches!(problem.code, Code::Conflict | Code::BadRequest) =>
             {
-                it.detail
+                problem.detail
             }
             created => {
                 let (info, low_index) = (created?, None);
@@ -144,7 +146,7 @@ impl Create {
                 Err(warning) => {
                     let created = self.create_above(client, spec, index).await?;
                     if !existed {
-                        console::say(&warning);
+                        console::message(&warning);
                     }
                     (created, Target::Serving)
                 }
@@ -173,7 +175,7 @@ impl Create {
             Some(plugin) => resolve(client, plugin).await?,
             None => known_plugin(client, image.plugin).await?,
         };
-        snapshot::bring(client, file, &image).await?;
+        snapshot::upload_file(client, file, &image).await?;
         let created = self.create_and_restore(client, (file, &image), &spec).await;
         let info = match (created, image.lower_limits().filter(|_| takes_saved_limits)) {
             (Err(refused), Some(limits)) if refused.has_code(Code::BadRequest) => {
@@ -181,7 +183,7 @@ impl Create {
                 let info = self
                     .create_and_restore(client, (file, &image), &spec)
                     .await?;
-                console::say(&format!(
+                console::message(&format!(
                     "warning: the snapshot's limits exceeded the cluster's maximums and were lowered: see \
                      `coracle fsm limits {name}`"
                 ));
@@ -189,7 +191,7 @@ impl Create {
             }
             (created, _) => created?,
         };
-        warn_of_held(client, name).await;
+        warn_about_held_links(client, name).await;
         Ok(info)
     }
 
@@ -197,7 +199,7 @@ impl Create {
     async fn create_atomically(
         &self,
         client: &Client,
-        image: &Image,
+        image: &SnapshotMetadata,
         spec: &CreateFsm,
         index: u64,
     ) -> Result<bool, Failure> {
@@ -211,7 +213,7 @@ impl Create {
             return Ok(false);
         };
         operation::error_of(&ended).map_or(Ok(true), |error| {
-            Err(Failure::from(error).of_removed(&self.name))
+            Err(Failure::from(error).for_removed_fsm(&self.name))
         })
     }
 
@@ -219,7 +221,7 @@ impl Create {
     async fn create_and_restore(
         &self,
         client: &Client,
-        (file, image): (&Path, &Image),
+        (file, image): (&Path, &SnapshotMetadata),
         spec: &CreateFsm,
     ) -> Result<FsmInfo, Failure> {
         let (name, index) = (&self.name, image.index.max(self.index_above.unwrap_or(0)));
@@ -233,12 +235,14 @@ impl Create {
             return client.get_fsm(name).await.map_err(|error| {
                 Failure::new(
                     Exit::TimedOut,
-                    format!("{name} was created and restored, but its status cannot be fetched: {error}"),
+                    format!(
+                        "{name} was created and restored, but its status cannot be fetched: {error}"
+                    ),
                 )
             });
         }
         let (created, target) = self.create_target(client, spec, index, existed).await?;
-        self.insist_on_replicas(client, target).await?;
+        self.enforce_replica_count(client, target).await?;
         let restore = Restore {
             image: image.digest,
             fresh: true,
@@ -250,14 +254,14 @@ impl Create {
         created
             .low_index
             .iter()
-            .for_each(|warning| console::say(warning));
+            .for_each(|warning| console::message(warning));
         // Fetch the status again, because `created.info` predates the restore.
         Ok(client.get_fsm(name).await.unwrap_or(created.info))
     }
 
     /// Sets the replica count explicitly, so that the cluster rejects a count that its rules do not allow. Creating an
     /// fsm for a restore would silently use the nearest allowed count.
-    async fn insist_on_replicas(&self, client: &Client, target: Target) -> Result<(), Failure> {
+    async fn enforce_replica_count(&self, client: &Client, target: Target) -> Result<(), Failure> {
         if let Some(count) = self.properties.replicas
             && let Err(error) = client.set_replicas(&self.name, count).await
         {
@@ -267,7 +271,7 @@ impl Create {
                 && !failure.is_outage()
                 && !awaiting::remove_if_awaiting(client, &self.name).await?
             {
-                return Err(staying(failure, &self.name));
+                return Err(with_fsm_kept_hint(failure, &self.name));
             }
             return Err(failure);
         }
@@ -278,7 +282,7 @@ impl Create {
 /// Returns `digest`, the plugin that wrote a snapshot, or fails if the cluster does not have that plugin.
 async fn known_plugin(client: &Client, digest: DigestHex) -> Result<DigestHex, Failure> {
     let known = client.list_plugins().await?.plugins;
-    if known.iter().any(|it| it.digest == digest) {
+    if known.iter().any(|plugin| plugin.digest == digest) {
         return Ok(digest);
     }
     let text = format!(
@@ -288,7 +292,7 @@ async fn known_plugin(client: &Client, digest: DigestHex) -> Result<DigestHex, F
     Err(Failure::new(Exit::NotFound, text))
 }
 
-fn staying(failure: Failure, name: &str) -> Failure {
+fn with_fsm_kept_hint(failure: Failure, name: &str) -> Failure {
     failure.then(&format!(
         "fsm {name} was not removed, because it may already contain data: check `coracle fsm show {name}`, and \
          run `coracle fsm remove {name}` if it is unused"
@@ -308,8 +312,8 @@ async fn clean_up(
     let failure = Failure::from(error);
     if target != Target::Existing {
         return match awaiting::remove_if_awaiting(client, name).await {
-            Ok(true) => failure.of_removed(name),
-            Ok(false) | Err(_) => staying(failure, name),
+            Ok(true) => failure.for_removed_fsm(name),
+            Ok(false) | Err(_) => with_fsm_kept_hint(failure, name),
         };
     }
     // An outage says nothing about the fsm, so it is no reason to offer to replace its state.
@@ -338,7 +342,11 @@ mod tests {
 
     /// Cleans up after a restore that has failed with `code`, at a node that shows `kv` in this exact state. Returns
     /// the failure, and whether the fsm was removed.
-    async fn cleaned(target: Target, code: Code, exact_state: Option<&str>) -> (Failure, bool) {
+    async fn run_clean_up(
+        target: Target,
+        code: Code,
+        exact_state: Option<&str>,
+    ) -> (Failure, bool) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let state = exact_state.map_or("running", |_| "waiting");
@@ -352,7 +360,11 @@ mod tests {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut lines = BufReader::new(stream).lines();
-                while let Some(line) = lines.next_line().await.unwrap().filter(|it| !it.is_empty())
+                while let Some(line) = lines
+                    .next_line()
+                    .await
+                    .unwrap()
+                    .filter(|line| !line.is_empty())
                 {
                     seen.lock().unwrap().push(line);
                 }
@@ -378,13 +390,13 @@ mod tests {
             .lock()
             .unwrap()
             .iter()
-            .any(|it| it.starts_with("DELETE /v1/fsms/kv/restore "));
+            .any(|line| line.starts_with("DELETE /v1/fsms/kv/restore "));
         (failure, is_removed)
     }
 
     #[tokio::test]
     async fn a_new_fsm_that_still_waits_goes_when_its_restore_fails() {
-        let (failure, is_removed) = cleaned(
+        let (failure, is_removed) = run_clean_up(
             Target::Awaiting,
             Code::RestoreFailed,
             Some(AWAITING_RESTORE),
@@ -396,7 +408,7 @@ mod tests {
     #[tokio::test]
     async fn a_new_fsm_stays_if_another_run_or_a_client_may_have_given_it_a_state() {
         for target in [Target::Awaiting, Target::Serving] {
-            let (failure, is_removed) = cleaned(target, Code::RestoreFailed, None).await;
+            let (failure, is_removed) = run_clean_up(target, Code::RestoreFailed, None).await;
             assert_eq!((failure.exit, is_removed), (Exit::Refused, false));
         }
     }
@@ -407,7 +419,7 @@ mod tests {
             (Code::Unavailable, Exit::Unavailable),
             (Code::RestoreFailed, Exit::Conflict),
         ] {
-            let (failure, is_removed) = cleaned(Target::Existing, code, None).await;
+            let (failure, is_removed) = run_clean_up(Target::Existing, code, None).await;
             assert_eq!((failure.exit, is_removed), (exit, false));
             assert_eq!(
                 failure.message().contains("snapshot restore"),

@@ -10,7 +10,7 @@ use coracle_node::config::new_fsm_limits;
 use serde_json::json;
 
 use super::upgrade::{upgrade_with, with_warnings};
-use super::{Properties, resolve, unchanged};
+use super::{FsmOptions, resolve, unchanged};
 use crate::failure::Exit;
 use crate::restore::awaiting;
 use crate::{Failure, Global, console, progress};
@@ -31,7 +31,7 @@ pub(crate) struct Deploy {
     /// The plugin: a file, or the name or digest of an uploaded plugin
     plugin: PathBuf,
     #[command(flatten)]
-    properties: Properties,
+    properties: FsmOptions,
 }
 
 impl Deploy {
@@ -92,7 +92,7 @@ impl Deploy {
         if plugin != running || plugin != current.plugin {
             let upgrade = upgrade_with(client, name, plugin, false, None);
             with_warnings(client, name, Some(current.plugin), upgrade).await?;
-            console::say(&format!("{name} runs the new plugin {plugin}"));
+            console::message(&format!("{name} runs the new plugin {plugin}"));
             has_changed = true;
         }
         has_changed |= self.set_limits(client, lowered).await?;
@@ -118,7 +118,7 @@ impl Deploy {
         let (name, listed) = (&self.name, list_limits(limits.iter()));
         let label = format!("changing the limits of {name}");
         progress::during(&label, client.set_limits(name, limits)).await?;
-        console::say(&format!("{name} now has {listed}"));
+        console::message(&format!("{name} now has {listed}"));
         Ok(true)
     }
 
@@ -128,7 +128,7 @@ impl Deploy {
             && client.replicas(name).await?.replicas != Some(count)
         {
             client.set_replicas(name, count).await?;
-            console::say(&format!(
+            console::message(&format!(
                 "the number of replicas of {name} is set to {count}; they move in the background"
             ));
             return Ok(true);
@@ -166,7 +166,7 @@ fn report_kept_limits(current: &FsmInfo, wanted: &BTreeMap<String, u64>) {
     });
     let kept = list_limits(kept);
     if !kept.is_empty() {
-        console::say(&format!(
+        console::message(&format!(
             "note: {} keeps these limits, although they were not given with --limit: {kept}",
             current.name
         ));

@@ -12,7 +12,7 @@ use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 use coracle_node::text;
 use serde_json::{Map, Value, json};
 
-use super::{Properties, resolve};
+use super::{FsmOptions, resolve};
 use crate::apply::source;
 use crate::failure::Exit;
 use crate::progress::{Progress, Unit};
@@ -22,7 +22,7 @@ use crate::{Failure, Global, console};
 const MAX_NAMES: usize = 1_000_000;
 
 /// The maximum number of failures in text output. JSON output lists all failures.
-const SHOWN_FAILURES: usize = 20;
+const MAX_SHOWN_FAILURES: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -42,7 +42,7 @@ pub(crate) struct CreateMany {
     /// The plugin: a file, or the name, digest or digest prefix of an uploaded plugin
     plugin: PathBuf,
     #[command(flatten)]
-    properties: Properties,
+    properties: FsmOptions,
 }
 
 impl CreateMany {
@@ -51,34 +51,34 @@ impl CreateMany {
         let plugin = resolve(client, &self.plugin).await?;
         let spec = CreateFsm { plugin, ..spec };
         let progress = Progress::new("creating", Unit::Fsms, Some(names.len() as u64));
-        let (mut tally, mut is_out) = (Tally::default(), false);
+        let (mut results, mut has_outage) = (CreationResults::default(), false);
         for batch in batches(&names) {
-            if is_out {
-                tally.untried.extend_from_slice(batch);
+            if has_outage {
+                results.untried.extend_from_slice(batch);
                 continue;
             }
             let (tenant, replicas) = (tenant_of(&batch[0]), self.properties.replicas);
-            let bare = Vec::from_iter(batch.iter().map(|it| without_tenant(it).to_owned()));
+            let bare = Vec::from_iter(batch.iter().map(|name| without_tenant(name).to_owned()));
             let answer = client.create_fsms(tenant, &bare, &spec, replicas).await;
             let answer = answer.map_err(Failure::from);
-            is_out = answer.as_ref().is_err_and(Failure::is_outage);
-            tally.add(batch, answer);
+            has_outage = answer.as_ref().is_err_and(Failure::is_outage);
+            results.add(batch, answer);
             progress.add(batch.len() as u64);
         }
         progress.finish();
-        tally.report(names.len(), global)
+        results.report(names.len(), global)
     }
 }
 
 /// Reads the names in a file, without duplicates and grouped by tenant.
 async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
-    let (mut pieces, _) = source::open(file, false)?;
+    let (mut input, _) = source::open(file, false)?;
     let mut names = BTreeSet::new();
-    while let Some(piece) = pieces.recv().await {
-        for line in piece? {
+    while let Some(chunk) = input.recv().await {
+        for line in chunk? {
             let wrong =
                 |why: String| Failure::usage(format!("line {}: {}", line.number, printable(&why)));
-            names.extend(name_in(&line.command).map_err(wrong)?.map(str::to_owned));
+            names.extend(parse_name(&line.command).map_err(wrong)?.map(str::to_owned));
         }
         if names.len() > MAX_NAMES {
             return Err(Failure::usage(format!(
@@ -87,7 +87,9 @@ async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
         }
     }
     if names.is_empty() {
-        return Err(Failure::usage("the file contains no names: put one name on each line"));
+        return Err(Failure::usage(
+            "the file contains no names: put one name on each line",
+        ));
     }
     let mut names = Vec::from_iter(names);
     names.sort_by(|a, b| tenant_of(a).cmp(tenant_of(b)));
@@ -95,12 +97,12 @@ async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
 }
 
 /// Parses and validates the name on a line. Returns `None` if the line has no visible characters.
-fn name_in(line: &[u8]) -> Result<Option<&str>, String> {
+fn parse_name(line: &[u8]) -> Result<Option<&str>, String> {
     let name = text::value(line).map_err(|_| "the file is not UTF-8: save it as UTF-8")?;
     if name.is_empty() {
         return Ok(None);
     }
-    check_fsm_name(name).map_err(|it| it.to_string())?;
+    check_fsm_name(name).map_err(|error| error.to_string())?;
     match name.split_once('/') {
         Some((DEFAULT_TENANT, bare)) => {
             Err(format!("omit the default tenant: write {name} as {bare}"))
@@ -116,19 +118,19 @@ fn without_tenant(name: &str) -> &str {
 /// Splits the names into non-empty batches, each for one tenant and small enough for one request.
 fn batches(names: &[String]) -> impl Iterator<Item = &[String]> {
     let tenants = names.chunk_by(|a, b| tenant_of(a) == tenant_of(b));
-    tenants.flat_map(|it| it.chunks(MAX_CREATED_FSMS))
+    tenants.flat_map(|names| names.chunks(MAX_CREATED_FSMS))
 }
 
 /// The results for all names.
 #[derive(Default)]
-struct Tally {
+struct CreationResults {
     created: BTreeMap<String, u64>,
     /// Each failure with the names that it affects: a single name, or all names of a request.
     failed: Vec<(Vec<String>, Failure)>,
     untried: Vec<String>,
 }
 
-impl Tally {
+impl CreationResults {
     fn add(&mut self, batch: &[String], answer: Result<FsmsCreated, Failure>) {
         match answer {
             Ok(done) => {
@@ -145,14 +147,14 @@ impl Tally {
     /// Returns the exit code. An unknown outcome takes priority, because other codes imply that no fsm was created.
     fn exit(&self) -> Option<Exit> {
         let exits = self.failed.iter().map(|(_, failure)| failure.exit);
-        exits.min_by_key(|it| *it != Exit::TimedOut)
+        exits.min_by_key(|exit| *exit != Exit::TimedOut)
     }
 
     fn json(&self) -> Value {
         let mut failed = Map::new();
         for (names, failure) in &self.failed {
             let error = failure.json()["error"].take();
-            failed.extend(names.iter().map(|it| (it.clone(), error.clone())));
+            failed.extend(names.iter().map(|name| (name.clone(), error.clone())));
         }
         json!({ "created": self.created, "failed": failed, "untried": self.untried })
     }
@@ -163,7 +165,7 @@ impl Tally {
         if global.json() {
             console::json(&self.json())?;
         } else {
-            for (names, failure) in self.failed.into_iter().take(SHOWN_FAILURES) {
+            for (names, failure) in self.failed.into_iter().take(MAX_SHOWN_FAILURES) {
                 let which = match names.as_slice() {
                     [first, .., last] => format!("{first} to {last}"),
                     one => one.concat(),
@@ -177,8 +179,9 @@ impl Tally {
         };
         let text =
             format!("of {total} fsms, created: {created}, failed: {failed}, not tried: {untried}");
-        Err(Failure::new(exit, text)
-            .hint("it is safe to run the same command again; -o json lists the result for each fsm"))
+        Err(Failure::new(exit, text).hint(
+            "it is safe to run the same command again; -o json lists the result for each fsm",
+        ))
     }
 }
 
@@ -188,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_of_one_tenant_and_fits_a_request() {
-        let rooms = (0..=MAX_CREATED_FSMS).map(|it| format!("room-{it}"));
+        let rooms = (0..=MAX_CREATED_FSMS).map(|number| format!("room-{number}"));
         let names = Vec::from_iter(rooms.chain(["shop/a", "shop/b"].map(str::to_owned)));
         let sizes = Vec::from_iter(batches(&names).map(<[_]>::len));
         assert_eq!(sizes, [MAX_CREATED_FSMS, 1, 2]);
@@ -196,15 +199,15 @@ mod tests {
 
     #[test]
     fn the_exit_code_is_the_first_unless_an_outcome_is_unknown() {
-        let mut tally = Tally::default();
-        assert_eq!(tally.exit(), None);
+        let mut results = CreationResults::default();
+        assert_eq!(results.exit(), None);
         for (exit, overall) in [
             (Exit::Conflict, Exit::Conflict),
             (Exit::Forbidden, Exit::Conflict),
             (Exit::TimedOut, Exit::TimedOut),
         ] {
-            tally.add(&["a".to_owned()], Err(Failure::new(exit, "no")));
-            assert_eq!(tally.exit(), Some(overall));
+            results.add(&["a".to_owned()], Err(Failure::new(exit, "no")));
+            assert_eq!(results.exit(), Some(overall));
         }
     }
 }

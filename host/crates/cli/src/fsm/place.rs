@@ -3,8 +3,8 @@
 use clap::Args;
 use coracle_client::{Client, ClientError, PlaceFsm};
 
+use crate::convergence::{self, Outstanding};
 use crate::failure::for_admin;
-use crate::settling::{self, Outstanding};
 use crate::{Failure, Global, console, members, placement};
 
 #[derive(Debug, Args)]
@@ -19,7 +19,7 @@ pub(crate) struct Place {
     /// The name of the fsm
     name: String,
     /// The number of replicas; the cluster chooses the nodes
-    #[arg(long, value_name = "N", value_parser = placement::count, conflicts_with_all = ["nodes", "all"])]
+    #[arg(long, value_name = "N", value_parser = placement::parse_count, conflicts_with_all = ["nodes", "all"])]
     replicas: Option<u8>,
     /// The nodes to run the fsm on, separated by commas
     #[arg(
@@ -45,7 +45,7 @@ impl Place {
     async fn by_count(&self, client: &Client, count: u8, global: &Global) -> Result<(), Failure> {
         let name = &self.name;
         client.set_replicas(name, count).await?;
-        let look = async || {
+        let poll = async || {
             let now = client.replicas(name).await?;
             let gap = now.nodes.len().abs_diff(count.into()) as u64;
             let is_done = now.replicas == Some(count) && gap == 0 && now.moving.is_none();
@@ -54,13 +54,13 @@ impl Place {
                 replicas: Some(gap),
             }))
         };
-        settling::wait(global, &format!("`coracle fsm show {name}`"), look).await?;
+        convergence::wait(global, &format!("`coracle fsm show {name}`"), poll).await?;
         let placed = client.replicas(name).await?;
         if global.json() {
             return console::json(&placed);
         }
         let on = placement::names(&placed.nodes);
-        console::say(&format!("fsm {name} runs on {on}"));
+        console::message(&format!("fsm {name} runs on {on}"));
         Ok(())
     }
 
@@ -76,19 +76,19 @@ impl Place {
             None => "all nodes".to_owned(),
         };
         let placed = client.place_fsm(&self.name, &PlaceFsm { nodes }).await?;
-        let look = async || {
+        let poll = async || {
             let mut pending = client.members().await?.pending.into_iter();
-            let found = pending.find(|it| *it == self.name);
+            let found = pending.find(|name| *name == self.name);
             Ok::<_, ClientError>(found.map(|what| Outstanding {
                 what,
                 replicas: None,
             }))
         };
-        settling::wait(global, "`coracle members list`", look).await?;
+        convergence::wait(global, "`coracle members list`", poll).await?;
         if global.json() {
             return console::json(&placed);
         }
-        console::say(&format!("fsm {} runs on {on}", placed.name));
+        console::message(&format!("fsm {} runs on {on}", placed.name));
         Ok(())
     }
 }

@@ -45,11 +45,11 @@ impl Recover {
             }
         }
         if recovery.recovered {
-            console::say(&format!(
+            console::message(&format!(
                 "fsm {name} is recovered; `coracle health` shows what is left to do"
             ));
         } else {
-            console::say("nothing was changed; add --yes to perform the recovery");
+            console::message("nothing was changed; add --yes to perform the recovery");
         }
         Ok(())
     }

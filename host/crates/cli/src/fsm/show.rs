@@ -24,7 +24,7 @@ pub(super) async fn list(client: &Client, global: &Global) -> Result<(), Failure
         let mut document = json!(list);
         for (position, fsm) in list.fsms.iter().enumerate() {
             document["fsms"][position]["availability"] =
-                json!(availability::of(&fetched, &fsm.name));
+                json!(availability::for_fsm(&fetched, &fsm.name));
         }
         return console::json(&document);
     }
@@ -33,7 +33,7 @@ pub(super) async fn list(client: &Client, global: &Global) -> Result<(), Failure
     })?;
     // Scripts expect one line per fsm on standard output.
     for line in availability::summary(&fetched) {
-        console::say(&line);
+        console::message(&line);
     }
     Ok(())
 }
@@ -41,7 +41,7 @@ pub(super) async fn list(client: &Client, global: &Global) -> Result<(), Failure
 pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
     let info = client.exact().get_fsm(name).await?;
     if awaiting::is_awaiting(&info) {
-        console::say(&format!(
+        console::message(&format!(
             "{name} waits for a restore to give it its state; if that was interrupted, run it again"
         ));
     }
@@ -50,7 +50,7 @@ pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result
         client.availability(Some(name)),
         Box::pin(Details::fetch(client, name))
     );
-    let found = availability::of(&fetched, name);
+    let found = availability::for_fsm(&fetched, name);
     if global.json() {
         let mut document = details.document(&info);
         document["availability"] = json!(found);
@@ -67,7 +67,7 @@ pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result
     if let Some(explanation) = availability::explanation(&found) {
         // Scripts read the last line of an fsm that has no methods and runs on every node.
         if placed.is_none() && lines.is_empty() {
-            console::say(&format!("availability: {explanation}"));
+            console::message(&format!("availability: {explanation}"));
         } else {
             console::data(&format!("\navailability: {explanation}"))?;
         }

@@ -36,7 +36,7 @@ pub(super) async fn resolve_against(
         && is_rebuild(client, given, running).await?
         && !has_new_signer(client, given, running).await?
     {
-        console::say(&format!(
+        console::message(&format!(
             "{} was built from the same source as the running plugin, which is kept",
             given.display()
         ));
@@ -56,7 +56,7 @@ async fn is_rebuild(client: &Client, file: &Path, running: DigestHex) -> Result<
         Err(failure) if failure.is_outage() => Err(failure),
         // A tenant may replace a shared plugin, although it may not download that plugin.
         Err(failure) => {
-            console::say(&format!(
+            console::message(&format!(
                 "warning: {} counts as a new version, because the running plugin cannot be read: {}",
                 file.display(),
                 failure.message()

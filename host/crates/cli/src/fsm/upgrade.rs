@@ -58,7 +58,7 @@ pub(crate) struct Upgrade {
 fn percent(text: &str) -> Result<u8, String> {
     let share = text.strip_suffix('%').unwrap_or(text).parse().ok();
     share
-        .filter(|it| *it < 100)
+        .filter(|percent| *percent < 100)
         .ok_or_else(|| "expected a whole number from 0% to 99%".into())
 }
 
@@ -97,7 +97,7 @@ impl Upgrade {
         let upgrade = upgrade_with(&client, &self.fsm, plugin, self.force, self.probation());
         let upgraded = with_warnings(&client, &self.fsm, running, upgrade).await?;
         if self.probation.is_some() && running != Some(plugin) {
-            console::say(&format!(
+            console::message(&format!(
                 "the upgrade is on probation and may be rolled back automatically: see `coracle fsm history {}` \
                  for the result",
                 self.fsm
@@ -117,7 +117,7 @@ async fn warn_about_probation(client: &Client, fsm: &str, plugin: DigestHex) {
     match client.outline_upgrade(fsm, plugin).await {
         Ok(plan) => {
             for event in &plan.way_back.closes_when {
-                console::say(&format!(
+                console::message(&format!(
                     "warning: the probation cannot roll back when {}",
                     printable(event)
                 ));
@@ -129,7 +129,7 @@ async fn warn_about_probation(client: &Client, fsm: &str, plugin: DigestHex) {
                 error.code(),
                 Some(Code::BadRequest | Code::NotFound | Code::Forbidden | Code::Unauthorized)
             ) => {}
-        Err(error) => console::say(&format!(
+        Err(error) => console::message(&format!(
             "warning: cannot check whether the probation can roll back: {error}"
         )),
     }
@@ -142,15 +142,15 @@ pub(super) async fn with_warnings(
     running: Option<DigestHex>,
     upgrade: impl Future<Output = Result<Checked<Upgraded>, Failure>>,
 ) -> Result<Checked<Upgraded>, Failure> {
-    let before = methods::of(client, fsm).await;
+    let before = methods::fetch(client, fsm).await;
     let upgraded = upgrade.await?;
     rollback::warn_if_unrecorded(client, fsm, running).await;
     if let Some((old, _)) = before
-        && let Some((new, timers)) = methods::of(client, fsm).await
+        && let Some((new, timers)) = methods::fetch(client, fsm).await
         && timers.pending + timers.dormant > 0
     {
-        for name in methods::stranded(&old, &new) {
-            console::say(&format!(
+        for name in methods::incompatible_timers(&old, &new) {
+            console::message(&format!(
                 "warning: the timer method `{name}` was removed or takes different arguments. Its existing \
                  timers may fail and stay dormant until you upgrade to a plugin that accepts their arguments; \
                  see `coracle status`"
@@ -181,12 +181,12 @@ pub(super) async fn upgrade_with(
 ) -> Result<Checked<Upgraded>, Failure> {
     let label = format!("upgrading {fsm}");
     let upgraded = match probation {
-        Some(it) => {
+        Some(probation) => {
             upgrade_status::during(
                 client,
                 fsm,
                 &label,
-                client.upgrade_on_probation(fsm, digest, &it),
+                client.upgrade_on_probation(fsm, digest, &probation),
             )
             .await?
         }
@@ -202,16 +202,16 @@ pub(super) async fn upgrade_with(
     };
     if let Some(why) = &upgraded.done.unsaved {
         let why = console::printable_lines(why, "  ");
-        console::say(&format!(
+        console::message(&format!(
             "warning: the old plugin could not save its state: {why}\nThe new plugin replayed all commands \
              since the last snapshot. If it handles them differently, the state has changed."
         ));
     }
     let verification = upgraded.verification.as_ref();
-    if !verification.is_some_and(|it| it.verified) {
-        console::say(&format!(
+    if !verification.is_some_and(|verification| verification.verified) {
+        console::message(&format!(
             "{fsm} is upgraded, {}",
-            verification::words(verification)
+            verification::describe(verification)
         ));
     }
     Ok(upgraded)

@@ -34,7 +34,7 @@ pub(super) const OTHER_VERBS: &str = "cancel check clean cleanup compact disable
     history init keys mount now off on pause purge repair resume run save start stop take unlock";
 
 /// Commands that users expect under a different path.
-pub(super) const ELSEWHERE: Table = &[
+pub(super) const COMMAND_ALIASES: Table = &[
     (&["version"], "--version"),
     (&["ls", "ps", "list"], "fsm list"),
     (

@@ -40,23 +40,23 @@ impl Hosts {
             return console::json(&list);
         }
         if list.hosts.is_empty() {
-            console::say(&format!("no webhook hosts are allowed for tenant {name}"));
+            console::message(&format!("no webhook hosts are allowed for tenant {name}"));
         }
         list.hosts
             .iter()
-            .try_for_each(|it| console::data(&printable(it)))
+            .try_for_each(|host| console::data(&printable(host)))
     }
 
     fn change(&self, hosts: &mut Vec<String>) -> Result<(), Failure> {
         let removed = Vec::from_iter(self.remove.iter().map(HookHost::to_string));
         // Reject unknown hosts. Otherwise a typo would leave the intended host allowed without the admin noticing.
-        if let Some(host) = removed.iter().find(|it| !hosts.contains(it)) {
+        if let Some(host) = removed.iter().find(|host| !hosts.contains(host)) {
             let text = format!("{host} is not on the list of allowed hosts; nothing was changed");
             let hint = format!("see `coracle tenant hooks {}`", self.name);
             return Err(Failure::new(Exit::NotFound, text).hint(&hint));
         }
         hosts.extend(self.allow.iter().map(HookHost::to_string));
-        hosts.retain(|it| !removed.contains(it));
+        hosts.retain(|host| !removed.contains(host));
         hosts.sort();
         hosts.dedup();
         Ok(())

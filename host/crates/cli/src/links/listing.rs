@@ -15,7 +15,10 @@ const INCOMING: [&str; 5] = ["RECEIVER", "LINK", "FROM", "STATE", "RECEIVED"];
 
 /// Formats an fsm's outgoing and incoming links. Returns `None` if it has no links.
 pub(crate) fn of_fsm(links: &FsmLinks) -> Option<String> {
-    let incoming = links.incoming.iter().map(|it| incoming_row(&links.fsm, it));
+    let incoming = links
+        .incoming
+        .iter()
+        .map(|link| incoming_row(&links.fsm, link));
     paragraphs(&[
         table(&OUTGOING, outgoing_rows(links)),
         table(&INCOMING, incoming),
@@ -28,9 +31,10 @@ pub(crate) fn of_cluster<'a>(reports: impl Iterator<Item = &'a StatusReport>) ->
     let mut all = Vec::new();
     for report in reports {
         for links in &report.links {
-            let at = report.fsms.binary_search_by(|it| it.name.cmp(&links.fsm));
+            let at = report.fsms.binary_search_by(|fsm| fsm.name.cmp(&links.fsm));
             let fsm = at.ok().map(|at| &report.fsms[at]);
-            let rank = fsm.map(|it| (it.term, it.leader == Some(report.node), it.applied_index));
+            let rank =
+                fsm.map(|fsm| (fsm.term, fsm.leader == Some(report.node), fsm.applied_index));
             all.push((rank, links));
         }
     }
@@ -46,13 +50,17 @@ pub(crate) fn of_cluster<'a>(reports: impl Iterator<Item = &'a StatusReport>) ->
 }
 
 fn paragraphs(all: &[String]) -> Option<String> {
-    let filled = Vec::from_iter(all.iter().map(String::as_str).filter(|it| !it.is_empty()));
+    let filled = Vec::from_iter(
+        all.iter()
+            .map(String::as_str)
+            .filter(|text| !text.is_empty()),
+    );
     (!filled.is_empty()).then(|| filled.join("\n\n"))
 }
 
 /// Formats a table, or returns an empty string if there are no rows.
 fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let head = head.iter().map(|it| (*it).to_owned()).collect();
+    let head = head.iter().map(|title| (*title).to_owned()).collect();
     let rows = Vec::from_iter(std::iter::once(head).chain(rows));
     match rows.len() {
         1 => String::new(),
@@ -90,24 +98,27 @@ fn incoming_row(fsm: &str, link: &IncomingLink) -> Vec<String> {
 
 fn notes(links: &FsmLinks) -> Vec<String> {
     let fsm = &links.fsm;
-    let outgoing = links.outgoing.iter().flat_map(|it| notes_of(fsm, it));
+    let outgoing = links
+        .outgoing
+        .iter()
+        .flat_map(|link| outgoing_notes(fsm, link));
     let held = links
         .incoming
         .iter()
-        .filter(|it| it.state == LinkState::Held);
+        .filter(|link| link.state == LinkState::Held);
     let held = held.filter_map(|link| {
         let (sender, name) = (link.from.as_ref()?, &link.name);
         Some(format!(
             "warning: link {name} of {sender} is held by {fsm}; {}; if {fsm} is a copy, remove the link with \
              `coracle fsm unlink {fsm} {name} --from {sender}`",
-            relinking(sender, name)
+            resume_hint(sender, name)
         ))
     });
     let all = outgoing.chain(held);
-    all.map(|it| printable(&it).into_owned()).collect()
+    all.map(|note| printable(&note).into_owned()).collect()
 }
 
-fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
+fn outgoing_notes(fsm: &str, link: &OutgoingLink) -> Vec<String> {
     let (name, dormant) = (&link.name, link.dormant_answers);
     let why = match link.hold_reason.as_deref() {
         Some("restored") => ", since its sender may have reverted to an earlier state",
@@ -119,18 +130,18 @@ fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
         true => format!(
             "run `coracle fsm link {fsm} {name}` with --to or --url to specify the receiver, or remove the link"
         ),
-        false => relinking(fsm, name),
+        false => resume_hint(fsm, name),
     };
     let warnings = [
         (link.state == LinkState::Held).then(|| format!("is held{why}; {remedy}")),
         link.full.then(|| "has a full queue, so commands that send on it have to wait".into()),
-        link.last_error.as_ref().map(|it| format!("has failed at its last try: {it}")),
+        link.last_error.as_ref().map(|error| format!("has failed at its last try: {error}")),
         (dormant > 0).then(|| {
             format!("has dormant answers: {dormant}; `coracle fsm link {fsm} {name} --retry` tries them again")
         }),
     ];
     let warnings = warnings.into_iter().flatten();
-    let warnings = warnings.map(|it| format!("warning: link {name} of {fsm} {it}"));
+    let warnings = warnings.map(|warning| format!("warning: link {name} of {fsm} {warning}"));
     let reason = link.last_reason.iter().map(|reason| {
         let outcomes = link.outcomes.iter().filter(|(_, count)| **count > 0);
         let outcomes = Vec::from_iter(outcomes.map(|(word, count)| format!("{count} {word}")));
@@ -142,8 +153,10 @@ fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
     warnings.chain(reason).collect()
 }
 
-fn relinking(fsm: &str, link: &str) -> String {
-    format!("`coracle fsm link {fsm} {link}` resumes the link, or reports which messages may be lost or duplicated")
+fn resume_hint(fsm: &str, link: &str) -> String {
+    format!(
+        "`coracle fsm link {fsm} {link}` resumes the link, or reports which messages may be lost or duplicated"
+    )
 }
 
 #[cfg(test)]

@@ -18,7 +18,10 @@ pub(crate) fn write(folder: &Path) -> Result<[PathBuf; 2], Failure> {
     let files = EXAMPLES.map(|(name, bytes)| (folder.join(name), bytes));
     for (file, bytes) in &files {
         if file.exists() && super::read(file)? != *bytes {
-            let text = format!("{} already exists and differs from the example", file.display());
+            let text = format!(
+                "{} already exists and differs from the example",
+                file.display()
+            );
             return Err(Failure::other(text).hint("remove the file, or specify another directory"));
         }
     }

@@ -25,22 +25,30 @@ pub(crate) async fn find(client: &Client, word: &str) -> Result<DigestHex, Failu
 
 fn choose(plugins: &[PluginInfo], word: &str) -> Result<DigestHex, Failure> {
     let digits = word.to_ascii_lowercase();
-    let begins =
-        |it: &PluginInfo| word.len() >= MIN_DIGITS && it.digest.to_string().starts_with(&digits);
+    let begins = |plugin: &PluginInfo| {
+        word.len() >= MIN_DIGITS && plugin.digest.to_string().starts_with(&digits)
+    };
     let found: Vec<_> = plugins
         .iter()
-        .filter(|it| begins(it) || it.name == word)
+        .filter(|plugin| begins(plugin) || plugin.name == word)
         .collect();
     match found.as_slice() {
         [one] => Ok(one.digest),
         [] => {
-            let text =
-                format!("{word} is not a file, and no plugin of the cluster has this name or digest");
+            let text = format!(
+                "{word} is not a file, and no plugin of the cluster has this name or digest"
+            );
             Err(Failure::new(Exit::Other, text).hint("see `coracle plugin list`"))
         }
         _ => {
-            let digests: Vec<_> = found.iter().map(|it| it.digest.to_string()).collect();
-            let text = format!("{word} is ambiguous; it matches these plugins: {}", digests.join(", "));
+            let digests: Vec<_> = found
+                .iter()
+                .map(|plugin| plugin.digest.to_string())
+                .collect();
+            let text = format!(
+                "{word} is ambiguous; it matches these plugins: {}",
+                digests.join(", ")
+            );
             Err(Failure::usage(text).hint("specify the plugin by its digest"))
         }
     }
@@ -62,8 +70,8 @@ mod tests {
         let plugins = [plugin(0xab, "kv"), plugin(0xcd, "kv"), plugin(0xef, "lock")];
         let chosen = |word| {
             choose(&plugins, word)
-                .map(|it| it.0[0])
-                .map_err(|it| it.exit)
+                .map(|digest| digest.0[0])
+                .map_err(|failure| failure.exit)
         };
         assert_eq!(chosen("cdcdcdcdcdcd"), Ok(0xcd));
         assert_eq!(chosen("lock"), Ok(0xef));

@@ -7,14 +7,15 @@ use serde::Serialize;
 
 use super::super::history::History;
 use super::super::{Failure, Global, console, log, progress};
-use super::sides::{self, Side};
+use super::replica::{self, LocalReplica};
 use coracle_node::bundle::{REPORT, Report};
 
-const EARLIER: &str = "the bundle begins with the node's own snapshot, which may differ already";
+const SNAPSHOT_CAVEAT: &str =
+    "the bundle begins with the node's own snapshot, which may differ already";
 
 /// The results of replaying a diagnostic bundle.
 #[derive(Debug, Default, Serialize)]
-struct Found {
+struct ReplayReport {
     node: u64,
     /// The last index at which the node's outcome hash matches the local hash.
     equal_through: Option<Index>,
@@ -42,10 +43,10 @@ pub(super) async fn run(global: &Global, folder: &Path) -> Result<(), Failure> {
     }
     let report = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
     let report = report.map_err(|error| Failure::other(format!("{}: {error}", path.display())))?;
-    let history = History::of(global, folder).await?;
+    let history = History::load(global, folder).await?;
     let found = progress::during(
         "replaying",
-        sides::with_stack(move || replay(&history, &report)),
+        replica::run_on_plugin_thread(move || replay(&history, &report)),
     )
     .await?;
     match global.json() {
@@ -61,20 +62,20 @@ pub(super) async fn run(global: &Global, folder: &Path) -> Result<(), Failure> {
     }
 }
 
-fn replay(history: &History, report: &Report) -> Result<Found, Failure> {
-    let plugin = sides::stage(
-        &sides::engine()?,
+fn replay(history: &History, report: &Report) -> Result<ReplayReport, Failure> {
+    let plugin = replica::stage(
+        &replica::engine()?,
         history.plugin.as_deref().unwrap_or_default(),
     )?;
-    let mut side = Side::begin(&plugin, history, Index::MAX)?;
-    let mut found = Found {
+    let mut side = LocalReplica::begin(&plugin, history, Index::MAX)?;
+    let mut found = ReplayReport {
         node: report.node,
         begins_with_snapshot: history.snapshot.is_some(),
-        ..Found::default()
+        ..ReplayReport::default()
     };
     for entry in &history.entries {
         // Stop at a failed upgrade. It is part of the hash, but the bundle lacks the plugin needed to replay it.
-        let Some(applied) = side.step()?.filter(|it| it.entry == *entry) else {
+        let Some(applied) = side.step()?.filter(|applied| applied.entry == *entry) else {
             break;
         };
         let is_ours = |head: &coracle_client::DigestHex| {
@@ -101,7 +102,7 @@ fn replay(history: &History, report: &Report) -> Result<Found, Failure> {
     Ok(found)
 }
 
-impl Found {
+impl ReplayReport {
     fn text(&self) -> String {
         let (node, mut lines) = (self.node, Vec::new());
         if let Some(index) = self.equal_through {
@@ -113,7 +114,7 @@ impl Found {
             Some(index) => lines.push(format!(
                 "they differ at entry {index}, which gives this here:"
             )),
-            None if self.begins_with_snapshot => lines.push(EARLIER.to_owned()),
+            None if self.begins_with_snapshot => lines.push(SNAPSHOT_CAVEAT.to_owned()),
             None => {}
         }
         lines.extend(self.lines.iter().map(|line| format!("  {line}")));

@@ -28,11 +28,13 @@ pub(crate) async fn create(
     options.for_restore = true;
     match client.create_fsm_with(name, spec, options).await {
         // If the error has another cause, the caller's fallback fails too.
-        Err(ClientError::Problem(it)) if matches!(it.code, Code::Conflict | Code::BadRequest) => {
+        Err(ClientError::Problem(problem))
+            if matches!(problem.code, Code::Conflict | Code::BadRequest) =>
+        {
             Ok(Err(format!(
                 "warning: {name} serves an empty state until it is restored, and any command before then makes \
                  the restore fail: {}",
-                it.detail
+                problem.detail
             )))
         }
         created => created.map(Ok),
@@ -68,10 +70,12 @@ pub(super) async fn unused_log(client: &Client, fsm: &str) -> Result<Option<Vec<
     let barrier = client.barrier(fsm).await?;
     let entries = history::page(client, fsm, 0).await?;
     let log = Vec::from_iter(entries.iter().filter_map(history::body));
-    let is_whole = entries.last().is_some_and(|it| it.index >= barrier.index)
+    let is_whole = entries
+        .last()
+        .is_some_and(|entry| entry.index >= barrier.index)
         && matches!(
             log.first(),
             None | Some(Body::Create(_) | Body::CreateFrom { .. } | Body::Operation(_))
         );
-    Ok((is_whole && !log.iter().any(|it| matches!(it, Body::Commands(_)))).then_some(log))
+    Ok((is_whole && !log.iter().any(|body| matches!(body, Body::Commands(_)))).then_some(log))
 }

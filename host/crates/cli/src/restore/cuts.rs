@@ -11,10 +11,10 @@ use coracle_driver::directory::tenant_of;
 use coracle_node::backup::links::linked_sets;
 use coracle_node::backup::saved::Saved;
 
-use super::namesakes::TenantIds;
+use super::dependencies::Dependencies;
 use super::operation::{self, Attempt};
-use super::plan::{Job, Step, creation};
-use super::surroundings::Surroundings;
+use super::plan::{Job, Step, creation_request};
+use super::tenant_identity::TenantIds;
 use super::upload::Uploads;
 use super::{links, stepwise};
 use crate::{Failure, console};
@@ -51,7 +51,7 @@ async fn group<'j, 'a>(
 pub(super) struct CutRestorer<'a> {
     pub(super) client: &'a Client,
     pub(super) saved: &'a Arc<Saved>,
-    pub(super) around: Surroundings<'a>,
+    pub(super) dependencies: Dependencies<'a>,
     pub(super) uploads: &'a Uploads<'a>,
     /// Whether to restore links. A link grants permission to send, so an untrusted backup must not create one.
     pub(super) may_link: bool,
@@ -81,14 +81,14 @@ impl CutRestorer<'_> {
     async fn stage_all(&mut self, jobs: &[Job<'_>]) -> Result<(), Failure> {
         for job in jobs.iter().filter(|job| job.needs_state()) {
             let staged = async {
-                self.around
-                    .keep_plugin_of(job.fsm, job.saved.plugin())
+                self.dependencies
+                    .stage_plugin_of(job.fsm, job.saved.plugin())
                     .await?;
                 self.uploads.stage(self.client, self.saved, job).await
             };
             match staged.await {
                 Err(failure) if failure.has_code(Code::DiskFull) => {
-                    console::say(
+                    console::message(
                         "warning: the node lacks the disk space for all states at once: do not prune the backup \
                          until the restore has finished",
                     );
@@ -135,7 +135,9 @@ impl CutRestorer<'_> {
         let (mut request, mut bytes) = (RestoreFsms::default(), 0_u64);
         let wanted = Vec::from_iter(cut.iter().map(|job| &**job).filter(|job| job.needs_state()));
         for job in &wanted {
-            self.around.plugin_of(job.fsm, job.saved.plugin()).await?;
+            self.dependencies
+                .upload_plugin_of(job.fsm, job.saved.plugin())
+                .await?;
             request.tenant_id = self.tenant_ids.get(tenant_of(job.fsm)).copied();
             self.uploads.stage(client, saved, job).await?;
             request.fsms.push(self.target(job).await?);
@@ -149,7 +151,7 @@ impl CutRestorer<'_> {
             request.links = open_links(saved, &wanted);
         }
         match operation::restore(client, &request, bytes).await? {
-            Attempt::Ended(operation) => note_outcome(cut, &operation)?,
+            Attempt::Ended(operation) => record_outcome(cut, &operation)?,
             Attempt::Unsupported(reason) => {
                 return stepwise::restore(client, saved, cut, self.uploads, &reason).await;
             }
@@ -167,9 +169,9 @@ impl CutRestorer<'_> {
         target.hooks = self.saved.hooks(job.saved_as);
         if job.result == Step::Created {
             let index = self.saved.index_above(job.saved.header.last.index)?;
-            let mut create = FsmToCreate::new(creation(job.saved), index);
+            let mut create = FsmToCreate::new(creation_request(job.saved), index);
             create.replicas = self.saved.replicas(job.saved_as);
-            create.placement = self.around.placement(job.saved_as).await?;
+            create.placement = self.dependencies.placement(job.saved_as).await?;
             target.create = Some(create);
         }
         Ok(target)
@@ -179,14 +181,14 @@ impl CutRestorer<'_> {
     async fn finish(&self, job: &mut Job<'_>) -> Result<(), Failure> {
         let (name, saved_at) = (job.fsm, job.saved.header.last.index);
         if let Some(index) = job.index.filter(|index| *index <= saved_at) {
-            console::say(&format!(
+            console::message(&format!(
                 "warning: the log index of {name} is {index}, but was {saved_at} in the backup, so fencing \
                  tokens may repeat; to prevent that, {}",
                 crate::snapshot::raise_index_advice(name, saved_at)
             ));
         }
         if matches!(job.result, Step::Created | Step::Filled | Step::Placed) {
-            let is_placed = self.around.place(job.saved_as, name).await?;
+            let is_placed = self.dependencies.place(job.saved_as, name).await?;
             if !is_placed && job.result == Step::Placed {
                 job.result = Step::Kept;
             }
@@ -207,7 +209,7 @@ fn open_links(saved: &Saved, cut: &[&Job<'_>]) -> Vec<LinkToRestore> {
     links.collect()
 }
 
-fn note_outcome(cut: &mut [&mut Job<'_>], operation: &OperationInfo) -> Result<(), Failure> {
+fn record_outcome(cut: &mut [&mut Job<'_>], operation: &OperationInfo) -> Result<(), Failure> {
     for job in cut.iter_mut() {
         job.index = operation.indexes.get(job.fsm).copied();
     }
@@ -232,7 +234,7 @@ async fn warn_of_replicas(client: &Client, target: &FsmToRestore) {
             .await
             .is_ok_and(|placed| placed.replicas.is_none())
     {
-        console::say(&format!(
+        console::message(&format!(
             "warning: cannot set the number of replicas of {name} to {count}; see `coracle fsm place`"
         ));
     }

@@ -16,8 +16,8 @@ use crate::failure::Exit;
 use crate::{Failure, console};
 
 /// The maximum number of attempts to fetch an fsm's links while its leader does not respond.
-const MAX_LOOKS: u32 = 5;
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const MAX_ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long a link may take to open after its restore.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,26 +37,30 @@ pub(super) async fn waiting<'a>(
     saved: &'a Saved,
     fsms: &BTreeSet<&str>,
 ) -> Result<Vec<&'a LinkRecord>, Failure> {
-    let open = saved.inventory.links.iter().filter(|it| it.is_open);
+    let open = saved.inventory.links.iter().filter(|link| link.is_open);
     let mut waiting = Vec::new();
     for set in linked_sets(open.clone().filter_map(LinkRecord::ends)) {
-        if !set.iter().all(|it| fsms.contains(it.as_str())) {
+        if !set.iter().all(|fsm| fsms.contains(fsm.as_str())) {
             continue;
         }
         let mut shown = BTreeMap::new();
         for fsm in &set {
             shown.insert(fsm.as_str(), known_links(client, fsm).await?);
         }
-        let its = open
-            .clone()
-            .filter(|it| it.from.as_ref().is_some_and(|it| set.contains(it)));
-        let judged: Option<Vec<_>> = its.map(|it| Some((it, waits(it, &shown)?))).collect();
+        let cut_links = open.clone().filter(|link| {
+            link.from
+                .as_ref()
+                .is_some_and(|sender| set.contains(sender))
+        });
+        let judged: Option<Vec<_>> = cut_links
+            .map(|link| Some((link, needs_resume(link, &shown)?)))
+            .collect();
         waiting.extend(
             judged
                 .into_iter()
                 .flatten()
-                .filter(|it| it.1)
-                .map(|it| it.0),
+                .filter(|pair| pair.1)
+                .map(|pair| pair.0),
         );
     }
     Ok(waiting)
@@ -64,42 +68,43 @@ pub(super) async fn waiting<'a>(
 
 /// Fetches an fsm's links, retrying until the leaders have reported their states.
 async fn known_links(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
-    for _ in 0..MAX_LOOKS {
+    for _ in 0..MAX_ATTEMPTS {
         let links = client.links(fsm).await?;
         if is_known(&links) {
             return Ok(links);
         }
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
-    let words = format!("the links of {fsm} stay held, because a leader does not answer");
-    Err(Failure::new(Exit::Unavailable, words).hint(&format!(
+    let message = format!("the links of {fsm} stay held, because a leader does not answer");
+    Err(Failure::new(Exit::Unavailable, message).hint(&format!(
         "see `coracle fsm links {fsm}` and `coracle health`"
     )))
 }
 
 fn is_known(links: &FsmLinks) -> bool {
-    let has_silent_sender = links.outgoing.iter().any(|it| {
+    let has_silent_sender = links.outgoing.iter().any(|link| {
         // This combination means that only the receiver, which holds the link, has reported its state.
-        let is_hearsay = it.hold_reason.as_deref() == Some("rejected") && it.last_error.is_some();
-        it.state == LinkState::Unknown || is_hearsay
+        let is_from_receiver_only =
+            link.hold_reason.as_deref() == Some("rejected") && link.last_error.is_some();
+        link.state == LinkState::Unknown || is_from_receiver_only
     });
     !has_silent_sender
         && links
             .incoming
             .iter()
-            .all(|it| it.state != LinkState::Unknown)
+            .all(|link| link.state != LinkState::Unknown)
 }
 
 /// Returns `Some(true)` if a restore holds both ends, `Some(false)` if the link has already resumed, and `None` if only
 /// one end was restored.
-fn waits(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
+fn needs_resume(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
     let [from, to] = link.ends()?;
     let queue = shown.get(from)?.link(&link.name)?;
     let end = shown
         .get(to)?
         .incoming
         .iter()
-        .find(|it| it.from == link.from && it.name == link.name)?;
+        .find(|incoming| incoming.from == link.from && incoming.name == link.name)?;
     match (queue.state, end.state) {
         (LinkState::Held, LinkState::Held) if queue.hold_reason.as_deref() == Some("restored") => {
             Some(true)
@@ -121,8 +126,8 @@ pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Fai
             &wanted,
         )
         .await;
-    linked.map_err(|it| Failure::from(it).at(&link.to_string()))?;
-    console::say(&format!("{link} has resumed"));
+    linked.map_err(|error| Failure::from(error).at(&link.to_string()))?;
+    console::message(&format!("{link} has resumed"));
     Ok(())
 }
 
@@ -140,30 +145,30 @@ pub(super) async fn wait_until_open(
         };
         while !client.links(from).await.is_ok_and(is_open) {
             if Instant::now() >= deadline {
-                let words = format!(
+                let message = format!(
                     "the states are restored, but link {name} from {from} to {to} is not open"
                 );
-                return Err(Failure::new(Exit::Conflict, words)
+                return Err(Failure::new(Exit::Conflict, message)
                     .hint(&format!("see `coracle fsm links {from}`")));
             }
             tokio::time::sleep(OPEN_POLL_DELAY).await;
         }
-        console::say(&format!("link {name} from {from} to {to} has resumed"));
+        console::message(&format!("link {name} from {from} to {to} has resumed"));
     }
     Ok(())
 }
 
 /// Prints a warning for each held link of an fsm.
-pub(crate) async fn warn_of_held(client: &Client, fsm: &str) {
+pub(crate) async fn warn_about_held_links(client: &Client, fsm: &str) {
     warn(&held(client, fsm).await);
 }
 
 pub(super) fn warn(held: &[String]) {
     for line in held {
-        console::say(&format!("warning: {}", printable(line)));
+        console::message(&format!("warning: {}", printable(line)));
     }
     if !held.is_empty() {
-        console::say(ADVICE);
+        console::message(ADVICE);
     }
 }
 
@@ -182,21 +187,21 @@ pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
     let outgoing = links
         .outgoing
         .iter()
-        .filter(|it| it.state == LinkState::Held);
-    let outgoing = outgoing.map(|it| {
+        .filter(|link| link.state == LinkState::Held);
+    let outgoing = outgoing.map(|link| {
         held_queue(
-            (fsm, &it.name),
-            it.backlog,
-            it.hook,
-            it.to.is_some() || it.origin.is_some(),
+            (fsm, &link.name),
+            link.backlog,
+            link.hook,
+            link.to.is_some() || link.origin.is_some(),
         )
     });
     let incoming = links
         .incoming
         .iter()
-        .filter(|it| it.state == LinkState::Held);
+        .filter(|link| link.state == LinkState::Held);
     let incoming =
-        incoming.map(|it| held_end(it.from.as_deref().unwrap_or("SENDER"), &it.name, fsm));
+        incoming.map(|link| held_end(link.from.as_deref().unwrap_or("SENDER"), &link.name, fsm));
     outgoing.chain(incoming).collect()
 }
 
@@ -206,7 +211,7 @@ pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, Ba
     let open = BTreeSet::from_iter(
         saved
             .open_links()
-            .filter_map(|it| Some((it.from.as_ref()?, &it.name))),
+            .filter_map(|link| Some((link.from.as_ref()?, &link.name))),
     );
     let mut lines = Vec::new();
     for fsm in saved.possibly_linked() {

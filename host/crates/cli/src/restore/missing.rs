@@ -3,12 +3,12 @@
 use coracle_backup::Scope;
 use coracle_client::{Client, Code};
 use coracle_contract::printable;
-use coracle_driver::backups::{OwnedBackup, DivergedBackups, VerificationStatus};
+use coracle_driver::backups::{DivergedBackups, OwnedBackup, VerificationStatus};
 use coracle_node::backup::catalog::Contents;
 
 use super::awaiting::is_awaiting;
 use crate::Failure;
-use crate::backup::place::Choice;
+use crate::backup::selection::BackupSelector;
 use crate::failure::Exit;
 
 /// Returns the `names` that have no state in the cluster. Without `--replace`, only these need restoring.
@@ -28,24 +28,24 @@ pub(super) async fn without_state(
 }
 
 /// Returns the failure for the fsms `names`, which the backup `id` lacks.
-pub(super) async fn failure(choice: &Choice, id: &str, names: &[String]) -> Failure {
-    let words = format!(
+pub(super) async fn failure(choice: &BackupSelector, id: &str, names: &[String]) -> Failure {
+    let message = format!(
         "these fsms were not restored, because backup {} lacks their state: {}",
         printable(id),
         names.join(", ")
     );
-    naming_backups(Failure::new(Exit::NotFound, words), choice, names).await
+    with_backup_hints(Failure::new(Exit::NotFound, message), choice, names).await
 }
 
 /// Extends a failure to open a backup with a hint that names a backup containing the fsm of `--fsm`.
-pub(super) async fn explain(failure: Failure, choice: &Choice) -> Failure {
+pub(super) async fn explain(failure: Failure, choice: &BackupSelector) -> Failure {
     match choice.wanted().scope {
-        Some(Scope::Fsm(name)) => naming_backups(failure, choice, &[name]).await,
+        Some(Scope::Fsm(name)) => with_backup_hints(failure, choice, &[name]).await,
         _ => failure,
     }
 }
 
-async fn naming_backups(failure: Failure, choice: &Choice, names: &[String]) -> Failure {
+async fn with_backup_hints(failure: Failure, choice: &BackupSelector, names: &[String]) -> Failure {
     let Ok(contents) = choice.place.contents().await else {
         return failure;
     };

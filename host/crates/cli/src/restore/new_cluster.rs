@@ -73,34 +73,36 @@ impl Options {
         let before = (saved.inventory.nodes.len() as u64).clamp(1, init::MAX_NODES);
         let addresses = addresses(&self.hosts, self.nodes.unwrap_or(before), self.base_port)?;
         let identity = self.identity(global, &saved)?;
-        let (draft, settings) = (Draft::begin(dir)?, layout::settings(&saved)?);
+        let (staging, settings) = (StagingDirectory::begin(dir)?, layout::settings(&saved)?);
         let token = access::draw().map_err(InitError::Random)?;
-        let cluster = init::lay_out(token, &draft.cluster(), &identity, &addresses, &settings)?;
-        let (saved, runtime, made) = (Arc::new(saved), Handle::current(), draft.cluster());
-        let its = Arc::clone(&saved);
+        let cluster = init::lay_out(token, &staging.cluster(), &identity, &addresses, &settings)?;
+        let (saved, runtime, made) = (Arc::new(saved), Handle::current(), staging.cluster());
+        let backup = Arc::clone(&saved);
         let filled = tokio::task::spawn_blocking(move || {
-            let progress = Progress::new("restoring", Unit::Bytes, Some(its.bytes()));
-            let filled = layout::fill((&made, &cluster), &its, &runtime, &|bytes| {
+            let progress = Progress::new("restoring", Unit::Bytes, Some(backup.bytes()));
+            let filled = layout::fill((&made, &cluster), &backup, &runtime, &|bytes| {
                 progress.add(bytes)
             });
             progress.finish();
-            filled.and_then(|directory| Ok((cluster, directory, links::held_in(&its, &runtime)?)))
+            filled
+                .and_then(|directory| Ok((cluster, directory, links::held_in(&backup, &runtime)?)))
         });
         let (mut cluster, directory, held) = filled.await.map_err(failed(dir))??;
-        fs::rename(draft.cluster(), dir).map_err(failed(dir))?;
+        fs::rename(staging.cluster(), dir).map_err(failed(dir))?;
         sync(&dir.join(".."))?;
-        cluster.move_to(&draft.cluster(), dir);
+        cluster.move_to(&staging.cluster(), dir);
         let tokens = saved.inventory.tokens.iter();
-        let tokens =
-            tokens.filter(|(_, it)| !times::has_ended(it.expires.map(|it| it / 1_000_000_000)));
-        let tokens = tokens.map(|(digest, it)| {
-            let (id, expires) = (access::id(&Digest(digest.0)), it.expires.map(|it| it / 1_000_000_000));
-            let row = vec![id.clone(), it.principal.clone(), it.role.clone(), it.scope.to_string(), times::ends(expires)];
-            (row, json!({ "id": id, "principal": it.principal, "role": it.role, "scope": it.scope, "expires": expires }))
+        let tokens = tokens.filter(|(_, token)| {
+            !times::has_ended(token.expires.map(|nanos| nanos / 1_000_000_000))
+        });
+        let tokens = tokens.map(|(digest, token)| {
+            let (id, expires) = (access::id(&Digest(digest.0)), token.expires.map(|nanos| nanos / 1_000_000_000));
+            let row = vec![id.clone(), token.principal.clone(), token.role.clone(), token.scope.to_string(), times::ends(expires)];
+            (row, json!({ "id": id, "principal": token.principal, "role": token.role, "scope": token.scope, "expires": expires }))
         });
         let (mut rows, tokens): (Vec<_>, Vec<_>) = tokens.unzip();
         if !global.json() && !rows.is_empty() {
-            console::say(
+            console::message(
                 "these tokens are valid again; if any was revoked after the backup, revoke it with \
                  `coracle token revoke ID`:",
             );
@@ -117,12 +119,12 @@ impl Options {
         if self.ca_key.is_some() {
             // Use a new context name. In a restore drill the old cluster still runs, and its context may hold the only
             // copy of a token. That cluster may itself have been restored.
-            let endpoints = Vec::from_iter(cluster.nodes.iter().map(|it| it.http.clone()));
+            let endpoints = Vec::from_iter(cluster.nodes.iter().map(|node| node.http.clone()));
             let name = format!("{}-restored", cluster.cluster);
             cluster.cluster = context::free_name(&name, &endpoints);
         }
         announce(global, dir, &cluster, Some(more))?;
-        self.advise(&saved, &directory, dir);
+        self.print_advice(&saved, &directory, dir);
         links::warn(&held);
         Ok(())
     }
@@ -134,7 +136,7 @@ impl Options {
         };
         let read = |path: &Path| {
             text::read(path)
-                .map_err(|it| Failure::usage(format!("cannot read {}: {it}", path.display())))
+                .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
         };
         let certificates = read(
             &global
@@ -143,13 +145,16 @@ impl Options {
                 .unwrap_or_else(|| key.with_file_name("ca.crt")),
         )?;
         let authority = newest_authority(&certificates, &read(key)?).ok_or_else(|| {
-            Failure::usage(format!("the key {} does not match the CA certificate", key.display()))
-                .hint("specify the matching certificate with --ca")
+            Failure::usage(format!(
+                "the key {} does not match the CA certificate",
+                key.display()
+            ))
+            .hint("specify the matching certificate with --ca")
         })?;
-        let (its, wanted) = (authority.cluster().as_str(), &saved.inventory.cluster);
-        if its != wanted {
+        let (actual, wanted) = (authority.cluster().as_str(), &saved.inventory.cluster);
+        if actual != wanted {
             return Err(Failure::usage(format!(
-                "{} is the key of cluster {its}, but the backup is from cluster {wanted:?}",
+                "{} is the key of cluster {actual}, but the backup is from cluster {wanted:?}",
                 key.display()
             )));
         }
@@ -161,28 +166,30 @@ impl Options {
         ))
     }
 
-    fn advise(&self, saved: &Saved, directory: &DirectoryState, dir: &Path) {
+    fn print_advice(&self, saved: &Saved, directory: &DirectoryState, dir: &Path) {
         for (name, fsm) in directory.fsms.iter() {
             if fsm.placement == Placement::All && saved.placed(name).is_some() {
-                console::say(&format!(
+                console::message(&format!(
                     "note: {name} was placed on specific nodes, and now runs on all nodes: see `coracle fsm place`"
                 ));
             }
         }
         if let Some(key) = &self.ca_key {
             // A backup does not record the certificate authority, so an outdated key cannot be detected.
-            console::say(&format!(
+            console::message(&format!(
                 "note: the new cluster trusts anyone who has {}; if that key was replaced or may have leaked, \
                  run `coracle authority replace`",
                 key.display()
             ));
         } else {
-            console::say(&format!(
+            console::message(&format!(
                 "clients need the new {}; to keep their existing CA certificate, restore with --ca-key instead",
                 dir.join("ca.crt").display()
             ));
         }
-        console::say("the new cluster takes no backups until you run `coracle backup schedule`");
+        console::message(
+            "the new cluster takes no backups until you run `coracle backup schedule`",
+        );
     }
 }
 
@@ -190,25 +197,26 @@ impl Options {
 /// old authority followed by the new one.
 fn newest_authority(certificates: &str, keys: &str) -> Option<Authority> {
     let each = certificates.split_inclusive("-----END CERTIFICATE-----");
-    let found = each.filter_map(|it| Authority::find(&format!("{}\n", it.trim()), keys).ok());
+    let found = each
+        .filter_map(|certificate| Authority::find(&format!("{}\n", certificate.trim()), keys).ok());
     found.last()
 }
 
 /// A staging directory next to the destination, so that the cluster appears atomically. It is deleted on drop.
-struct Draft {
+struct StagingDirectory {
     path: PathBuf,
     _lock: File,
 }
 
-impl Draft {
+impl StagingDirectory {
     fn begin(dir: &Path) -> Result<Self, Failure> {
         match fs::remove_dir(dir) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                let words = format!(
+                let message = format!(
                     "cannot use the existing path {} ({error}): choose a new directory",
                     dir.display()
                 );
-                return Err(Failure::other(words));
+                return Err(Failure::other(message));
             }
             _ => {}
         }
@@ -224,11 +232,11 @@ impl Draft {
                 dir.display()
             )));
         }
-        let draft = Self { path, _lock: lock };
-        if draft.cluster().exists() {
-            fs::remove_dir_all(draft.cluster()).map_err(failed(&draft.path))?;
+        let staging = Self { path, _lock: lock };
+        if staging.cluster().exists() {
+            fs::remove_dir_all(staging.cluster()).map_err(failed(&staging.path))?;
         }
-        Ok(draft)
+        Ok(staging)
     }
 
     fn cluster(&self) -> PathBuf {
@@ -236,10 +244,10 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for StagingDirectory {
     fn drop(&mut self) {
         // The next attempt removes any leftovers.
-        let _stays = fs::remove_dir_all(&self.path);
+        let _ignored = fs::remove_dir_all(&self.path);
     }
 }
 
@@ -249,7 +257,7 @@ mod tests {
 
     #[test]
     fn an_authority_that_was_being_replaced_does_not_come_back() {
-        let [old, new] = ["test"; 2].map(|it| Authority::generate(it).expect("an authority"));
+        let [old, new] = ["test"; 2].map(|name| Authority::generate(name).expect("an authority"));
         let certificates = [old.cert_pem(), new.cert_pem()].concat();
         let keys = [old.key_pem(), new.key_pem()].concat();
         for (keys, wanted) in [(keys.as_str(), &new), (old.key_pem(), &old)] {

@@ -63,7 +63,7 @@ pub(super) async fn wait_for_earlier(
 ) -> Result<(), ClientError> {
     for operation in list(client).await?.unwrap_or_default() {
         if operation.active && operation.fsms.iter().any(&is_chosen) {
-            console::say(&printable(&format!("waiting, because {operation}")));
+            console::message(&printable(&format!("waiting, because {operation}")));
             let ended = client.wait_for_operation(operation.id, 0);
             if replace && operation.phase == "committed" {
                 // The operation may wait for a halted fsm, which this restore replaces.

@@ -74,7 +74,7 @@ impl Job<'_> {
                     self.saved_as
                 ))
             }
-            true => of_other_plugin(error, self.fsm, DigestHex(self.saved.plugin().0)),
+            true => plugin_mismatch_failure(error, self.fsm, DigestHex(self.saved.plugin().0)),
             false => error.into(),
         }
     }
@@ -123,20 +123,20 @@ impl<'a> Planner<'a> {
         failures: &mut Vec<Failure>,
     ) -> Result<Step, Failure> {
         let (client, fsm) = (self.client, &found.name);
-        if is_awaiting(found) && is_created_for(found, saved) {
+        if is_awaiting(found) && matches_saved_spec(found, saved) {
             return Ok(Step::Filled);
         }
         if self.replace {
             return Ok(Step::Replaced);
         }
         if is_awaiting(found) {
-            console::say(&format!(
+            console::message(&format!(
                 "warning: {fsm} keeps its plugin, config and limits, which differ from the backup's"
             ));
             return Ok(Step::Filled);
         }
-        if is_unseen(self.global, found).await? {
-            console::say(&format!(
+        if is_log_unreachable(self.global, found).await? {
+            console::message(&format!(
                 "warning: {fsm} is kept even if it is unused: checking that requires a replica, and no endpoint \
                  has one"
             ));
@@ -146,10 +146,10 @@ impl<'a> Planner<'a> {
             Ok(true) => Step::Filled,
             // Without a leader, the fsm cannot report whether it is waiting for a restore.
             Err(failure) if failure.is_outage() => {
-                failures.push(unanswered(fsm, &failure));
+                failures.push(unavailable_failure(fsm, &failure));
                 Step::Failed
             }
-            _ if is_placed_afterwards(self.saved, saved_as)
+            _ if needs_explicit_placement(self.saved, saved_as)
                 && is_just_restored(client, fsm).await =>
             {
                 Step::Placed
@@ -159,15 +159,15 @@ impl<'a> Planner<'a> {
     }
 }
 
-fn unanswered(fsm: &str, outage: &Failure) -> Failure {
-    let words = format!("{fsm} exists, and may have no state: {}", outage.message());
-    Failure::new(Exit::Unavailable, words)
+fn unavailable_failure(fsm: &str, outage: &Failure) -> Failure {
+    let message = format!("{fsm} exists, and may have no state: {}", outage.message());
+    Failure::new(Exit::Unavailable, message)
         .hint("run the restore again when the fsm is available; see `coracle health`")
 }
 
 /// Adds a hint for an fsm whose plugin differs from `saved`. The plugin's own advice is meant for upgrades, and
 /// following it here could lose data.
-fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
+fn plugin_mismatch_failure(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
     let failure = Failure::from(error);
     match failure.has_code(Code::RestoreFailed) {
         true => failure.then(&format!(
@@ -179,31 +179,31 @@ fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
 }
 
 /// Returns whether no replica of the fsm is reachable, so that reading its log would time out.
-async fn is_unseen(global: &Global, fsm: &FsmInfo) -> Result<bool, Failure> {
-    Ok(fsm.state == FsmState::Elsewhere && global.is_out_of_reach(&fsm.name).await?)
+async fn is_log_unreachable(global: &Global, fsm: &FsmInfo) -> Result<bool, Failure> {
+    Ok(fsm.state == FsmState::Elsewhere && global.has_no_reachable_replica(&fsm.name).await?)
 }
 
 /// Returns whether an fsm has the plugin, config and limits that a restore would create it with.
-fn is_created_for(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
-    let wanted = creation(saved);
+fn matches_saved_spec(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
+    let wanted = creation_request(saved);
     (fsm.plugin, &fsm.config) == (wanted.plugin, &wanted.config)
         && wanted
             .limits
             .iter()
-            .all(|(limit, it)| fsm.limits.get(limit) == Some(it))
+            .all(|(limit, value)| fsm.limits.get(limit) == Some(value))
 }
 
 /// Returns whether a running fsm looks like the empty result of an interrupted restore. The restore's log entry checks
 /// again that the fsm is unused.
 async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> Result<bool, Failure> {
     let name = &fsm.name;
-    Ok(is_created_for(fsm, saved)
+    Ok(matches_saved_spec(fsm, saved)
         && client.barrier(name).await?.index > saved.header.last.index
         && client.snapshots(name).await?.snapshots.is_empty()
         && unused_log(client, name).await?.is_some())
 }
 
-pub(super) fn creation(saved: &SavedFsm) -> CreateFsm {
+pub(super) fn creation_request(saved: &SavedFsm) -> CreateFsm {
     let spec = &saved.header.spec;
     CreateFsm {
         plugin: DigestHex(spec.plugin.0),
@@ -218,7 +218,7 @@ async fn is_just_restored(client: &Client, fsm: &str) -> bool {
 }
 
 /// Returns whether an fsm needs explicit placement: it ran on named nodes, or on all nodes despite a placement rule.
-fn is_placed_afterwards(saved: &Saved, name: &str) -> bool {
+fn needs_explicit_placement(saved: &Saved, name: &str) -> bool {
     saved.placed(name).is_some()
         || saved.inventory.placement.is_some() && saved.replicas(name).is_none()
 }
@@ -234,7 +234,9 @@ mod tests {
         let saved = DigestHex([7; 32]);
         for (code, expected) in [(Code::RestoreFailed, true), (Code::Unavailable, false)] {
             let error = ClientError::Problem(Box::new(Problem::new(code, "no")));
-            let shown = of_other_plugin(error, "bank", saved).json().to_string();
+            let shown = plugin_mismatch_failure(error, "bank", saved)
+                .json()
+                .to_string();
             let remedy = format!("`coracle upgrade bank {saved}`");
             assert_eq!(shown.contains(&remedy), expected, "{shown}");
         }

@@ -11,9 +11,9 @@ use coracle_node::backup::saved::{Saved, SavedFsm};
 use futures_util::{StreamExt as _, stream};
 
 use super::cuts::CutRestorer;
-use super::namesakes::TenantIds;
+use super::dependencies::Dependencies;
 use super::plan::{Job, Planner, Step};
-use super::surroundings::Surroundings;
+use super::tenant_identity::TenantIds;
 use super::upload::Uploads;
 use super::{links, operation};
 use crate::discards::Discards;
@@ -35,7 +35,7 @@ pub(super) struct Options {
     #[arg(long)]
     pub(super) replace: bool,
     /// Restore only the fsms and plugins of the given --tenant or --fsm; use this for an untrusted backup
-    #[arg(long, requires = "Part")]
+    #[arg(long, requires = "ScopeArgs")]
     data_only: bool,
 }
 
@@ -47,8 +47,8 @@ impl Options {
         tenant_ids: TenantIds,
     ) -> Result<(), Failure> {
         // Only a node with a replica can say whether an fsm is unused.
-        let client = &global.following_client().await?;
-        let mut around = Surroundings::of(client, saved, self.data_only).await?;
+        let client = &global.discovering_client().await?;
+        let mut dependencies = Dependencies::new(client, saved, self.data_only).await?;
         let (new_name, replace) = (self.name.as_ref(), self.replace);
         let is_chosen =
             |fsm: &String| new_name.map_or(saved.fsms.contains_key(fsm), |name| name == fsm);
@@ -66,14 +66,14 @@ impl Options {
         if is_done && !jobs.is_empty() {
             return Err(nothing_to_restore(saved, &jobs));
         }
-        let uploads = check(saved, &jobs, &around).await?;
+        let uploads = check(saved, &jobs, &dependencies).await?;
         announce(client, saved, &jobs).await;
-        around.tenants().await?;
-        around.rules().await?;
-        around.settings().await?;
-        for (digest, tenant) in around.unused_plugins() {
-            if let Err(failure) = around.plugin(digest, tenant).await {
-                console::say(&format!(
+        dependencies.tenants().await?;
+        dependencies.rules().await?;
+        dependencies.settings().await?;
+        for (digest, tenant) in dependencies.unused_plugins() {
+            if let Err(failure) = dependencies.plugin(digest, tenant).await {
+                console::message(&format!(
                     "warning: cannot restore the unused plugin {digest}: {}",
                     failure.message()
                 ));
@@ -82,7 +82,7 @@ impl Options {
         let mut restorer = CutRestorer {
             client,
             saved,
-            around,
+            dependencies,
             uploads: &uploads,
             tenant_ids,
             may_link: !self.data_only,
@@ -94,7 +94,7 @@ impl Options {
         match restored {
             Err(failure) if failure.is_outage() => {
                 failures.push(failure.then("then run the restore again"));
-                return conclude(global, saved, failures);
+                return report_failures(global, saved, failures);
             }
             restored => restored?,
         }
@@ -102,7 +102,7 @@ impl Options {
             failures.insert(0, failure);
         }
         report(global, saved, &jobs)?;
-        conclude(global, saved, failures)
+        report_failures(global, saved, failures)
     }
 
     async fn waiting_links<'a>(
@@ -112,10 +112,10 @@ impl Options {
         jobs: &[Job<'_>],
     ) -> Result<Vec<&'a LinkRecord>, Failure> {
         // A link grants permission to send, so links are not restored for a copy or from an untrusted backup.
-        let there = jobs
+        let restored_jobs = jobs
             .iter()
-            .filter(|it| !self.data_only && it.fsm == it.saved_as && it.result != Step::Failed);
-        links::waiting(client, saved, &there.map(|it| it.fsm).collect()).await
+            .filter(|job| !self.data_only && job.fsm == job.saved_as && job.result != Step::Failed);
+        links::waiting(client, saved, &restored_jobs.map(|job| job.fsm).collect()).await
     }
 
     /// Resumes the links of cuts that were restored in several steps, and reports the links that stay held.
@@ -125,7 +125,8 @@ impl Options {
         saved: &Saved,
         jobs: &[Job<'_>],
     ) -> Result<(), Failure> {
-        let again = |it: Failure| it.then("then run the restore again, without --replace");
+        let again =
+            |failure: Failure| failure.then("then run the restore again, without --replace");
         let (mut linked, mut held) = (Ok(()), Vec::new());
         for link in self
             .waiting_links(client, saved, jobs)
@@ -138,7 +139,7 @@ impl Options {
             }
         }
         let may_have = BTreeSet::from_iter(saved.possibly_linked().map(String::as_str));
-        for job in jobs.iter().filter(|it| it.result != Step::Failed) {
+        for job in jobs.iter().filter(|job| job.result != Step::Failed) {
             if job.result == Step::Replaced || may_have.contains(job.saved_as) {
                 held.extend(links::held(client, job.fsm).await);
             }
@@ -149,7 +150,7 @@ impl Options {
 }
 
 fn nothing_to_restore(saved: &Saved, jobs: &[Job<'_>]) -> Failure {
-    let words = match &saved.scope {
+    let message = match &saved.scope {
         Scope::Fsm(_) => "the fsm exists, so nothing was restored",
         _ => "all fsms of the backup exist, so nothing was restored",
     };
@@ -160,20 +161,26 @@ fn nothing_to_restore(saved: &Saved, jobs: &[Job<'_>]) -> Failure {
     let hint = format!(
         "`--fsm {name} --as NEW` restores a copy; `{one} --replace` overwrites that fsm's state with the backup"
     );
-    Failure::new(Exit::Conflict, words).hint(&hint)
+    Failure::new(Exit::Conflict, message).hint(&hint)
 }
 
 /// Returns the last failure, which decides the exit code, and prints the others.
-fn conclude(global: &Global, saved: &Saved, mut failures: Vec<Failure>) -> Result<(), Failure> {
+fn report_failures(
+    global: &Global,
+    saved: &Saved,
+    mut failures: Vec<Failure>,
+) -> Result<(), Failure> {
     let last = failures.pop();
     for failure in failures {
         failure.print(global.json());
     }
-    last.map_or(Ok(()), |failure| Err(naming_backup(failure, &saved.id)))
+    last.map_or(Ok(()), |failure| {
+        Err(with_backup_id_hint(failure, &saved.id))
+    })
 }
 
 /// Adds a hint to retry with the same backup, because the schedule may take a newer backup in the meantime.
-fn naming_backup(failure: Failure, id: &str) -> Failure {
+fn with_backup_id_hint(failure: Failure, id: &str) -> Failure {
     failure.then(&format!(
         "retry only with `--id {}`, because a newer backup would contain the partial result of this restore",
         printable(id)
@@ -182,19 +189,19 @@ fn naming_backup(failure: Failure, id: &str) -> Failure {
 
 /// Prints which states will be overwritten. There is no confirmation prompt, because scripts rely on its absence.
 async fn announce(client: &Client, saved: &Saved, jobs: &[Job<'_>]) {
-    let taken = times::moment(saved.inventory.time / 1_000_000);
+    let taken = times::format_timestamp(saved.inventory.time / 1_000_000);
     let replaced = jobs.iter().filter(|job| job.result == Step::Replaced);
     let asked = Vec::from_iter(
-        replaced.map(|job| async move { (job, Discards::of(client, job.fsm).await) }),
+        replaced.map(|job| async move { (job, Discards::fetch(client, job.fsm).await) }),
     );
     let mut described = stream::iter(asked).buffered(MAX_DESCRIBED);
     while let Some((job, discards)) = described.next().await {
         let (name, saved_at) = (job.fsm, job.saved.header.last.index);
-        console::say(&format!(
+        console::message(&format!(
             "overwriting the state of {name} with that of {} from {taken}",
             job.saved_as
         ));
-        console::say(&format!(
+        console::message(&format!(
             "  this discards {}; the backup ends at log index {saved_at}",
             discards.data
         ));
@@ -205,11 +212,11 @@ async fn announce(client: &Client, saved: &Saved, jobs: &[Job<'_>]) {
 async fn check<'a>(
     saved: &Saved,
     jobs: &[Job<'a>],
-    around: &Surroundings<'_>,
+    dependencies: &Dependencies<'_>,
 ) -> Result<Uploads<'a>, Failure> {
     let wanted = jobs.iter().filter(|job| job.needs_state());
     let fsms = wanted.clone().map(|job| job.saved);
-    let unused = around
+    let unused = dependencies
         .unused_plugins()
         .into_iter()
         .map(|(digest, _)| digest);
@@ -245,7 +252,7 @@ fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failur
             Some(other) => format!("left alone, since it is linked with {other}, which has failed"),
             None => result.to_owned(),
         };
-        let index = job.index.map(|it| it.to_string()).unwrap_or_default();
+        let index = job.index.map(|index| index.to_string()).unwrap_or_default();
         vec![job.fsm.to_owned(), result, index]
     });
     let head = ["FSM", "RESULT", "INDEX"].map(str::to_owned).to_vec();
@@ -261,7 +268,7 @@ mod tests {
     #[test]
     fn a_failed_restore_keeps_its_hint_and_names_the_backup_to_repeat_it_from() {
         let failure = Failure::other("no leader").hint("see to it");
-        let shown = naming_backup(failure, "2026-1a2b").json().to_string();
+        let shown = with_backup_id_hint(failure, "2026-1a2b").json().to_string();
         let hint = "see to it; retry only with `--id 2026-1a2b`";
         assert!(shown.contains(hint), "{shown}");
     }

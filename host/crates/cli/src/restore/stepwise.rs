@@ -7,7 +7,7 @@ use coracle_contract::printable;
 use coracle_node::backup::saved::Saved;
 
 use super::awaiting::{self, is_awaiting};
-use super::plan::{Job, Step, creation};
+use super::plan::{Job, Step, creation_request};
 use super::trial;
 use super::upload::Uploads;
 use crate::{Failure, console, progress};
@@ -22,7 +22,7 @@ pub(super) async fn restore(
 ) -> Result<(), Failure> {
     let mut jobs = Vec::from_iter(cut.iter_mut().filter(|job| job.needs_state()));
     if jobs.len() > 1 {
-        console::say(&format!(
+        console::message(&format!(
             "warning: linked fsms are restored one at a time, so an interruption leaves them inconsistent: {}",
             printable(reason)
         ));
@@ -39,13 +39,13 @@ pub(super) async fn restore(
             Ok(index) => job.index = Some(index),
             Err(failure) => {
                 job.result = Step::Failed;
-                return Err(after_restoring(failure, &restored));
+                return Err(with_partial_restore_hint(failure, &restored));
             }
         }
         restored.push(job.fsm);
         for (hook, options) in saved.hooks(job.saved_as) {
             let order = if options.ordered { " --ordered" } else { "" };
-            console::say(&format!(
+            console::message(&format!(
                 "warning: give `--queue-bytes {}{order}` when you link the hook {hook} of {} again",
                 options.queue_bytes, job.fsm
             ));
@@ -54,7 +54,7 @@ pub(super) async fn restore(
     Ok(())
 }
 
-fn after_restoring(failure: Failure, restored: &[&str]) -> Failure {
+fn with_partial_restore_hint(failure: Failure, restored: &[&str]) -> Failure {
     if restored.is_empty() {
         return failure;
     }
@@ -81,7 +81,7 @@ async fn restore_one(
         Err(error)
             if fresh && matches!(error.code(), Some(Code::RestoreFailed | Code::InitFailed)) =>
         {
-            Err(give_up(job, client, error).await?)
+            Err(clean_up_failed_restore(job, client, error).await?)
         }
         Err(error) => Err(job.refusal(error)),
     }
@@ -90,7 +90,10 @@ async fn restore_one(
 /// Creates an fsm that waits for its restore, or an fsm that serves immediately if the cluster cannot do that.
 async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Failure> {
     let (name, fsm) = (job.fsm, job.saved);
-    let (spec, index) = (creation(fsm), saved.index_above(fsm.header.last.index)?);
+    let (spec, index) = (
+        creation_request(fsm),
+        saved.index_above(fsm.header.last.index)?,
+    );
     let replicas = saved.replicas(job.saved_as);
     if replicas.is_some()
         && awaiting::create(client, name, &spec, index, replicas)
@@ -103,12 +106,12 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
     let waiting = awaiting::create(client, name, &spec, index, None).await?;
     if let Err(warning) = &waiting {
         client.create_fsm_above(name, &spec, index).await?;
-        console::say(warning);
+        console::message(warning);
     }
     if let Some(count) = replicas
         && let Err(error) = client.set_replicas(name, count).await
     {
-        console::say(&format!(
+        console::message(&format!(
             "warning: cannot set the number of replicas of {name} to {count}: {error}; see `coracle fsm place`"
         ));
     }
@@ -116,7 +119,11 @@ async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Fai
 }
 
 /// Removes the fsm that a failed restore created, unless that could lose data. Returns the failure to report.
-async fn give_up(job: &Job<'_>, client: &Client, error: ClientError) -> Result<Failure, Failure> {
+async fn clean_up_failed_restore(
+    job: &Job<'_>,
+    client: &Client,
+    error: ClientError,
+) -> Result<Failure, Failure> {
     let (name, failure) = (job.fsm, Failure::from(error));
     if job.result == Step::Created && awaiting::remove_if_awaiting(client, name).await? {
         return Ok(failure);
@@ -139,7 +146,7 @@ mod tests {
     #[test]
     fn only_a_cut_that_is_restored_in_part_is_said_to_disagree() {
         let shown = |restored: &[&str]| {
-            after_restoring(Failure::other("no"), restored)
+            with_partial_restore_hint(Failure::other("no"), restored)
                 .json()
                 .to_string()
         };

@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use super::plan::Job;
 use crate::failure::Exit;
-use crate::replay::sides::{engine, stage, with_stack};
+use crate::replay::replica::{engine, run_on_plugin_thread, stage};
 use crate::{Failure, console};
 
 /// Fails if the saved state does not load under the limits that the fsm has now.
@@ -34,7 +34,7 @@ pub(super) async fn check_limits(saved: &Arc<Saved>, job: &Job<'_>) -> Result<()
         chunks: job.saved.chunks.clone(),
     };
     let (saved, name, runtime) = (Arc::clone(saved), job.fsm.to_owned(), Handle::current());
-    let refusal = with_stack(move || {
+    let refusal = run_on_plugin_thread(move || {
         let machines = stage(&engine()?, &plugin)?;
         let load = |reader: &mut dyn SnapshotReader| match restore_and_compare(&*machines, reader) {
             Err(SoloError::Guest(reason)) => Ok(Some(reason)),
@@ -46,11 +46,13 @@ pub(super) async fn check_limits(saved: &Arc<Saved>, job: &Job<'_>) -> Result<()
     match refusal.await {
         Ok(None) => {}
         Ok(Some(reason)) => {
-            let words = format!("the state does not load under the fsm's current limits: {reason}");
-            return Err(Failure::new(Exit::Refused, words)
-                .hint(&format!("raise the limits with `coracle fsm limits {name}`")));
+            let message =
+                format!("the state does not load under the fsm's current limits: {reason}");
+            return Err(Failure::new(Exit::Refused, message).hint(&format!(
+                "raise the limits with `coracle fsm limits {name}`"
+            )));
         }
-        Err(failure) => console::say(&format!(
+        Err(failure) => console::message(&format!(
             "warning: cannot check the state of {name} on this machine: {}",
             failure.message()
         )),

@@ -13,7 +13,7 @@ use futures_util::TryStreamExt as _;
 use super::plan::Job;
 use crate::Failure;
 use crate::progress::{Progress, Unit};
-use crate::upload::to_one_node;
+use crate::upload::upload_to_one_node;
 use coracle_node::backup::saved::{Saved, SavedFsm};
 
 /// How often completed uploads are renewed. A node discards an upload that nobody has used for 20 minutes.
@@ -38,7 +38,7 @@ impl<'a> Uploads<'a> {
         job: &Job<'a>,
         progress: &Progress,
     ) -> Result<(), Failure> {
-        let digest = parts(saved, job.saved, progress, async |_| Ok(())).await?;
+        let digest = stream_parts(saved, job.saved, progress, async |_| Ok(())).await?;
         self.0.insert(
             job.fsm,
             Upload {
@@ -65,7 +65,7 @@ impl<'a> Uploads<'a> {
         if !upload.is_staged.load(Ordering::Relaxed)
             || client.finish_upload(upload.digest).await.is_err()
         {
-            bring(client, saved, (job.saved_as, job.saved), upload.digest).await?;
+            upload_state(client, saved, (job.saved_as, job.saved), upload.digest).await?;
         }
         upload.is_staged.store(true, Ordering::Relaxed);
         Ok(())
@@ -93,7 +93,7 @@ impl<'a> Uploads<'a> {
 }
 
 /// Uploads a state, skipping the parts that the node has already received.
-async fn bring(
+async fn upload_state(
     client: &Client,
     saved: &Saved,
     (name, fsm): (&str, &SavedFsm),
@@ -114,33 +114,33 @@ async fn bring(
             offset = end;
             Ok(())
         };
-        parts(saved, fsm, &progress, send).await?;
+        stream_parts(saved, fsm, &progress, send).await?;
         progress.finish();
         Ok((received >= offset).then_some(offset))
     };
-    to_one_node(client, upload, send_all).await
+    upload_to_one_node(client, upload, send_all).await
 }
 
-async fn parts(
+async fn stream_parts(
     saved: &Saved,
     fsm: &SavedFsm,
     progress: &Progress,
     mut take: impl AsyncFnMut(Bytes) -> Result<(), Failure>,
 ) -> Result<DigestHex, Failure> {
-    let (header, mut made, mut sections) = (&fsm.header, Vec::new(), saved.sections(fsm));
-    let mut file = SnapshotStream::begin(header.group, header.last, &header.encode(), &mut made);
+    let (header, mut buffer, mut sections) = (&fsm.header, Vec::new(), saved.sections(fsm));
+    let mut file = SnapshotStream::begin(header.group, header.last, &header.encode(), &mut buffer);
     while let Some((section, bytes)) = sections.try_next().await? {
-        file.add(section, &bytes, &mut made);
+        file.add(section, &bytes, &mut buffer);
         progress.add(bytes.len() as u64);
-        while made.len() >= PROXY_BODY_BYTES {
+        while buffer.len() >= PROXY_BODY_BYTES {
             take(Bytes::copy_from_slice(
-                made.drain(..PROXY_BODY_BYTES).as_slice(),
+                buffer.drain(..PROXY_BODY_BYTES).as_slice(),
             ))
             .await?;
         }
     }
-    let digest = file.finish(&mut made);
-    for part in made.chunks(PROXY_BODY_BYTES) {
+    let digest = file.finish(&mut buffer);
+    for part in buffer.chunks(PROXY_BODY_BYTES) {
         take(Bytes::copy_from_slice(part)).await?;
     }
     Ok(DigestHex(digest.0))

@@ -14,8 +14,8 @@ use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
 use super::super::progress::{self, Progress, Unit};
-use super::super::times::moment;
-use super::super::{Failure, console, upload, words};
+use super::super::times::format_timestamp;
+use super::super::{Failure, console, display, upload};
 use coracle_node::config::within_ceilings;
 use coracle_node::files::{make_private, private_file};
 use coracle_node::migration::saved;
@@ -27,7 +27,7 @@ const UNKNOWN: &str = "unknown: the file does not record this (earlier releases 
 
 /// The metadata of a snapshot file whose digest has been verified.
 #[derive(Debug, Serialize)]
-pub(in super::super) struct Image {
+pub(in super::super) struct SnapshotMetadata {
     pub(in super::super) digest: DigestHex,
     /// The fsm's name. Files from earlier releases do not record the fsm, cluster and plugin names.
     fsm: Option<String>,
@@ -67,28 +67,36 @@ struct Table {
 }
 
 /// Verifies a file and reads its header.
-pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
+pub(in super::super) fn inspect(path: &Path) -> Result<SnapshotMetadata, Failure> {
     let found = inspect_snapshot(path).map_err(|e| Failure::other(e.to_string()))?;
     let header = saved::header(&found.info.header)
         .map_err(|e| Failure::other(format!("{}: {e}", path.display())))?;
     let image_only = !header.has_state();
     let (spec, label) = (header.spec, found.label.as_ref());
-    let plugin = label.and_then(|it| it.plugin.as_ref());
+    let plugin = label.and_then(|label| label.plugin.as_ref());
     let shown = |name: &str| name.escape_debug().to_string();
-    let tables = header.rows.iter().flat_map(RowsSummary::visible).map(|it| {
-        let rows = it.versions.values().copied().fold(0, u64::saturating_add);
-        (
-            shown(&it.name),
-            Table {
-                rows,
-                bytes: it.bytes,
-            },
-        )
-    });
-    Ok(Image {
+    let tables = header
+        .rows
+        .iter()
+        .flat_map(RowsSummary::visible)
+        .map(|table| {
+            let rows = table
+                .versions
+                .values()
+                .copied()
+                .fold(0, u64::saturating_add);
+            (
+                shown(&table.name),
+                Table {
+                    rows,
+                    bytes: table.bytes,
+                },
+            )
+        });
+    Ok(SnapshotMetadata {
         digest: DigestHex(found.info.digest.0),
-        fsm: label.map(|it| shown(&it.fsm)),
-        cluster: label.map(|it| shown(&it.cluster)),
+        fsm: label.map(|label| shown(&label.fsm)),
+        cluster: label.map(|label| shown(&label.cluster)),
         bytes: found.info.bytes,
         group: found.info.group.0,
         index: found.info.last.index,
@@ -111,7 +119,7 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
     })
 }
 
-impl Image {
+impl SnapshotMetadata {
     pub(super) fn text(&self) -> String {
         let config: Vec<String> = self
             .config
@@ -126,9 +134,9 @@ impl Image {
             0 => "none".to_owned(),
             bytes => format!("{bytes} bytes"),
         };
-        let tables = self.tables.iter().map(|(name, it)| {
-            let rows = words::count(it.rows, "row");
-            format!("\ntable          {name}: {rows}, {} bytes", it.bytes)
+        let tables = self.tables.iter().map(|(name, table)| {
+            let rows = display::count(table.rows, "row");
+            format!("\ntable          {name}: {rows}, {} bytes", table.bytes)
         });
         let tables = String::from_iter(tables);
         format!(
@@ -143,7 +151,7 @@ impl Image {
             self.group,
             self.term,
             self.index,
-            moment(self.time / 1_000_000_000),
+            format_timestamp(self.time / 1_000_000_000),
             self.configuration,
             self.plugin,
             self.plugin_name
@@ -153,7 +161,7 @@ impl Image {
             printable(&config.join(" ")),
             printable(&self.contract),
             self.epoch,
-            words::count(self.sessions, "key"),
+            display::count(self.sessions, "key"),
             self.session_bytes,
         )
     }
@@ -163,7 +171,7 @@ impl Image {
         if let (Some(fsm), Some(cluster)) = (&self.fsm, &self.cluster)
             && fsm != into
         {
-            console::say(&format!(
+            console::message(&format!(
                 "note: the snapshot was saved from another fsm, {fsm} of cluster {cluster}, and will be \
                  restored into {into}"
             ));
@@ -228,7 +236,7 @@ pub(in super::super) async fn save(
     // An earlier release may have created the file with wider permissions. Only warn, because some file systems do not
     // support permissions.
     if let Err(error) = make_private(&file) {
-        console::say(&format!(
+        console::message(&format!(
             "warning: other users may be able to read {}: {error}",
             out.display()
         ));
@@ -239,7 +247,9 @@ pub(in super::super) async fn save(
     while done < wanted.bytes {
         let part = client.snapshot_part(fsm, wanted, done).await?;
         if part.is_empty() {
-            return Err(Failure::other("the node stopped sending before the end of the snapshot"));
+            return Err(Failure::other(
+                "the node stopped sending before the end of the snapshot",
+            ));
         }
         file.write_all(&part).map_err(failed)?;
         done += part.len() as u64;
@@ -248,14 +258,16 @@ pub(in super::super) async fn save(
     file.sync_all().map_err(failed)?;
     progress.finish();
     let checked = inspect(&partial);
-    if !checked.as_ref().is_ok_and(|it| {
-        (it.digest, it.group, it.image_only) == (wanted.digest, listed.group, listed.image_only)
+    if !checked.as_ref().is_ok_and(|file| {
+        (file.digest, file.group, file.image_only)
+            == (wanted.digest, listed.group, listed.image_only)
     }) {
         fs::remove_file(&partial).map_err(failed)?;
-        let text = "the downloaded file does not match the requested snapshot and was removed; try again";
+        let text =
+            "the downloaded file does not match the requested snapshot and was removed; try again";
         return Err(Failure::other(text));
     }
-    let folder = out.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = out.parent().filter(|parent| !parent.as_os_str().is_empty());
     fs::rename(&partial, out)
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(failed)?;
@@ -271,10 +283,10 @@ fn partial(out: &Path, wanted: &SnapshotInfo) -> PathBuf {
 }
 
 /// Uploads a saved snapshot to the cluster; continues where an interrupted upload stopped.
-pub(in super::super) async fn bring(
+pub(in super::super) async fn upload_file(
     client: &Client,
     path: &Path,
-    image: &Image,
+    image: &SnapshotMetadata,
 ) -> Result<(), Failure> {
     let failed = |e| Failure::other(format!("cannot read {}: {e}", path.display()));
     let mut file = File::open(path).map_err(failed)?;
@@ -298,5 +310,5 @@ pub(in super::super) async fn bring(
         progress.finish();
         Ok(Some(done))
     };
-    upload::to_one_node(client, image.digest, send).await
+    upload::upload_to_one_node(client, image.digest, send).await
 }

@@ -8,7 +8,7 @@ use coracle_transport::Address;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::Start;
-use crate::given_token::required_secret;
+use crate::credentials::required_secret;
 use crate::{Failure, console};
 use coracle_node::bootstrap::{
     Answerer, BootstrapError, DEFAULT_PORT, Newcomer, PORT_DISTANCE, Settings, Standing,
@@ -26,7 +26,7 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
     let unreadable = |error| Failure::other(format!("cannot read {}: {error}", file.display()));
     if !file.try_exists().map_err(unreadable)? {
         if !peers.contains(own) {
-            console::say(&format!(
+            console::message(&format!(
                 "warning: {own} is not among the peers, so it can only join them. If all peers lose their \
                  directories while this node is down or unreachable, they will create a second cluster: add it \
                  to CORACLE_PEERS on all nodes"
@@ -41,19 +41,22 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
         };
         // As PID 1 in a container, the process receives only the signals for which it has a handler.
         let terminate = signal(SignalKind::terminate());
-        let mut terminate =
-            terminate.map_err(|it| Failure::other(format!("cannot install a signal handler: {it}")))?;
+        let mut terminate = terminate
+            .map_err(|error| Failure::other(format!("cannot install a signal handler: {error}")))?;
         tokio::select! {
-            node = newcomer.settle(waits) => console::say(&format!("{own} is n{} from now on", node?)),
+            node = newcomer.settle(report_waiting) => console::message(&format!("{own} is n{} from now on", node?)),
             _ = terminate.recv() => return Ok(()),
             _ = tokio::signal::ctrl_c() => return Ok(()),
         }
     }
-    if let Some(its) = Config::load(&file)?.own_peer().filter(|it| it.quic != *own) {
+    if let Some(own_entry) = Config::load(&file)?
+        .own_peer()
+        .filter(|peer| peer.quic != *own)
+    {
         let text = format!(
             "{} belongs to the node at {}, not {own}",
             file.display(),
-            its.quic
+            own_entry.quic
         );
         let hint = "correct CORACLE_ANNOUNCE, or to move the node, change `listen` and its entry in `peers` in \
              that file";
@@ -70,15 +73,15 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
     start.serve(&file, serves).await
 }
 
-fn waits(reasons: &str) {
+fn report_waiting(reasons: &str) {
     let line = format!("the node's directory is empty; waiting for the peers: {reasons}");
-    console::say(&line);
+    console::message(&line);
     systemd::status(&line);
 }
 
 fn peers(given: &[String]) -> Result<Vec<Address>, Failure> {
     let mut peers = Vec::new();
-    for text in given.iter().filter(|it| !it.is_empty()) {
+    for text in given.iter().filter(|text| !text.is_empty()) {
         let peer = address(text)?;
         if peers.contains(&peer) {
             return Err(Failure::usage(format!("--peers names {peer} twice")));
@@ -95,7 +98,7 @@ fn peers(given: &[String]) -> Result<Vec<Address>, Failure> {
 
 fn address(text: &str) -> Result<Address, Failure> {
     let address =
-        Address::parse_or(text, DEFAULT_PORT).map_err(|it| Failure::usage(it.to_string()))?;
+        Address::parse_or(text, DEFAULT_PORT).map_err(|error| Failure::usage(error.to_string()))?;
     let last = u16::MAX - PORT_DISTANCE;
     match address.can_be_dialled() && address.port() <= last {
         true => Ok(address),

@@ -18,16 +18,16 @@ use coracle_node::join::{FolderError, JoinFailure, Joiner, NodeFolder, Wanted};
 use coracle_node::ticket::Ticket;
 
 /// The interval between checks of the node's progress.
-const POLL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<(), Failure> {
     let folder = NodeFolder::open(path, &ticket).map_err(JoinFailure::from)?;
     let mut joins = false;
     if folder.has_joined() {
-        console::say(&format!("{} has already joined", path.display()));
+        console::message(&format!("{} has already joined", path.display()));
         let config = Config::load(&folder.config())?;
-        for unused in unused(start, &config) {
-            console::say(&unused);
+        for ignored_flags in ignored_flags(start, &config) {
+            console::message(&ignored_flags);
         }
     } else {
         ticket.check(SystemTime::now())?;
@@ -36,7 +36,7 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
             ticket,
             folder: folder.clone(),
             name: start.name.clone(),
-            zone: start.zone.clone().map(|it| (it, start.commit_zones)),
+            zone: start.zone.clone().map(|zone| (zone, start.commit_zones)),
             wanted: Wanted {
                 quic: start.quic.clone(),
                 http: start.http.clone(),
@@ -44,9 +44,13 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
                 announce_http: start.announce_http.clone(),
             },
         };
-        let waits = |why: &str| console::say(&format!("waiting for a host name in the ticket to resolve:{why}"));
-        let node = progress::during(&label, joiner.join(waits)).await?;
-        console::say(&format!(
+        let report_waiting = |why: &str| {
+            console::message(&format!(
+                "waiting for a host name in the ticket to resolve:{why}"
+            ))
+        };
+        let node = progress::during(&label, joiner.join(report_waiting)).await?;
+        console::message(&format!(
             "certificate issued (n{}), joined as learner; from now on: coracle start {}",
             node,
             path.display()
@@ -62,7 +66,7 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
 }
 
 /// Returns a warning for each ignored flag. Once a node has joined, only its configuration file applies.
-fn unused(start: &Start, config: &Config) -> Vec<String> {
+fn ignored_flags(start: &Start, config: &Config) -> Vec<String> {
     let Some(own) = config.own_peer() else {
         return Vec::new();
     };
@@ -87,11 +91,12 @@ fn unused(start: &Start, config: &Config) -> Vec<String> {
         ))
     });
     let named = start.name.as_ref();
-    let named =
-        named.map(|name| format!("--name {name} is not used: a node's name is set when it first joins"));
+    let named = named
+        .map(|name| format!("--name {name} is not used: a node's name is set when it first joins"));
     let zone = start.zone.as_ref().filter(|_| start.zone != config.zone);
-    let zone =
-        zone.map(|zone| format!("--zone {zone} is not used: change `zone` in the node's configuration"));
+    let zone = zone.map(|zone| {
+        format!("--zone {zone} is not used: change `zone` in the node's configuration")
+    });
     moved.chain(named).chain(zone).collect()
 }
 
@@ -103,17 +108,17 @@ async fn watch(service: Arc<dyn Service>) {
             bar.set(status.fsms.iter().map(|fsm| fsm.applied_index).sum());
         }
         if let Ok(list) = Arc::clone(&service).members().await {
-            let own = list.members.iter().find(|it| it.node == list.view);
+            let own = list.members.iter().find(|member| member.node == list.view);
             if let Some(own) = own.filter(|own| own.becomes.is_none()) {
                 bar.finish();
-                return console::say(&settled(own));
+                return console::message(&caught_up_message(own));
             }
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn settled(own: &MemberInfo) -> String {
+fn caught_up_message(own: &MemberInfo) -> String {
     format!(
         "n{} has caught up and is a {} now; clients reach it at {}",
         own.node, own.role, own.http

@@ -4,7 +4,7 @@ use coracle_client::{Client, Code, NodeRelease, Releases};
 use coracle_contract::printable;
 
 /// Fetches a node's release information. Returns `None` if the request fails.
-pub(super) async fn ask(client: &Client) -> Option<Releases> {
+pub(super) async fn fetch(client: &Client) -> Option<Releases> {
     match client.releases().await {
         Err(error) if error.code() == Some(Code::NotFound) => {
             let own = client.version().await.ok()?;
@@ -17,16 +17,19 @@ pub(super) async fn ask(client: &Client) -> Option<Releases> {
 }
 
 pub(super) fn version(releases: &Releases, node: u64) -> Option<&str> {
-    let found = releases.nodes.iter().find(|it| it.node == node);
+    let found = releases.nodes.iter().find(|release| release.node == node);
     found?.version.as_deref()
 }
 
 /// Returns the lines that follow the node table. `shown` lists the nodes that are already in the table.
 pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
-    let others = releases.nodes.iter().filter(|it| !shown.contains(&it.node));
-    let others = others.filter_map(|it| {
-        let version = printable(it.version.as_ref()?);
-        Some(format!("n{} runs version {version}", it.node))
+    let others = releases
+        .nodes
+        .iter()
+        .filter(|release| !shown.contains(&release.node));
+    let others = others.filter_map(|release| {
+        let version = printable(release.version.as_ref()?);
+        Some(format!("n{} runs version {version}", release.node))
     });
     let features = releases.features.iter().filter_map(|feature| {
         let name = printable(&feature.name);
@@ -66,7 +69,7 @@ mod tests {
         let mut releases = Releases::default();
         let versions = [(1, Some("0.2.0 (abc)")), (2, Some("0.1.0")), (3, None)];
         releases.nodes = versions
-            .map(|(node, it)| NodeRelease::new(node, it.map(Into::into)))
+            .map(|(node, version)| NodeRelease::new(node, version.map(Into::into)))
             .into();
         releases.features = vec![
             FeatureInfo::new("backups".into(), true, vec![]),

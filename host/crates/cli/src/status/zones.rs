@@ -6,13 +6,13 @@ use coracle_client::{StatusReport, ZoneStatus};
 use coracle_contract::printable;
 
 /// The maximum number of fsms named in a warning. Further fsms are only counted.
-const NAMED_FSMS: usize = 5;
+const MAX_NAMED_FSMS: usize = 5;
 
 /// Returns the zone lines that follow the node table, based on the nodes that responded.
 pub(super) fn lines(reports: &[&StatusReport]) -> Vec<String> {
-    let statuses = || reports.iter().filter_map(|it| it.zones.as_ref());
+    let statuses = || reports.iter().filter_map(|report| report.zones.as_ref());
     let mut voters: BTreeMap<u64, Option<&str>> = BTreeMap::new();
-    for voter in statuses().flat_map(|it| &it.voters) {
+    for voter in statuses().flat_map(|status| &status.voters) {
         let zone = voters.entry(voter.node).or_default();
         *zone = zone.or(voter.zone.as_deref());
     }
@@ -20,16 +20,22 @@ pub(super) fn lines(reports: &[&StatusReport]) -> Vec<String> {
         return Vec::new();
     }
     let mut lines = vec![places(&voters)];
-    let needed = statuses().map(|it| it.commit_zones).max().unwrap_or(0);
+    let needed = statuses()
+        .map(|status| status.commit_zones)
+        .max()
+        .unwrap_or(0);
     if needed > 1 {
         lines.extend(rule(needed, voters.into_keys().collect(), reports));
         lines.extend(
             reports
                 .iter()
-                .filter_map(|it| stalled(it.node, it.zones.as_ref()?)),
+                .filter_map(|report| stalled(report.node, report.zones.as_ref()?)),
         );
     }
-    lines.iter().map(|it| printable(it).into_owned()).collect()
+    lines
+        .iter()
+        .map(|line| printable(line).into_owned())
+        .collect()
 }
 
 fn places(voters: &BTreeMap<u64, Option<&str>>) -> String {
@@ -42,29 +48,29 @@ fn places(voters: &BTreeMap<u64, Option<&str>>) -> String {
 
 /// Reports whether all voters require `needed` zones. Each leader uses its own setting, so the rule holds only if every
 /// voter has it.
-fn rule(needed: u64, mut unheard: BTreeSet<u64>, reports: &[&StatusReport]) -> Vec<String> {
-    let mut lax = BTreeSet::new();
+fn rule(needed: u64, mut unreported: BTreeSet<u64>, reports: &[&StatusReport]) -> Vec<String> {
+    let mut noncompliant = BTreeSet::new();
     for report in reports {
         let keeps = report
             .zones
             .as_ref()
-            .is_some_and(|it| it.commit_zones == needed);
-        if unheard.remove(&report.node) && !keeps {
-            lax.insert(report.node);
+            .is_some_and(|zones| zones.commit_zones == needed);
+        if unreported.remove(&report.node) && !keeps {
+            noncompliant.insert(report.node);
         }
     }
     let rule = format!("commits wait for {needed} zones");
     let mut lines = Vec::new();
-    if !lax.is_empty() {
+    if !noncompliant.is_empty() {
         lines.push(format!(
             "warning: {rule}, but not under the lead of {}: set raft.commit_zones there, after an upgrade if need be",
-            names(&lax)
+            names(&noncompliant)
         ));
     }
-    if !unheard.is_empty() {
-        let unheard = names(&unheard);
+    if !unreported.is_empty() {
+        let unreported = names(&unreported);
         lines.push(format!(
-            "warning: {rule}, but it is not known whether that holds for {unheard} (no answer)"
+            "warning: {rule}, but it is not known whether that holds for {unreported} (no answer)"
         ));
     }
     if lines.is_empty() {
@@ -76,8 +82,9 @@ fn rule(needed: u64, mut unheard: BTreeSet<u64>, reports: &[&StatusReport]) -> V
 fn stalled(node: u64, status: &ZoneStatus) -> Option<String> {
     let fsms = &status.stalled_fsms;
     let directory = status.directory_stalled.then(|| "the directory".to_owned());
-    let more = (fsms.len() > NAMED_FSMS).then(|| format!("{} more", fsms.len() - NAMED_FSMS));
-    let named = fsms.iter().take(NAMED_FSMS).cloned();
+    let more =
+        (fsms.len() > MAX_NAMED_FSMS).then(|| format!("{} more", fsms.len() - MAX_NAMED_FSMS));
+    let named = fsms.iter().take(MAX_NAMED_FSMS).cloned();
     let groups: Vec<String> = directory.into_iter().chain(named).chain(more).collect();
     (!groups.is_empty()).then(|| {
         format!(

@@ -23,7 +23,7 @@ pub(crate) struct Enable {}
 impl Enable {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let endpoints = global.endpoints()?;
-        let with = |token: &str| global.of(endpoints.clone(), token).client();
+        let with = |token: &str| global.with_cluster(endpoints.clone(), token).client();
         // Connect without a token, because the cluster would not recognize any token yet.
         let mut without = Client::builder(endpoints.clone());
         if let Some(timeout) = global.timeout {
@@ -60,7 +60,7 @@ impl Enable {
             return console::json(&json!({"id": enabled.id, "token": token}));
         }
         console::data(&token)?;
-        console::say(&format!(
+        console::message(&format!(
             "access tokens are permanently enabled, and token {} is an admin token; create more with \
              `coracle token create access`",
             enabled.id
@@ -93,12 +93,12 @@ fn keep(
     let endpoints = endpoints.iter().map(Endpoint::to_string).collect();
     let context = Context::new(endpoints, Some(token.to_owned()), Some(authority));
     match context::add(cluster, context) {
-        Ok(file) => console::say(&format!(
+        Ok(file) => console::message(&format!(
             "the token is saved in {}, and `coracle` on this machine uses it (context {cluster})",
             file.display()
         )),
         Err(failure) if token_variable()?.is_some() => {
-            console::say(&format!(
+            console::message(&format!(
                 "cannot save the token in a context: {}",
                 failure.message()
             ));

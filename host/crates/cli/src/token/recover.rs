@@ -8,8 +8,8 @@ use coracle_transport::identity::{Authority, authorities};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::super::credentials::required_secret;
 use super::super::failure::Exit;
-use super::super::given_token::required_secret;
 use super::super::{Failure, Global, console, start};
 use coracle_node::config::Config;
 use coracle_node::server::admin_request::{self, Progress};
@@ -43,13 +43,16 @@ impl Recover {
         check_key(&config)?;
         let token = match self.secret {
             true => required_secret()?.admin_token(),
-            false => {
-                access::draw().map_err(|e| Failure::other(format!("cannot generate a token: {e}")))?
-            }
+            false => access::draw()
+                .map_err(|e| Failure::other(format!("cannot generate a token: {e}")))?,
         };
         let (digest, data) = (access::digest(&token), &config.data_dir);
-        let failed =
-            |e| Failure::other(format!("cannot write the request to {}: {e}", data.display()));
+        let failed = |e| {
+            Failure::other(format!(
+                "cannot write the request to {}: {e}",
+                data.display()
+            ))
+        };
         admin_request::leave(data, &digest).map_err(failed)?;
         let deadline = Instant::now() + global.timeout.unwrap_or(REQUEST_TIMEOUT);
         let is_good = loop {
@@ -65,7 +68,7 @@ impl Recover {
             return console::json(&json!({"id": id, "token": token, "pending": !is_good}));
         }
         console::data(&token)?;
-        console::say(&match is_good {
+        console::message(&match is_good {
             true => {
                 format!(
                     "token {id} is an admin token; find the lost token in `coracle token list` and revoke it"
@@ -84,14 +87,23 @@ impl Recover {
 fn check_key(config: &Config) -> Result<(), Failure> {
     let path = config.authority_key();
     let refused = |why: String| {
-        let text = format!("this command requires the cluster's key, {}: {why}", path.display());
-        Failure::new(Exit::Forbidden, text).hint("specify the directory of a voter, or restore `ca.key`")
+        let text = format!(
+            "this command requires the cluster's key, {}: {why}",
+            path.display()
+        );
+        Failure::new(Exit::Forbidden, text)
+            .hint("specify the directory of a voter, or restore `ca.key`")
     };
     let key = text::read(&path).map_err(|e| refused(e.to_string()))?;
     let trusted = text::read(&config.tls.ca).map_err(|e| refused(e.to_string()))?;
     let trusted = authorities(&trusted).map_err(|e| refused(e.to_string()))?;
-    match trusted.iter().any(|it| Authority::find(it, &key).is_ok()) {
+    match trusted
+        .iter()
+        .any(|certificate| Authority::find(certificate, &key).is_ok())
+    {
         true => Ok(()),
-        false => Err(refused("the key belongs to another certificate authority".into())),
+        false => Err(refused(
+            "the key belongs to another certificate authority".into(),
+        )),
     }
 }

@@ -6,7 +6,7 @@ use coracle_client::{InvalidSession, SessionId, SessionOptions};
 use super::super::Failure;
 
 #[derive(Debug, Clone, Copy, Args)]
-pub(super) struct How {
+pub(super) struct LoadOptions {
     /// Continue after lines that fail, which is also faster; the first failure determines the exit code
     #[arg(long, conflicts_with = "command")]
     pub(super) keep_going: bool,
@@ -17,8 +17,8 @@ pub(super) struct How {
     #[arg(long, conflicts_with = "command")]
     pub(super) verbatim: bool,
     /// Resume an interrupted load; the input must be unchanged, and the fsm must not have been restored since
-    #[arg(long, value_name = "SESSION", value_parser = begun, conflicts_with = "command")]
-    pub(super) resume: Option<Begun>,
+    #[arg(long, value_name = "SESSION", value_parser = parse_resume_token, conflicts_with = "command")]
+    pub(super) resume: Option<ResumeToken>,
     /// Skip the lines before this line number
     #[arg(
         long,
@@ -38,22 +38,22 @@ pub(super) struct How {
 /// The session and options of an interrupted load. The options must be reused, because a different first line would map
 /// the session's sequence numbers to different commands.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Begun {
+pub(super) struct ResumeToken {
     session: SessionId,
     from_line: u64,
     keep_going: bool,
 }
 
-impl How {
+impl LoadOptions {
     /// Returns the value that `--resume` needs to continue this load.
-    pub(super) fn name(&self, session: SessionId) -> String {
+    pub(super) fn resume_token(&self, session: SessionId) -> String {
         let mode = if self.keep_going { "k" } else { "s" };
         format!("{mode}{}-{session}", self.from_line)
     }
 
     /// Applies the options stored in the `--resume` token, if any. Fails if they conflict with the command line.
-    pub(super) fn as_it_began(self) -> Result<Self, Failure> {
-        let Some(Begun {
+    pub(super) fn with_resumed_options(self) -> Result<Self, Failure> {
+        let Some(ResumeToken {
             from_line,
             keep_going,
             ..
@@ -63,7 +63,10 @@ impl How {
         };
         if ![1, from_line].contains(&self.from_line) || (self.keep_going && !keep_going) {
             let hint = "omit --from-line and --keep-going to resume the load, or omit --resume to start a new load";
-            return Err(Failure::usage("the interrupted load was started with different options").hint(hint));
+            return Err(
+                Failure::usage("the interrupted load was started with different options")
+                    .hint(hint),
+            );
         }
         Ok(Self {
             keep_going,
@@ -72,21 +75,21 @@ impl How {
         })
     }
 
-    pub(super) fn options(&self) -> SessionOptions {
+    pub(super) fn session_options(&self) -> SessionOptions {
         SessionOptions {
             strict: !self.keep_going,
             window: self.concurrency,
-            resume: self.resume.map(|begun| begun.session),
+            resume: self.resume.map(|token| token.session),
         }
     }
 }
 
-fn begun(name: &str) -> Result<Begun, InvalidSession> {
+fn parse_resume_token(name: &str) -> Result<ResumeToken, InvalidSession> {
     let rest = name
         .strip_prefix(['k', 's'])
         .and_then(|rest| rest.split_once('-'));
     let (from_line, session) = rest.ok_or(InvalidSession)?;
-    Ok(Begun {
+    Ok(ResumeToken {
         session: session.parse()?,
         from_line: from_line.parse().map_err(|_| InvalidSession)?,
         keep_going: name.starts_with('k'),

@@ -16,7 +16,7 @@ use coracle_node::backup::{BackupError, read_key};
 use coracle_node::text;
 
 #[derive(Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct LocationArgs {
     /// The backup location: a local directory, or s3://BUCKET/PREFIX
     pub(super) location: String,
     /// The encryption key file, from `coracle backup key`
@@ -25,7 +25,7 @@ pub(crate) struct Place {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Part {
+pub(crate) struct ScopeArgs {
     /// Only this tenant, with its fsms and plugins
     #[arg(long, value_name = "NAME")]
     pub(super) tenant: Option<String>,
@@ -35,9 +35,9 @@ pub(crate) struct Part {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Choice {
+pub(crate) struct BackupSelector {
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) place: LocationArgs,
     /// The backup's id, from `coracle backup list` [default: the newest backup that contains the requested data]
     #[arg(long, value_name = "ID")]
     id: Option<String>,
@@ -45,10 +45,10 @@ pub(crate) struct Choice {
     #[arg(long, value_name = "NAME")]
     pub(super) cluster: Option<String>,
     #[command(flatten)]
-    part: Part,
+    part: ScopeArgs,
 }
 
-impl Place {
+impl LocationArgs {
     pub(crate) async fn contents(&self) -> Result<Contents, Failure> {
         let key = read_key(self.key.as_deref())?;
         let repository = Repository::open(&self.location.parse()?, key).await?;
@@ -58,15 +58,17 @@ impl Place {
     pub(super) async fn create(&self) -> Result<Repository, Failure> {
         let text = &self.location;
         if text.starts_with("s3:") && !text.starts_with("s3://") && !Path::new(text).exists() {
-            return Err(Failure::usage("invalid S3 location: expected s3://BUCKET/PREFIX")
-                .hint("for a local directory, start the path with ./"));
+            return Err(
+                Failure::usage("invalid S3 location: expected s3://BUCKET/PREFIX")
+                    .hint("for a local directory, start the path with ./"),
+            );
         }
         let key = read_key(self.key.as_deref())?;
         Ok(Repository::create(&self.location.parse()?, key).await?)
     }
 }
 
-impl Choice {
+impl BackupSelector {
     /// Opens the selected backup and prints its id. `target` is the destination cluster, if it is running.
     pub(crate) async fn open(&self, target: Option<&Client>) -> Result<Saved, Failure> {
         let (contents, wanted) = (self.place.contents().await?, self.wanted());
@@ -81,7 +83,7 @@ impl Choice {
     }
 
     pub(crate) fn wanted(&self) -> Wanted {
-        let Part { tenant, fsm } = &self.part;
+        let ScopeArgs { tenant, fsm } = &self.part;
         Wanted {
             id: self.id.clone(),
             cluster: self.cluster.clone(),
@@ -96,9 +98,9 @@ impl Choice {
         let wanted = self.wanted();
         let chosen = contents.survey.get(&contents.choose(&wanted)?.listing.id);
         // Only warn, because the requested part of the backup may be intact.
-        if let Some(why) = chosen.and_then(super::list::flaw) {
+        if let Some(why) = chosen.and_then(super::list::damage_reason) {
             let instead = contents.instead(&wanted);
-            console::say(&format!(
+            console::message(&format!(
                 "warning: the backup is damaged: {}; {instead}",
                 printable(why)
             ));
@@ -106,32 +108,35 @@ impl Choice {
         let saved = Saved::among(contents, &wanted).await?;
         let (id, inventory) = (printable(&saved.id), &saved.inventory);
         let (scope, cluster) = (&inventory.scope, printable(&inventory.cluster));
-        let time = times::moment(inventory.time / 1_000_000);
-        console::say(&format!(
+        let time = times::format_timestamp(inventory.time / 1_000_000);
+        console::message(&format!(
             "backup {id} of {scope}, taken from {cluster} at {time}"
         ));
         for name in saved.uncut.keys() {
-            console::say(&format!(
+            console::message(&format!(
                 "warning: {name} was backed up separately from its linked fsms, so messages may be lost or \
                  duplicated"
             ));
         }
         for (name, why) in &saved.missing {
-            console::say(&format!("warning: the backup lacks {name}: {}", printable(why)));
+            console::message(&format!(
+                "warning: the backup lacks {name}: {}",
+                printable(why)
+            ));
         }
         Ok(saved)
     }
 }
 
-pub(super) fn warn_of_strays(contents: &Contents) {
+pub(super) fn warn_about_stray_files(contents: &Contents) {
     for id in contents.survey.missing().map(|id| printable(id)) {
-        console::say(&format!(
+        console::message(&format!(
             "warning: the manifest of backup {id} is missing, so its chunks are kept: restore the file \
              backups/{id}.backup, or remove the backup with `coracle backup prune LOCATION --id {id}`"
         ));
     }
     for name in &contents.survey.strays {
-        console::say(&format!(
+        console::message(&format!(
             "note: ignoring {}.backup, which is not a backup",
             printable(name)
         ));
@@ -149,7 +154,7 @@ impl From<BackupError> for Failure {
         };
         let failure = Self::new(exit, error.to_string());
         match &error {
-            BackupError::Repository(it) if it.is_of_a_file() => failure.hint(
+            BackupError::Repository(cause) if cause.is_of_a_file() => failure.hint(
                 "run `coracle backup verify --all` to find an intact backup, and select it with --id",
             ),
             _ => failure,

@@ -17,7 +17,7 @@ pub(super) const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
 /// Returns the token in `CORACLE_TOKEN`, if the variable is set.
 pub(super) fn token_variable() -> Result<Option<String>, Failure> {
     let given = std::env::var_os(TOKEN_VARIABLE);
-    let token = given.map(|it| token(TOKEN_VARIABLE, it.as_bytes()));
+    let token = given.map(|value| token(TOKEN_VARIABLE, value.as_bytes()));
     let hint = format!("set the variable to an access token, or run `unset {TOKEN_VARIABLE}`");
     token.transpose().map_err(|failure| failure.hint(&hint))
 }
@@ -28,7 +28,7 @@ pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
         Err(error) => error.to_string(),
         Ok("") => "it is empty".to_owned(),
         Ok(token) if token.contains(['\r', '\n']) => "it has several lines".to_owned(),
-        Ok(token) if token.contains(|it| !matches!(it, ' '..='~')) => {
+        Ok(token) if token.contains(|character| !matches!(character, ' '..='~')) => {
             "it contains characters that are not valid in a token".to_owned()
         }
         Ok(token) => return Ok(token.to_owned()),
@@ -51,15 +51,16 @@ pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
         return Ok(None);
     };
     let wrong = |why: String| Failure::usage(format!("{SECRET_VARIABLE} cannot be used: {why}"));
-    let text = text::value(given.as_bytes()).map_err(|it| wrong(it.to_string()))?;
+    let text = text::value(given.as_bytes()).map_err(|error| wrong(error.to_string()))?;
     ClusterSecret::new(text)
         .map(Some)
-        .map_err(|it| wrong(it.to_string()))
+        .map_err(|error| wrong(error.to_string()))
 }
 
 pub(super) fn required_secret() -> Result<ClusterSecret, Failure> {
     secret_variable()?.ok_or_else(|| {
-        Failure::usage(format!("{SECRET_VARIABLE} is not set"))
-            .hint("set the same secret on all nodes; you can generate one with `openssl rand -hex 32`")
+        Failure::usage(format!("{SECRET_VARIABLE} is not set")).hint(
+            "set the same secret on all nodes; you can generate one with `openssl rand -hex 32`",
+        )
     })
 }

@@ -15,20 +15,20 @@ use coracle_proto::{GroupId, Index};
 use coracle_runtime::{Engine, STACK_BYTES, SolePlugin};
 use tempfile::TempDir;
 
-use super::super::calls::Ran;
-use super::super::history::{History, repeated};
+use super::super::calls::ReplayedEntry;
+use super::super::history::{History, prepare_for_replay};
 use super::super::{Failure, plugin};
 use coracle_node::migration::saved;
 
 /// The chunk size for copying a snapshot.
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The placeholder group id for a replay without a snapshot. Plugins cannot observe it.
 const GROUP: GroupId = GroupId(1);
 
 /// A local replica with a temporary directory for its snapshots.
 #[derive(Debug)]
-pub(in super::super) struct Side {
+pub(in super::super) struct LocalReplica {
     solo: Solo,
     files: SnapshotFiles,
     group: GroupId,
@@ -54,7 +54,7 @@ pub(in super::super) fn stage(
 }
 
 /// Runs `work` on a thread whose stack is large enough for calling plugins.
-pub(in super::super) async fn with_stack<T: Send + 'static>(
+pub(in super::super) async fn run_on_plugin_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -68,21 +68,21 @@ pub(in super::super) async fn with_stack<T: Send + 'static>(
     done.unwrap_or_else(|_| Err(Failure::other("the replay thread stopped unexpectedly")))
 }
 
-impl Side {
+impl LocalReplica {
     /// Starts a replica at the beginning of `history`, and queues the entries up to `to`.
     pub(in super::super) fn begin(
         plugin: &Arc<SolePlugin>,
         history: &History,
         to: Index,
     ) -> Result<Self, Failure> {
-        let begun = Self::with(plugin, history.snapshot.as_deref())?;
+        let begun = Self::from_snapshot(plugin, history.snapshot.as_deref())?;
         let mut side = begun.map_err(Failure::other)?;
-        side.give(history, to);
+        side.enqueue(history, to);
         Ok(side)
     }
 
     /// Starts a replica from a snapshot file, or with no state. The inner error is the plugin's reason for failing.
-    pub(super) fn with(
+    pub(super) fn from_snapshot(
         plugin: &Arc<SolePlugin>,
         snapshot: Option<&Path>,
     ) -> Result<Result<Self, String>, Failure> {
@@ -151,18 +151,19 @@ impl Side {
     }
 
     /// Queues the entries up to `to` that this replica has not applied yet.
-    pub(super) fn give(&mut self, history: &History, to: Index) {
+    pub(super) fn enqueue(&mut self, history: &History, to: Index) {
         let applied = self.solo.status().applied;
         let next = history.entries.iter();
-        let next = next.filter(|it| it.index > applied && it.index <= to);
+        let next = next.filter(|entry| entry.index > applied && entry.index <= to);
         let plugin = history.plugin.as_deref().map(plugin::digest);
-        self.solo.commit(next.map(|entry| repeated(entry, plugin)));
+        self.solo
+            .commit(next.map(|entry| prepare_for_replay(entry, plugin)));
     }
 
     /// Applies the next queued entry. Returns `None` if the queue is empty.
-    pub(in super::super) fn step(&mut self) -> Result<Option<Ran>, Failure> {
+    pub(in super::super) fn step(&mut self) -> Result<Option<ReplayedEntry>, Failure> {
         let applied = self.solo.step().map_err(failed)?;
-        Ok(applied.map(|applied| Ran::new(applied, self.solo.take_changes())))
+        Ok(applied.map(|applied| ReplayedEntry::new(applied, self.solo.take_changes())))
     }
 
     /// Applies all queued entries.
@@ -201,7 +202,7 @@ fn copy(
     let mut receiver = files.receive(group).map_err(failed)?;
     let mut done = 0;
     while done < bytes {
-        let mut piece = vec![0; (bytes - done).min(PIECE_BYTES) as usize];
+        let mut piece = vec![0; (bytes - done).min(CHUNK_BYTES) as usize];
         read(done, &mut piece)?;
         receiver.write(&piece).map_err(failed)?;
         done += piece.len() as u64;

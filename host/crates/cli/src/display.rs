@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::console;
 
 /// Returns the label of a command's outcome, and the fsm's reply.
-fn said(answer: &Answer) -> (String, &[u8]) {
+fn label_and_reply(answer: &Answer) -> (String, &[u8]) {
     let outcome = match answer {
         Answer::Applied { replayed: true, .. } | Answer::Forgotten { .. } => {
             return ("repeated".into(), &[]);
@@ -52,17 +52,17 @@ fn refusal(why: &NotApplied) -> String {
 
 /// Formats a command's outcome as one line.
 pub(super) fn outcome(answer: &Answer) -> String {
-    match said(answer) {
+    match label_and_reply(answer) {
         (word, []) => word,
         (word, reply) => format!("{word}: {}", text(reply)),
     }
 }
 
 /// Adds the JSON fields of a command's outcome: `outcome`, and `reply` or `reply_base64`.
-pub(super) fn outcome_members(object: &mut Map<String, Value>, answer: &Answer) {
-    let (word, reply) = said(answer);
+pub(super) fn add_outcome_fields(object: &mut Map<String, Value>, answer: &Answer) {
+    let (word, reply) = label_and_reply(answer);
     object.insert("outcome".into(), word.into());
-    console::reply_members(object, reply);
+    console::add_reply_fields(object, reply);
 }
 
 /// Describes a group by its number.
@@ -85,17 +85,17 @@ pub(super) fn text(bytes: &[u8]) -> String {
 }
 
 /// Adds bytes to a JSON object as `NAME`, or as `NAME_base64` if they are not UTF-8.
-pub(super) fn bytes_member(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
+pub(super) fn add_bytes_field(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     let mut reply = Map::new();
-    console::reply_members(&mut reply, bytes);
+    console::add_reply_fields(&mut reply, bytes);
     for (key, value) in reply {
         object.insert(key.replace("reply", name), value);
     }
 }
 
 /// Adds the JSON fields of a command: `command` or `command_base64`, and `caller`.
-pub(super) fn command_members(object: &mut Map<String, Value>, batch: &Batch, ordinal: usize) {
-    bytes_member(object, "command", batch.body(ordinal));
+pub(super) fn add_command_fields(object: &mut Map<String, Value>, batch: &Batch, ordinal: usize) {
+    add_bytes_field(object, "command", batch.body(ordinal));
     if let Some(caller) = batch.caller(ordinal) {
         object.insert("caller".into(), String::from_utf8_lossy(caller).into());
     }

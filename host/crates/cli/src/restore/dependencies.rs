@@ -20,7 +20,7 @@ use coracle_node::backup::{is_carried, place_of};
 /// The maximum total size of the plugins kept in memory until their fsms are restored.
 const MAX_KEPT_PLUGIN_BYTES: usize = 128 << 20;
 
-pub(super) struct Surroundings<'a> {
+pub(super) struct Dependencies<'a> {
     client: &'a Client,
     saved: &'a Saved,
     /// Whether to restore the backup's quotas, signatures, placement and settings.
@@ -32,8 +32,8 @@ pub(super) struct Surroundings<'a> {
     kept_plugins: BTreeMap<Hash, Bytes>,
 }
 
-impl<'a> Surroundings<'a> {
-    pub(super) async fn of(
+impl<'a> Dependencies<'a> {
+    pub(super) async fn new(
         client: &'a Client,
         saved: &'a Saved,
         is_data_only: bool,
@@ -42,8 +42,10 @@ impl<'a> Surroundings<'a> {
             Ok(_) => true,
             Err(error) if error.code() == Some(Code::Forbidden) => false,
             Err(error) if error.code() == Some(Code::NotFound) => {
-                return Err(Failure::other("the node's release does not support backups")
-                    .hint("upgrade the nodes first"));
+                return Err(
+                    Failure::other("the node's release does not support backups")
+                        .hint("upgrade the nodes first"),
+                );
             }
             Err(error) => return Err(error.into()),
         };
@@ -60,17 +62,17 @@ impl<'a> Surroundings<'a> {
     /// Returns the plugins in the selected scope that no fsm runs, each paired with an owning tenant.
     pub(super) fn unused_plugins(&self) -> Vec<(Hash, &'a str)> {
         let saved = self.saved;
-        let used = BTreeSet::from_iter(saved.fsms.values().map(|it| it.plugin()));
+        let used = BTreeSet::from_iter(saved.fsms.values().map(|fsm| fsm.plugin()));
         let unused = saved
             .inventory
             .plugins
             .iter()
-            .filter(|it| !used.contains(it.0));
+            .filter(|entry| !used.contains(entry.0));
         let each = unused.flat_map(|(digest, plugin)| {
             let owners = plugin.owners.iter().map(String::as_str);
             owners
                 .chain(plugin.owners.is_empty().then_some(""))
-                .map(|it| (*digest, it))
+                .map(|owner| (*digest, owner))
         });
         let is_wanted = |(_, owner): &(Hash, &str)| match &saved.scope {
             Scope::Cluster => true,
@@ -86,27 +88,32 @@ impl<'a> Surroundings<'a> {
         if !self.is_trusted {
             return Ok(());
         }
-        let (there, scope) = (
+        let (existing_tenants, scope) = (
             self.client.list_tenants().await?.tenants,
             place_of(&self.saved.scope),
         );
         let tenants = self.saved.inventory.tenants.iter();
-        for (name, tenant) in tenants.filter(|it| scope.tenant().is_none_or(|name| name == it.0)) {
-            let today = there.iter().find(|it| it.name == *name);
-            if today.is_some_and(has_fsms) {
+        for (name, tenant) in
+            tenants.filter(|entry| scope.tenant().is_none_or(|name| name == entry.0))
+        {
+            let existing = existing_tenants.iter().find(|tenant| tenant.name == *name);
+            if existing.is_some_and(has_fsms) {
                 continue;
             }
-            if today.is_none() {
+            if existing.is_none() {
                 self.restore_identity(name, tenant).await?;
             }
-            if today.is_none_or(|it| it.quotas.is_empty() && !tenant.quotas.is_empty()) {
+            if existing.is_none_or(|current| current.quotas.is_empty() && !tenant.quotas.is_empty())
+            {
                 let quotas = tenant.quotas.clone();
                 self.client.set_tenant(name, &SetTenant { quotas }).await?;
-                console::say(&format!("restored tenant {name} with its quotas"));
+                console::message(&format!("restored tenant {name} with its quotas"));
             }
-            if today.is_none_or(|it| it.signers.is_empty()) && !tenant.signers.is_empty() {
+            if existing.is_none_or(|current| current.signers.is_empty())
+                && !tenant.signers.is_empty()
+            {
                 let signers = Vec::from_iter(tenant.signers.iter().map(Hash::to_string));
-                console::say(&format!("tenant {name} trusts {}", signers.join(", ")));
+                console::message(&format!("tenant {name} trusts {}", signers.join(", ")));
                 self.client
                     .set_signers(name, &SetSigners { signers })
                     .await?;
@@ -127,7 +134,7 @@ impl<'a> Surroundings<'a> {
                 if tenants.iter().any(|present| present.name == name) {
                     return Err(error.into());
                 }
-                console::say(&format!(
+                console::message(&format!(
                     "warning: cannot restore the id of tenant {name}, so later restores may need \
                      `--tenant {name}`: {error}"
                 ));
@@ -146,7 +153,7 @@ impl<'a> Surroundings<'a> {
         match self.set_rules(rules).await {
             // If a node is down or runs an earlier release, the states are still worth restoring.
             Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
-                console::say(&format!(
+                console::message(&format!(
                     "warning: cannot restore the placement rules: {error}; see `coracle placement set`"
                 ));
                 Ok(())
@@ -157,24 +164,28 @@ impl<'a> Surroundings<'a> {
 
     async fn set_rules(&self, saved: &PlacementRecord) -> Result<(), ClientError> {
         let (client, scope) = (self.client, place_of(&self.saved.scope));
-        let today = client.placement().await?;
-        let rule = match today.rule == ReplicaRule::default() {
+        let existing = client.placement().await?;
+        let rule = match existing.rule == ReplicaRule::default() {
             true => rule_of(saved.cluster),
-            false => today.rule,
+            false => existing.rule,
         };
-        let seconds = today.replace_after_seconds.or(saved.replace_after_seconds);
-        let differs = (rule, seconds) != (today.rule, today.replace_after_seconds);
+        let seconds = existing
+            .replace_after_seconds
+            .or(saved.replace_after_seconds);
+        let differs = (rule, seconds) != (existing.rule, existing.replace_after_seconds);
         if differs && self.saved.scope == Scope::Cluster {
             client.set_placement(rule, seconds).await?;
-            console::say("restored the cluster's placement rules");
+            console::message("restored the cluster's placement rules");
         }
-        let there = client.list_tenants().await?.tenants;
+        let existing_tenants = client.list_tenants().await?.tenants;
         for (name, rule) in &saved.tenants {
-            let is_used = there.iter().any(|it| it.name == *name && has_fsms(it));
-            let is_wanted = scope.tenant().is_none_or(|it| it == name);
-            if is_wanted && !is_used && !today.tenants.contains_key(name) {
+            let is_used = existing_tenants
+                .iter()
+                .any(|tenant| tenant.name == *name && has_fsms(tenant));
+            let is_wanted = scope.tenant().is_none_or(|wanted| wanted == name);
+            if is_wanted && !is_used && !existing.tenants.contains_key(name) {
                 client.set_tenant_placement(name, rule_of(*rule)).await?;
-                console::say(&format!("restored the placement rule of tenant {name}"));
+                console::message(&format!("restored the placement rule of tenant {name}"));
             }
         }
         Ok(())
@@ -182,7 +193,7 @@ impl<'a> Surroundings<'a> {
 
     /// Copies an fsm's plugin out of the backup, into memory or else to the cluster. Memory is preferred, because a
     /// cluster keeps only a limited number of unused plugins.
-    pub(super) async fn keep_plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
+    pub(super) async fn stage_plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
         let Some(file) = self.plugin_file(digest).await? else {
             return Ok(());
         };
@@ -190,7 +201,7 @@ impl<'a> Surroundings<'a> {
         if self.kept_plugins.values().map(Bytes::len).sum::<usize>() <= MAX_KEPT_PLUGIN_BYTES {
             return Ok(());
         }
-        let uploaded = self.plugin_of(fsm, digest).await;
+        let uploaded = self.upload_plugin_of(fsm, digest).await;
         self.kept_plugins.remove(&digest);
         uploaded
     }
@@ -203,7 +214,11 @@ impl<'a> Surroundings<'a> {
     }
 
     /// Uploads an fsm's plugin, unless this restore has already done so.
-    pub(super) async fn plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
+    pub(super) async fn upload_plugin_of(
+        &mut self,
+        fsm: &str,
+        digest: Hash,
+    ) -> Result<(), Failure> {
         self.plugin(digest, tenant_of(fsm)).await
     }
 
@@ -232,7 +247,7 @@ impl<'a> Surroundings<'a> {
             self.client
                 .restore_signer(DigestHex(digest.0), signer.0)
                 .await?;
-            console::say(&format!(
+            console::message(&format!(
                 "plugin {digest} is accepted as signed by {signer}, because the backup records that signer"
             ));
         }
@@ -245,7 +260,7 @@ impl<'a> Surroundings<'a> {
     pub(super) async fn place(&self, saved_as: &str, fsm: &str) -> Result<bool, Failure> {
         match self.try_to_place(saved_as, fsm).await {
             Err(failure) if !failure.is_outage() => {
-                console::say(&format!(
+                console::message(&format!(
                     "warning: {fsm} is not placed as in the backup: {}; see `coracle fsm place`",
                     failure.message()
                 ));
@@ -261,7 +276,7 @@ impl<'a> Surroundings<'a> {
             return Ok(true);
         }
         if self.saved.placed(saved_as).is_some() {
-            console::say(&format!(
+            console::message(&format!(
                 "note: {fsm} was placed on specific nodes, and now runs on all nodes or with the default number \
                  of replicas: see `coracle fsm place`"
             ));
@@ -293,31 +308,35 @@ impl<'a> Surroundings<'a> {
         if !self.is_trusted || self.saved.scope != Scope::Cluster {
             return Ok(());
         }
-        let (today, mut set) = (self.client.config().await?.settings, BTreeMap::new());
+        let (existing, mut set) = (self.client.config().await?.settings, BTreeMap::new());
         for (key, value) in self
             .saved
             .inventory
             .settings
             .iter()
-            .filter(|it| is_carried(it.0))
+            .filter(|entry| is_carried(entry.0))
         {
-            let words = match today.iter().find(|it| it.key == *key) {
-                Some(it) if it.value == *value => continue,
-                Some(it) if it.hot && it.origin == "default" => {
+            let message = match existing.iter().find(|setting| setting.key == *key) {
+                Some(setting) if setting.value == *value => continue,
+                Some(setting) if setting.hot && setting.origin == "default" => {
                     set.insert(key.clone(), value.clone());
                     format!("setting {key} to {value}")
                 }
-                _ => format!("note: {key} was {value} in the backup; the nodes keep their current value"),
+                _ => format!(
+                    "note: {key} was {value} in the backup; the nodes keep their current value"
+                ),
             };
-            console::say(&printable(&words));
+            console::message(&printable(&message));
         }
         if !set.is_empty() {
             let nodes = self.client.set_config(set, true).await?.nodes;
             for (node, error) in nodes
                 .into_iter()
-                .filter_map(|it| Some((it.node, it.error?)))
+                .filter_map(|result| Some((result.node, result.error?)))
             {
-                console::say(&format!("warning: cannot change the settings of n{node}: {error}"));
+                console::message(&format!(
+                    "warning: cannot change the settings of n{node}: {error}"
+                ));
             }
         }
         Ok(())

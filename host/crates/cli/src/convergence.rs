@@ -9,7 +9,8 @@ use super::failure::Exit;
 use super::{Failure, Global, console};
 
 /// The minimum and maximum poll interval. Each poll may scan all fsms, so the interval grows during a long wait.
-const POLL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+const POLL_INTERVAL_BOUNDS: (Duration, Duration) =
+    (Duration::from_millis(200), Duration::from_secs(2));
 /// The interval between progress lines.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time without progress after which the command gives up, unless `--timeout` limits the whole wait.
@@ -36,57 +37,59 @@ impl Deadline {
     }
 
     fn has_passed(&mut self, now: Duration, replicas: Option<u64>) -> bool {
-        if let Some(fewer) = replicas.filter(|it| *it < self.best.0) {
+        if let Some(fewer) = replicas.filter(|count| *count < self.best.0) {
             self.best = (fewer, now);
         }
         now > self.timeout.unwrap_or(self.best.1 + STALL_TIMEOUT)
     }
 }
 
-/// Polls `look` until nothing is outstanding. `see` is the command to suggest if the wait fails.
+/// Polls `poll` until nothing is outstanding. `status_command` is the command to suggest if the wait fails.
 pub(super) async fn wait(
     global: &Global,
-    see: &str,
-    look: impl AsyncFn() -> Result<Option<Outstanding>, ClientError>,
+    status_command: &str,
+    poll: impl AsyncFn() -> Result<Option<Outstanding>, ClientError>,
 ) -> Result<(), Failure> {
-    wait_within(global.timeout, see, look).await
+    wait_within(global.timeout, status_command, poll).await
 }
 
 async fn wait_within(
     timeout: Option<Duration>,
-    see: &str,
-    look: impl AsyncFn() -> Result<Option<Outstanding>, ClientError>,
+    status_command: &str,
+    poll: impl AsyncFn() -> Result<Option<Outstanding>, ClientError>,
 ) -> Result<(), Failure> {
     let started = Instant::now();
-    let (mut said, mut deadline) = (started, Deadline::new(timeout));
+    let (mut last_reported, mut deadline) = (started, Deadline::new(timeout));
     loop {
-        let (what, replicas) = match look().await {
+        let (what, replicas) = match poll().await {
             Ok(None) => return Ok(()),
-            Ok(Some(it)) => (it.what, it.replicas),
+            Ok(Some(outstanding)) => (outstanding.what, outstanding.replicas),
             Err(error) if error.code() == Some(Code::NotFound) => return Err(error.into()),
             // Waiting cannot fix an expired token or a missing role.
             Err(error) if matches!(error.code(), Some(Code::Unauthorized | Code::Forbidden)) => {
-                let failure =
-                    Failure::from(error).at("the change is recorded, but its progress cannot be checked");
-                return Err(failure.then(&format!("the change continues in the background; see {see}")));
+                let failure = Failure::from(error)
+                    .at("the change is recorded, but its progress cannot be checked");
+                return Err(failure.then(&format!(
+                    "the change continues in the background; see {status_command}"
+                )));
             }
             // Other errors may be temporary, for example if the node being removed was the leader.
             Err(error) => (error.to_string(), None),
         };
         let waited = started.elapsed();
-        if said.elapsed() >= LINE_INTERVAL {
-            console::say(&format!("  waiting for {what} ({waited:.0?})"));
-            said = Instant::now();
+        if last_reported.elapsed() >= LINE_INTERVAL {
+            console::message(&format!("  waiting for {what} ({waited:.0?})"));
+            last_reported = Instant::now();
         }
         if deadline.has_passed(waited, replicas) {
             let waited = timeout.unwrap_or(waited);
             let text = format!(
                 "the change is recorded, but waiting for {what} timed out after {waited:.0?}; the change \
-                 continues in the background, see {see}"
+                 continues in the background, see {status_command}"
             );
             return Err(Failure::new(Exit::TimedOut, text));
         }
-        sleep((waited / 20).clamp(POLL.0, POLL.1)).await;
+        sleep((waited / 20).clamp(POLL_INTERVAL_BOUNDS.0, POLL_INTERVAL_BOUNDS.1)).await;
     }
 }
 
@@ -103,8 +106,8 @@ mod tests {
             (Code::Forbidden, Exit::Forbidden),
             (Code::Unavailable, Exit::TimedOut),
         ] {
-            let look = async || Err(ClientError::Problem(Box::new(Problem::new(code, "no"))));
-            let waited = wait_within(Some(Duration::ZERO), "the list", look).await;
+            let poll = async || Err(ClientError::Problem(Box::new(Problem::new(code, "no"))));
+            let waited = wait_within(Some(Duration::ZERO), "the list", poll).await;
             let failure = waited.unwrap_err();
             assert_eq!(failure.exit, exit);
             assert!(failure.message().starts_with("the change is recorded"));
