@@ -67,7 +67,7 @@ fn a_build_that_fails_or_refuses_the_state_changes_nothing_until_a_reset() {
 
     project.edit("src/lib.rs", "self.total", "self.sum");
     dev.wait_for("type `.reset`");
-    dev.enter("y", "is no command");
+    dev.enter("y", "unknown command");
     dev.enter("apply 1", "70003");
     dev.enter(".reset", "with an empty state");
     dev.enter("apply 5005", "5005  (index");
@@ -83,7 +83,7 @@ fn a_terminal_is_asked_before_the_state_is_dropped() {
 
     project.edit("src/lib.rs", "total", "sum");
     dev.wait_for("[y/N]");
-    dev.enter("", "goes on with its state");
+    dev.enter("", "keeps running with its state");
     dev.enter("apply 1", "70002");
 
     project.edit("src/lib.rs", "sum", "all");
@@ -109,7 +109,7 @@ fn it_takes_the_given_ports_and_outwaits_the_time_of_a_request() {
     // No plugin is compiled that fast.
     let dev = Dev::start_with(&project, &["--base-port", &base, "--timeout", "100ms"]);
     let endpoint = format!("CORACLE_ENDPOINTS=http://127.0.0.1:{http} ");
-    for part in ["the wait goes on", &endpoint] {
+    for part in ["still waiting", &endpoint] {
         assert!(dev.banner().contains(part), "{}", dev.banner());
     }
 }

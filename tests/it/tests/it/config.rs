@@ -132,7 +132,7 @@ fn a_level_that_is_none_silences_no_node() {
     let refused = cluster.coracle(&["config", "set", "log.level", "warning"]);
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        !refused.status.success() && said.contains("is none of"),
+        !refused.status.success() && said.contains("invalid log level"),
         "{said}"
     );
     cluster.coracle_ok(&["config", "set", "log.level", "coracle=debug"]);
@@ -143,5 +143,5 @@ fn a_level_that_is_none_silences_no_node() {
     std::fs::write(cluster.config(1), file + "\n[log]\nlevel = \"warning\"\n").unwrap();
     cluster.start_node(1);
     cluster.wait_for_leader();
-    assert!(cluster.log(1).contains("the log has the level info"));
+    assert!(cluster.log(1).contains("falling back to log level info"));
 }

@@ -116,7 +116,7 @@ fn a_script_of_then_lays_out_starts_grows_and_recovers_a_cluster() {
         &format!("{configs} --config cluster/n1/coracle.toml"),
     );
     assert_eq!(mixed.status.code(), Some(2));
-    assert!(said(&mixed).contains("are of clusters"), "{}", said(&mixed));
+    assert!(said(&mixed).contains("different clusters"), "{}", said(&mixed));
 }
 
 #[test]

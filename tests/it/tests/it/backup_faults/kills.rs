@@ -183,7 +183,7 @@ fn of_a_restore_into_a_running_cluster() {
         let new = Cluster::start(1);
         kill_at(&store, &new, line, &step);
         if let Err(error) = store.run(&new, line) {
-            has(&error, "all its fsms exist");
+            has(&error, "all fsms of the backup exist");
         }
         check_notes(&new, "dinghy");
         let found = surroundings(&new);

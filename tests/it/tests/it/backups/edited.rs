@@ -110,5 +110,5 @@ fn it_is_refused_by_name_before_anything_changes() {
         config.contains("keep = 3") && !config.contains("seccomp"),
         "{config}"
     );
-    has(&by(&new, TOKEN, &lines[0], 1), "is in the way");
+    has(&by(&new, TOKEN, &lines[0], 1), "the existing path");
 }

@@ -93,7 +93,7 @@ fn a_cut_that_is_taken_under_load_keeps_the_money_wherever_it_is_restored() {
 
     has(
         &said(&old, "restore saved --replace"),
-        "link savings from bank to savings goes on",
+        "link savings from bank to savings has resumed",
     );
     check_money(&old);
     let (new, _) =
