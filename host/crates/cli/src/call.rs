@@ -72,7 +72,7 @@ impl Call {
         Ok((method.kind, given.map_err(argument_error(method))?))
     }
 
-    /// Sends a call that failed validation with the error `validation_error`. An earlier plugin may have applied the call, in
+    /// Sends a call that failed local validation. An earlier plugin may have applied the call, in
     /// which case the node recognizes the idempotency key and returns the stored result.
     async fn retry_with_key(
         &self,

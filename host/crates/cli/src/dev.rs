@@ -46,8 +46,8 @@ NAME = call ...      save the result:   job = call take, then call done ticket=$
 .reset               discard the state and restart with the latest build";
 
 /// The hint for a build that cannot restore the current state.
-const INCOMPATIBLE_STATE_HINT: &str = "the previous build keeps running with its state: make the new code accept that state and \
-     save again, or type `.reset` to discard it";
+const INCOMPATIBLE_STATE_HINT: &str = "the previous build keeps running with its state: make the new code \
+    accept that state and save again, or type `.reset` to discard it";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -139,12 +139,12 @@ struct Global {
         value_name = "URL",
         env = "CORACLE_ENDPOINTS",
         value_delimiter = ',',
-        value_parser = trimmed_value_parser::<Endpoint>(),
+        value_parser = trimmed::<Endpoint>(),
         global = true
     )]
     endpoints: Vec<Endpoint>,
     /// The saved cluster to use; see `coracle context --help` [default: the selected context]
-    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = trimmed_value_parser::<String>(), global = true)]
+    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = trimmed::<String>(), global = true)]
     context: Option<String>,
     /// The cluster's CA certificate (ca.crt), for verifying https:// endpoints [default: from the context]
     #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
@@ -163,7 +163,7 @@ struct Global {
 
 /// Returns a parser that trims a value, which may have come from a file through an environment variable. Not for
 /// secrets, because errors show the value.
-fn trimmed_value_parser<T>() -> impl TypedValueParser<Value = T>
+fn trimmed<T>() -> impl TypedValueParser<Value = T>
 where
     T: FromStr<Err: Error + Send + Sync + 'static> + Clone + Send + Sync + 'static,
 {

@@ -313,7 +313,8 @@ fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Ou
         .map(|member| member.fsms);
     let what = match replicas {
         Some(left @ 1..) if member.is_some_and(|member| !member.reachable) => format!(
-            "{what} (n{node} is down, replicas left: {left}; `coracle health` names fsms without a majority, which cannot move)"
+            "{what} (n{node} is down, replicas left: {left}; \
+             `coracle health` names fsms without a majority, which cannot move)"
         ),
         Some(left @ 2..) => format!("{what} (n{node} still has {left} replicas)"),
         _ => what,

@@ -95,7 +95,8 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
     );
     if timers.dormant > 0 {
         text += &format!(
-            "; {} will be tried again after an upgrade or a change of limits, or when the link that they wait for has queue space",
+            "; {} will be tried again after an upgrade or a change of limits, \
+             or when the link that they wait for has queue space",
             timers.dormant
         );
     }

@@ -8,7 +8,8 @@ use coracle_contract::printable;
 use super::failure::Exit;
 use super::{Failure, Global, console, progress, verification};
 
-pub(super) const SAMPLED: &str = "only some rows were checked: another row, a duplicate or a lack of space can still abort the change";
+pub(super) const SAMPLED: &str = "only some rows were checked: \
+    another row, a duplicate or a lack of space can still abort the change";
 
 pub(super) async fn show(
     client: &Client,

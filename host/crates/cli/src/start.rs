@@ -16,7 +16,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
 
-use super::{Failure, console, credentials, legacy, trimmed_value_parser};
+use super::{Failure, console, credentials, legacy, trimmed};
 use coracle_node::api::Service;
 use coracle_node::config::{Config, ConfigError, zone_name};
 use coracle_node::init::CONFIGURATION;
@@ -62,7 +62,13 @@ pub(super) struct Start {
     )]
     join: Option<OsString>,
     /// Create or join a cluster of these nodes, separated by commas; use the same list on every node
-    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = trimmed_value_parser::<String>())]
+    #[arg(
+        long,
+        value_name = "HOST[:PORT]",
+        env = "CORACLE_PEERS",
+        value_delimiter = ','
+    )]
+    #[arg(value_parser = trimmed::<String>())]
     #[arg(requires = "announce", conflicts_with_all = ["quic", "http", "announce_http", "name", "zone"])]
     peers: Vec<String>,
     /// With --peers: settings that override coracle.toml, e.g. 'zone = "a"'
@@ -82,7 +88,8 @@ pub(super) struct Start {
     http: Option<Address>,
     /// The address at which other nodes reach a new node, such as a DNS name or NAT address [default: its listen
     /// address]
-    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE", value_parser = trimmed_value_parser::<String>(), requires = "new")]
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE")]
+    #[arg(value_parser = trimmed::<String>(), requires = "new")]
     announce: Option<String>,
     /// The address at which clients reach a new node [default: the host of --announce, the port of --http]
     #[arg(long, value_name = "HOST[:PORT]", requires = "join")]

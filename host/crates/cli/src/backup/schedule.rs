@@ -31,7 +31,8 @@ pub(super) struct Schedule {
     /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     location: Option<String>,
     /// The interval between backups
-    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = lifetime, conflicts_with_all = ["now", "off"])]
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = lifetime)]
+    #[arg(conflicts_with_all = ["now", "off"])]
     every: Duration,
     /// The number of scheduled backups to keep [default: 7, or the current setting if it is higher]
     #[arg(long, value_name = "N", conflicts_with_all = ["now", "off"])]
@@ -147,7 +148,8 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     }
     if status.pruning_suspended {
         console::data(&format!(
-            "pruning is suspended since a recovery or the removal of an unavailable fsm; once you need nothing from older backups, run `{}`",
+            "pruning is suspended since a recovery or the removal of an unavailable fsm; \
+             once you need nothing from older backups, run `{}`",
             schedule_command(schedule)
         ))?;
     }

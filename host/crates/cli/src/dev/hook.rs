@@ -28,7 +28,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay after a failure to accept a connection.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
+const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\
+    content-length: 2\r\nconnection: close\r\n\r\n{}";
 
 /// Returns the signing secret of all webhooks. It is constant, so the user's server needs configuring only once.
 pub(super) fn secret() -> String {

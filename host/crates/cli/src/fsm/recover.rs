@@ -101,7 +101,11 @@ fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
     if !recovery.fsms_without_survivor.is_empty() {
         let fsms = recovery.fsms_without_survivor.join(", ");
         lines.push(format!("ONLY ON THE LOST NODES: {fsms}"));
-        lines.push("  keep the data folders of those nodes, and see \"Salvage an fsm\" in docs/operators/placement.md".into());
+        lines.push(
+            "  keep the data directories of those nodes, \
+            and see \"Salvage an fsm\" in docs/operators/placement.md"
+                .into(),
+        );
     }
     for (sender, link) in &recovery.held_links {
         lines.push(format!(
@@ -110,7 +114,9 @@ fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
     }
     if recovery.suspends_pruning {
         lines.push(
-            "BACKUPS: a backup may be newer than this replica, so none is pruned until you set the schedule again".into(),
+            "BACKUPS: a backup may be newer than this replica, \
+             so none is pruned until you set the schedule again"
+                .into(),
         );
     }
     lines

@@ -116,8 +116,8 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["remove"],
-        "specify what to remove: `coracle fsm remove FSM`, `coracle members remove NODE`, `coracle tenant remove NAME` or \
-         `coracle token revoke ID`",
+        "specify what to remove: `coracle fsm remove FSM`, `coracle members remove NODE`, \
+         `coracle tenant remove NAME` or `coracle token revoke ID`",
     ),
     (
         &["plugin remove", "plugin prune"],
@@ -172,7 +172,8 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["scale", "fsm scale", "fsm move", "fsm replicas"],
-        "`coracle fsm place` chooses the nodes of an fsm or their number, and `coracle ticket create` lets a new node join",
+        "`coracle fsm place` chooses the nodes of an fsm or their number, \
+         and `coracle ticket create` lets a new node join",
     ),
     (
         &["balance", "rebalance", "placement rebalance"],

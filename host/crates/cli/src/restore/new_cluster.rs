@@ -97,8 +97,17 @@ impl Options {
         });
         let tokens = tokens.map(|(digest, token)| {
             let (id, expires) = (access::id(&Digest(digest.0)), token.expires.map(|nanos| nanos / 1_000_000_000));
-            let row = vec![id.clone(), token.principal.clone(), token.role.clone(), token.scope.to_string(), times::ends(expires)];
-            (row, json!({ "id": id, "principal": token.principal, "role": token.role, "scope": token.scope, "expires": expires }))
+            let row = vec![
+                id.clone(),
+                token.principal.clone(),
+                token.role.clone(),
+                token.scope.to_string(),
+                times::ends(expires),
+            ];
+            let document = json!({
+                "id": id, "principal": token.principal, "role": token.role, "scope": token.scope, "expires": expires,
+            });
+            (row, document)
         });
         let (mut rows, tokens): (Vec<_>, Vec<_>) = tokens.unzip();
         if !global.json() && !rows.is_empty() {

@@ -140,10 +140,12 @@ impl SnapshotMetadata {
         });
         let tables = String::from_iter(tables);
         format!(
-            "digest         {}, matches the file\nfsm            {}\ncluster        {}\nbytes          {}\ngroup          g{}\n\
+            "digest         {}, matches the file\nfsm            {}\ncluster        {}\n\
+             bytes          {}\ngroup          g{}\n\
              last entry     {}/{}\ntime           {}\nconfiguration  {}\n\
              plugin         {}{}\nconfig         {}\ncontract       {}, engine epoch {}\n\
-             remembered     {}; with sessions and names {} bytes\nstate          {state}\nimage          {image}{tables}",
+             remembered     {}; with sessions and names {} bytes\nstate          {state}\n\
+                 image          {image}{tables}",
             self.digest,
             self.fsm.as_deref().unwrap_or(UNKNOWN),
             self.cluster.as_deref().unwrap_or(UNKNOWN),
