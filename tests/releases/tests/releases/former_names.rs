@@ -28,7 +28,7 @@ fn ok(cluster: &Cluster, line: &str, body: &[u8]) -> Value {
 fn assert_given_twice(answer: &Answer) {
     let text = answer.text();
     assert!(
-        answer.status == 400 && text.contains("only one of them"),
+        answer.status == 400 && text.contains("give only one of them"),
         "{text}"
     );
 }

@@ -339,7 +339,7 @@ impl TryFrom<RestoreBody> for Restore {
             (Some(image), None) | (None, Some(image)) => return Ok(Self { image, fresh }),
             (None, None) => "missing field `upload`",
             (Some(_), Some(_)) => {
-                "`image` is the former name of `upload`: specify only one of them"
+                "`image` is the former name of `upload`: give only one of them"
             }
         };
         Err(bad_request(format!("invalid request body: {wrong}")))
