@@ -1,11 +1,11 @@
-;; What a core module for WASI preview 1 imports, made of the contract. So no component needs a WASI import.
+;; Implements WASI preview 1 on top of the plugin contract, so that components need no WASI imports.
 (module
   (import "env" "memory" (memory 0))
   (import "coracle:fsm/environment@0.1.0" "time" (func $time (result i64)))
   (import "coracle:fsm/environment@0.1.0" "random" (func $random (param $size i32) (param $answer i32)))
   (import "coracle:fsm/log@0.1.0" "write" (func $log (param $level i32) (param $text i32) (param $size i32)))
 
-  ;; Clocks. Go's collector reads one, also while the host has it allocate; then no import may be called, and Go says 1 before and 0 after.
+  ;; Clocks. Go's collector reads a clock during host allocations, when imports are forbidden. Go flags those periods.
   (global $quiet (mut i32) (i32.const 0))
   (global $now (mut i64) (i64.const 0))
   (func (export "coracle_quiet") (param i32)
@@ -13,19 +13,19 @@
   (func (export "clock_time_get") (param $clock i32) (param $precision i64) (param $answer i32) (result i32)
     (if (i32.eqz (global.get $quiet))
       (then (global.set $now (call $time))))
-    ;; Zero is the time at which an instance is made, and Go ends where its clock shows that.
+    ;; The time is zero during instantiation, and Go aborts if its clock returns zero.
     (i64.store (local.get $answer) (i64.add (global.get $now) (i64.extend_i32_u (i64.eqz (global.get $now)))))
     (i32.const 0))
   (func (export "clock_res_get") (param $clock i32) (param $answer i32) (result i32)
     (i64.store (local.get $answer) (i64.const 1))
     (i32.const 0))
 
-  ;; Random bytes. The host asks where a list shall be: right where the caller wants it.
+  ;; Random bytes. When the host allocates the result list, it receives the caller's buffer.
   (global $into (mut i32) (i32.const 0))
   (func (export "cabi_import_realloc") (param i32 i32 i32 i32) (result i32)
     (global.get $into))
   (func (export "random_get") (param $into i32) (param $left i32) (result i32) (local $kept i64) (local $size i32)
-    ;; The host answers address and size of the list in 8 bytes, for which those at address 0 are borrowed.
+    ;; The host returns the list's address and size in 8 bytes, for which the memory at address 0 is borrowed.
     (local.set $kept (i64.load (i32.const 0)))
     (loop $more
       (global.set $into (local.get $into))
@@ -37,7 +37,7 @@
     (i64.store (i32.const 0) (local.get $kept))
     (i32.const 0))
 
-  ;; Output. Languages write lines in pieces, and the log wants them whole. So an SDK may lend room to put them together.
+  ;; Output. Runtimes write partial lines but the log needs whole lines, so an SDK may provide a line buffer.
   (global $line (mut i32) (i32.const 0))
   (global $room (mut i32) (i32.const 0))
   (global $used (mut i32) (i32.const 0))
@@ -70,7 +70,7 @@
     (if (global.get $used)
       (then (call $say (local.get $file) (global.get $line) (global.get $used))))
     (global.set $used (i32.const 0)))
-  ;; Standard output is information, and standard error a warning, unless the text begins with a level.
+  ;; Standard output is logged as information and standard error as a warning, unless the text starts with a level.
   (func $say (param $file i32) (param $text i32) (param $size i32) (local $word i32) (local $level i32)
     (local.set $level (i32.add (local.get $file) (i32.const 1)))
     (if (i32.ge_u (local.get $size) (i32.const 4))
@@ -81,7 +81,7 @@
     (if (i32.eq (local.get $word) (i32.const 0x4f525245 (; ERRO ;))) (then (local.set $level (i32.const 4))))
     (if (i32.eq (local.get $word) (i32.const 0x696e6170 (; pani ;))) (then (local.set $level (i32.const 4))))
     (call $log (local.get $level) (local.get $text) (local.get $size)))
-  ;; A character device, for which C writes at the end of each line.
+  ;; Report a character device, so that C flushes after each line.
   (func (export "fd_fdstat_get") (param $file i32) (param $answer i32) (result i32)
     (memory.fill (local.get $answer) (i32.const 0) (i32.const 24))
     (i32.store8 (local.get $answer) (i32.const 2))
@@ -94,8 +94,8 @@
     (i32.const 0))
   (func (export "args_get") (export "environ_get") (export "fd_fdstat_set_flags") (param i32 i32) (result i32) (i32.const 0))
 
-  ;; The clock stands still, so whoever waits would wait for ever. Go does it some times on its way out. It also looks whether
-  ;; anything has happened, which is no waiting: the time that stands at 24 is zero then.
+  ;; The clock does not advance during a call, so a sleep would never end. Go sleeps a few times while exiting.
+  ;; Go also polls without sleeping, in which case the timeout at offset 24 is zero.
   (global $waits (mut i32) (i32.const 0))
   (func $a_state_machine_cannot_wait (export "poll_oneoff") (param $for i32) (param i32 i32) (param $answer i32) (result i32)
     (if (i64.ne (i64.load offset=24 (local.get $for)) (i64.const 0))
@@ -107,7 +107,7 @@
   (func (export "sched_yield") (result i32) (i32.const 0))
   (func (export "proc_exit") (param i32) (unreachable))
 
-  ;; There are no files and no sockets. 8 is the error for one that is not open.
+  ;; There are no files or sockets. Error 8 is EBADF.
   (func (export "fd_close") (export "fd_datasync") (export "fd_sync") (export "proc_raise") (param i32) (result i32) (i32.const 8))
   (func (export "fd_filestat_get") (export "fd_prestat_get") (export "fd_renumber") (export "fd_tell") (export "sock_shutdown")
     (param i32 i32) (result i32) (i32.const 8))

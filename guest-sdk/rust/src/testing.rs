@@ -191,7 +191,7 @@ impl<M: Machine> Harness<M> {
         let store = Store::default();
         store.begin();
         let mut harness = Self {
-            state: (M::EXPORTS.init)(&world.environment(None)).expect("the machine begins"),
+            state: (M::EXPORTS.init)(&world.environment(None)).expect("cannot create the machine"),
             store,
             retained: None,
             world,
@@ -202,7 +202,7 @@ impl<M: Machine> Harness<M> {
             timer_failure: None,
         };
         harness.store.keep();
-        harness.start().expect("the machine starts");
+        harness.start().expect("`on_start` or `on_members` failed");
         harness
     }
 
@@ -366,7 +366,8 @@ impl<M: Machine> Harness<M> {
         if outcome.as_ref().map_or(true, Outcome::is_undone) {
             self.store.undo();
             let loaded = before.and_then(|saved| (M::EXPORTS.load)(&own, &saved, Opening::Undo));
-            self.state = loaded.expect("to undo a call, the state must go through a snapshot");
+            self.state =
+                loaded.expect("cannot roll back the call: the state cannot be saved and restored");
         }
         self.store.keep();
         let mut outcome = outcome?;

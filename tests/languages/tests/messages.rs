@@ -107,7 +107,7 @@ fn a_callback_may_refuse_only_where_the_script_expects_it() {
     let wrong = format!("{SENT}  > savings deposit {{}}\nanswer saving ok\n");
     let words = [
         "The messages of a step",
-        "No message waits on the link saving, but some do on savings.",
+        "No message is queued on the link saving (links with queued messages: savings).",
         "FAILED   outcomes",
         "answered `unknown`",
     ];

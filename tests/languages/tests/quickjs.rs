@@ -66,7 +66,7 @@ fn a_file_that_is_no_plugin_is_left_as_it_is() {
     let file = folder.path().join("x.wasm");
     for (contents, why) in [
         (&b"text"[..], "is not WebAssembly"),
-        (b"\0asm\x0d\0\x01\0\x04\xff", "no plugin can be made"),
+        (b"\0asm\x0d\0\x01\0\x04\xff", "cannot convert the program"),
         (b"\0asm\x0d\0\x01\0", "cannot be used"),
     ] {
         fs::write(&file, contents).expect("a file");

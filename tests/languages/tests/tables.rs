@@ -124,7 +124,7 @@ fn a_row_that_depends_on_what_is_not_saved_is_named() {
     fails(
         &project,
         &["test"],
-        &["comes to another state", "`/marks/n` is"],
+        &["reaches a different state", "`/marks/n` is"],
     );
 }
 
@@ -144,7 +144,7 @@ call orders_of customer=c1100
     project.edit(MAIN, "#[index(item)]", "#[index(customer)]");
     let report = passes(&project, &UPGRADE);
     assert!(
-        report.contains("taken over at each of 4 points\n"),
+        report.contains("succeeds at each of 4 points\n"),
         "{report}"
     );
 

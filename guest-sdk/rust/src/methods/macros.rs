@@ -206,7 +206,7 @@ macro_rules! method {
         $crate::method! { @parameters [] [&$this] ($($($parameters)*)?) $to $mark $doc $kept $function }
     };
     (@marks $($rest:tt)*) => {
-        compile_error! { "a method begins with `&mut self`, and a query with `&self`" }
+        compile_error! { "the first parameter must be `&mut self`, or `&self` in a query" }
     };
 
     // Builds two parameter lists: one for the schema, and one for the Rust function.

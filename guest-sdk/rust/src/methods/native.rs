@@ -123,7 +123,8 @@ fn take(bytes: &mut &[u8]) -> Vec<u8> {
 }
 
 fn text(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes).expect("a Harness wants answers that are text; a TestHost takes any")
+    String::from_utf8(bytes)
+        .expect("a Harness requires UTF-8 results: use a TestHost for binary results")
 }
 
 pub(crate) fn signatures<M: Methods>() -> Vec<&'static Signature> {

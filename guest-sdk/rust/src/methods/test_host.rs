@@ -62,7 +62,7 @@ impl<M: Methods> MethodHost<M> {
     /// # Panics
     /// Panics if a table declaration is invalid.
     pub fn with(environment: Environment) -> Self {
-        Self::begin(M::default(), environment).expect("the machine begins")
+        Self::begin(M::default(), environment).expect("cannot create the machine")
     }
 
     /// Creates the machine from a snapshot, and calls its `on_start`. A snapshot contains no timers or table rows.
@@ -141,7 +141,10 @@ impl<M: Methods> MethodHost<M> {
         while let Some((command, &(due, _))) = self.timers.iter().min_by_key(|timer| timer.1)
             && due <= end
         {
-            assert!(endings.len() < MAX_FIRED, "`{command}` comes without end");
+            assert!(
+                endings.len() < MAX_FIRED,
+                "`{command}` keeps firing: use a shorter wait or a longer timer delay"
+            );
             let command = command.clone();
             self.timers.remove(&command);
             endings.push(self.run(&command, due.max(self.context.time()), Some(due)));
@@ -183,7 +186,7 @@ impl<M: Methods> MethodHost<M> {
     fn run(&mut self, command: &str, time: u64, due: Option<u64>) -> Ending {
         self.enter(time);
         self.context.due = due;
-        let before = self.snapshot().expect("the state can be saved");
+        let before = self.snapshot().expect("cannot save the state");
         self.store.begin();
         let outcomes = apply_frame(&mut self.machine, &mut self.context, &frame(&[command]))
             .expect("the frame was just built");
@@ -193,7 +196,7 @@ impl<M: Methods> MethodHost<M> {
             self.store.undo();
             let loaded =
                 M::load(&mut &before[..]).and_then(|machine| opened(machine, Opening::Undo));
-            self.machine = loaded.expect("the state can be restored");
+            self.machine = loaded.expect("cannot restore the state");
         }
         self.store.keep();
         outcome

@@ -31,7 +31,7 @@ const ONE_LOOKUP: &str =
 /// # Panics
 /// A scan panics if its index does not exist, a bound has the wrong type, or the range is changed after iteration
 /// starts.
-#[must_use = "a scan reads nothing until it is asked for a row"]
+#[must_use = "scans are lazy and read nothing unless consumed"]
 pub struct Scan<T> {
     table: T,
     cursor: Cursor,

@@ -11,7 +11,7 @@ const MAX_DELIVERIES: usize = 10_000;
 
 /// A simulated network that delivers messages between named machines in a unit test.
 #[derive(Default)]
-#[must_use = "only `deliver` carries messages"]
+#[must_use = "a network does nothing until `deliver` is called"]
 pub struct Network<'a> {
     machines: Vec<(&'a str, &'a mut dyn Endpoint)>,
     /// Receivers by sender and link.
@@ -41,7 +41,7 @@ impl<'a> Network<'a> {
         assert!(self.find(name).is_none(), "{name:?} has joined already");
         assert!(
             !(M::EXPORTS.signatures)().is_empty(),
-            "{name:?} needs methods to take messages"
+            "{name:?} needs methods to receive messages"
         );
         self.machines.push((name, machine));
         self

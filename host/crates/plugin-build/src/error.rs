@@ -10,17 +10,17 @@ use crate::language::LANGUAGES;
 pub enum BuildError {
     /// Cargo succeeded but produced no WebAssembly component.
     #[error(
-        "cargo has made no component: write `crate-type = [\"cdylib\"]` under `[lib]` in Cargo.toml"
+        "cargo did not produce a component: add `crate-type = [\"cdylib\"]` under `[lib]` in Cargo.toml"
     )]
     NoLibrary,
     /// The directory does not contain the main file of any supported language.
-    #[error("{} is no project of a plugin: it has none of {}", .0.display(), main_files())]
+    #[error("{} is not a plugin project: expected one of {}", .0.display(), main_files())]
     NoProject(PathBuf),
     /// The path of a new project already exists.
-    #[error("{} exists already", .0.display())]
+    #[error("{} already exists", .0.display())]
     Exists(PathBuf),
     /// The language does not have the requested template.
-    #[error("there is no template {name} in {language}; there are {known}")]
+    #[error("there is no template {name} in {language}; available templates: {known}")]
     NoTemplate {
         /// The requested template.
         name: String,
@@ -31,11 +31,11 @@ pub enum BuildError {
     },
     /// The plugin name is invalid. Names are restricted so that they work in every language.
     #[error(
-        "\"{0}\" cannot be the name of a plugin: use up to 64 small letters, digits and hyphens, a letter first"
+        "invalid plugin name \"{0}\": use up to 64 lowercase letters, digits and hyphens, starting with a letter"
     )]
     Name(String),
     /// A required tool is not installed.
-    #[error("{program} is missing; this installs it: {install}")]
+    #[error("{program} is missing; install it with: {install}")]
     Missing {
         /// The tool's name.
         program: &'static str,
@@ -43,7 +43,7 @@ pub enum BuildError {
         install: &'static str,
     },
     /// A required tool has an unsupported version.
-    #[error("{program}: found {found}, but {wanted} is wanted; this installs it: {install}")]
+    #[error("{program}: found {found}, but {wanted} is required; install it with: {install}")]
     Release {
         /// The tool's name.
         program: &'static str,
@@ -55,13 +55,13 @@ pub enum BuildError {
         install: &'static str,
     },
     /// A tool failed, and has printed its own diagnostics.
-    #[error("{program} has found something wrong, see above")]
+    #[error("{program} failed; see its output above")]
     Failed {
         /// The tool's name.
         program: &'static str,
     },
     /// The compiled module does not implement the plugin contract.
-    #[error("no plugin can be made of the program: {0}")]
+    #[error("cannot convert the program to a plugin: {0}")]
     Component(String),
     /// A file cannot be read or written.
     #[error("cannot {action} {}: {source}", path.display())]

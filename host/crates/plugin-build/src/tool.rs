@@ -111,7 +111,7 @@ pub(crate) fn run(name: &'static str, command: &mut Command) -> Result<(), Build
 /// Creates a temporary directory for intermediate files, which is deleted on drop.
 pub(crate) fn scratch() -> Result<TempDir, BuildError> {
     tempfile::tempdir().map_err(BuildError::file(
-        "create a folder in",
+        "create a directory in",
         &std::env::temp_dir(),
     ))
 }
@@ -130,7 +130,7 @@ mod tests {
             checked.expect_err("it will not do").to_string()
         };
         let old = complaint(&[&["no-such-program"], &["echo", "go1.19.8"]]);
-        let words = "go: found go1.19.8 version, but 1.24 or later is wanted; this installs it: ";
+        let words = "go: found go1.19.8 version, but 1.24 or later is required; install it with: ";
         assert!(old.starts_with(words), "{old}");
         let none = complaint(&[&["no-such-program"]]);
         assert!(none.starts_with("go is missing; "), "{none}");

@@ -206,7 +206,7 @@ impl Change {
             Self::Effect(Effect::Emit { topic, data }) => ('~', [topic, &b" "[..], data].concat()),
             Self::Effect(Effect::Set { due, command }) => {
                 let seconds = due.saturating_sub(START_SECONDS * SECOND) as f64 / SECOND as f64;
-                timer(command, &format!("is set to second {seconds}"))
+                timer(command, &format!("is scheduled for second {seconds}"))
             }
             Self::Effect(Effect::Cancel { command }) => timer(command, "is cancelled"),
             Self::Effect(Effect::Send(message)) => {
@@ -277,7 +277,7 @@ mod tests {
             (
                 with(&[emit("1")]),
                 (
-                    "@ ring {} is set to second 0.5",
+                    "@ ring {} is scheduled for second 0.5",
                     "no further event or timer",
                 ),
             ),

@@ -57,7 +57,7 @@ impl Values {
                         format!(
                             "`{}` is {}",
                             entry.at,
-                            value.as_deref().unwrap_or("not there")
+                            value.as_deref().unwrap_or("missing")
                         )
                     };
                     (shown(entry.was), shown(entry.would_be))
@@ -119,89 +119,96 @@ macro_rules! rules {
 // A new rule goes last, because programs can cast a rule to its number.
 rules! {
     Answer "answer"
-        "An answer is not what the script or the schema says."
-        "Change the plugin, or the script.",
+        "An answer does not match the script or the schema."
+        "Fix the plugin, or update the script.",
     Trap "trap"
         "A call ended in a trap."
-        "A trap is for bugs: every replica has to undo the command. Refuse what you do not want.",
+        "A trap indicates a bug, and forces every replica to roll back the command. Refuse invalid input instead.",
     Order "order"
-        "The order of a map or set reached an answer."
-        "It is another one after a restore. Sort before you answer.",
+        "An answer depends on the iteration order of a map or set."
+        "The order changes after a restore. Sort the items before returning them.",
     SnapshotOrder "snapshot-order"
-        "The order of a map or set reached the snapshot."
-        "Sort before you write, so that equal states have equal bytes. In Rust, keep a `BTreeMap` or `BTreeSet` in the state.",
+        "The snapshot depends on the iteration order of a map or set."
+        "Sort the items before writing them, so that equal states have equal bytes. In Rust, keep a `BTreeMap` or \
+         `BTreeSet` in the state.",
     Unread "unread-state"
-        "The state is another one after it was restored."
-        "`restore` must read all that `snapshot` writes.",
+        "The restored state differs from the saved state."
+        "`restore` must read everything that `snapshot` writes.",
     Lost "lost-state"
-        "A restored machine answers otherwise than one that never stopped."
+        "A restored machine answers differently from a machine that never stopped."
         "The state is the same, so the answer depends on something that is not saved: a variable outside of the state, a cache, an address in memory, the order of a map or set, or a random generator.",
     Drift "drift"
-        "A restored machine comes to another state than one that never stopped."
-        "A command depends on something that is not saved: a variable outside of the state, or an object that stands in two places of it and is two objects after a restore.",
+        "A restored machine reaches a different state than a machine that never stopped."
+        "A command depends on something that is not saved: a variable outside of the state, or a shared object \
+         that is restored as two separate copies.",
     Stack "stack"
         "A call ran out of stack."
-        "A function calls itself too often. Limit how deep it goes, or use a loop.",
+        "The recursion is too deep. Limit its depth, or use a loop.",
     Dear "dear"
         "A call ran out of fuel or memory."
-        "Limit the length of what you accept, or give the fsm more with `coracle fsm create --limit`.",
+        "Limit the size of the input, or raise the fsm's limits with `coracle fsm create --limit`.",
     Unsaved "snapshot"
         "The state cannot be saved."
-        "Mend this before the plugin runs: an fsm that cannot be saved cannot hand its state to a new build.",
+        "Fix this before deploying the plugin: an fsm that cannot save its state cannot be upgraded.",
     Restore "restore"
         "The state cannot be restored from its own snapshot."
         "`restore` must read whatever `snapshot` writes.",
     Group "group"
-        "A command has another answer when it comes together with others."
-        "A busy cluster gives several commands in one call. No answer may depend on where a call begins, nor on addresses in memory.",
+        "A command returns a different answer when it is applied in a batch."
+        "A busy cluster applies several commands in one call. Answers must not depend on batch boundaries or \
+         memory addresses.",
     QueryWrites "query-writes"
         "A query changed the state."
-        "Queries run on a copy, so what they change is lost. Make it a command.",
+        "Queries run on a copy of the state, so their changes are lost. Use a command instead.",
     RefusedWrites "refused-writes"
         "A refused command changed the state."
-        "Check everything first, then change.",
+        "Validate the command before changing the state.",
     ChecksFirst "checks-first"
         "A method that declares `checks_first` changed the state, and then refused or waited."
-        "Nodes do not undo such a method. Check everything before the first change, or take `checks_first` away.",
+        "Nodes do not roll back such a method. Validate everything before the first change, or remove \
+         `checks_first`.",
     Events "events"
-        "The events of a step are not what the script or the schema says."
-        "Change the plugin, or the script. If a step has `~` lines, they are all of its events, in their order.",
+        "The events of a step do not match the script or the schema."
+        "Fix the plugin, or update the script. If a step has `~` lines, they must list all of its events in order.",
     Timer "timer"
         "A timer ended in a trap."
-        "A node undoes it, and does not fire it again before an upgrade. Mend its method.",
+        "A node rolls back the call and suspends the timer until the next upgrade. Fix the timer's method.",
     TimerGone "timer-gone"
-        "A timer calls a method that is not there, or with arguments that do not fit."
-        "Timers outlast upgrades. Keep a method and its parameters for as long as a timer may name it.",
+        "A timer calls a method that does not exist, or passes invalid arguments."
+        "Timers survive upgrades. Keep a method and its parameters for as long as a timer may call it.",
     Endless "endless-timers"
         "Too many timers fire in one step."
-        "Let less time pass in one `wait`, or have the timers come less often.",
+        "Use a shorter `wait`, or make the timers fire less often.",
     Chance "chance"
-        "Two instances that were given the same calls differ."
-        "This should be impossible, whatever a plugin does. Please report it, with the plugin.",
+        "Two instances behaved differently for the same calls."
+        "This is a bug in Coracle. Please report it, and include the plugin.",
     Input "input"
-        "Odd input ends in a trap."
-        "Anybody who may send commands can send this. Refuse it.",
+        "Unusual input causes a trap."
+        "Any client that may call the fsm can send this input. Validate and refuse it.",
     Cost "cost"
-        "A command costs more, the larger the state is."
-        "One day it will reach the limit `command_fuel`. Do not walk through the whole state for one command.",
+        "A command's fuel usage grows with the size of the state."
+        "The command will eventually exceed the limit `command_fuel`. Avoid scanning the whole state in one \
+         command.",
     Limit "limit"
         "With ten times the state, a limit is reached."
-        "Use less, or give the fsm more with `coracle fsm create --limit`.",
+        "Reduce the plugin's resource usage, or raise the fsm's limits with `coracle fsm create --limit`.",
     Leak "leak"
         "Memory grows although the state does not."
-        "Something remembers every command. Remove what is not needed any more.",
+        "The plugin retains memory for every command. Release data that is no longer needed.",
     Upgrade "upgrade"
-        "After an upgrade the plugin does not go on where the older one stopped."
-        "`restore` must read the snapshots of earlier versions, with everything in them, and with the meaning that it had.",
+        "An upgrade does not preserve the older build's state."
+        "`restore` must read the snapshots of earlier versions without losing data or changing its meaning.",
     Sends "sends"
-        "The messages of a step are not what the script says."
-        "Change the plugin, or the script. If a step has `>` lines, they are all of its messages, in their order.",
+        "The messages of a step do not match the script."
+        "Fix the plugin, or update the script. If a step has `>` lines, they must list all of its messages in \
+         order.",
     Callback "callback"
-        "The method that takes the answer to a message did not succeed."
-        "A node keeps such an answer, and it takes room in the link's queue. Take every outcome, in every state. If a refusal is meant, expect it with `!` below an `answer`.",
+        "A message's callback did not succeed."
+        "A node retains the unhandled answer, which uses space in the link's queue. Handle every outcome in every \
+         state. If the refusal is intended, expect it with `!` below an `answer`.",
     CallbackGone "callback-gone"
-        "The answer to a message goes to a timer method that is not there, or with arguments that do not fit."
-        "Messages outlast upgrades. Keep that method and its parameters until all of them are answered.",
+        "A message's callback does not exist, or does not accept its arguments."
+        "Messages survive upgrades. Keep the callback and its parameters until all its messages are answered.",
     EndlessMessages "endless-messages"
         "Too many messages are delivered in one step."
         "Deliver more often, or end the loop in which each message sends another.",

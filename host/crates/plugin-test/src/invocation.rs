@@ -39,30 +39,34 @@ pub struct Arguments(BTreeMap<String, Box<RawValue>>);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    #[error("{0:?} is no name of a method: want a call such as `call push job=paint`")]
+    #[error("invalid method name {0:?}: expected a call such as `call push job=paint`")]
     Method(String),
-    #[error("{0:?}: want NAME=VALUE")]
+    #[error("{0:?}: expected NAME=VALUE")]
     Word(String),
     #[error(
-        "{0:?}: want NAME=VALUE. The method comes first, without the name of an fsm, and a value with blanks needs quotes"
+        "{0:?}: expected NAME=VALUE. The method comes first, without the name of an fsm, and a value with spaces \
+         needs quotes"
     )]
     Unnamed(String),
-    #[error("{0:?}: a call has no options here. In a script, `wait SECONDS` lets time pass")]
+    #[error(
+        "{0:?}: options are not supported here. In a script, use `wait SECONDS` to advance the clock"
+    )]
     Flag(String),
     #[error("{0} is given twice")]
     Twice(String),
     #[error("{name}: {why}")]
     Json { name: String, why: String },
-    #[error("the quote {0} is not closed: close it, or write \\{0} for the sign itself")]
+    #[error("the quote {0} is not closed: close it, or write \\{0} for a literal quote")]
     Quote(char),
-    #[error("{0} is no quote here: write ' or \", or put those around the value")]
+    #[error("{0} is a typographic quote: use ' or \" instead, or enclose the whole value in them")]
     Curly(char),
     #[error(
-        "a call has no escapes: write a backslash within single quotes, and a special character as JSON, as in text:='\"a\\nb\"'"
+        "backslash escapes are not supported in a call: put a literal backslash in single quotes, or use JSON for \
+         special characters, as in text:='\"a\\nb\"'"
     )]
     Backslash,
     #[error(
-        "no earlier line keeps an answer as `{0}`: write `{0} = call ...` before, or \\$ for the sign itself"
+        "undefined variable `{0}`: set it first with `{0} = call ...`, or write \\$ for a literal dollar sign"
     )]
     NotKept(String),
     #[error("`{reference}`: there is no `{part}` in {value}")]
@@ -71,7 +75,7 @@ pub enum CallError {
         part: String,
         value: String,
     },
-    #[error("the machine has no methods: give it commands with `apply`, and ask it with `query`")]
+    #[error("the machine has no methods: use `apply` for commands and `query` for queries")]
     NoMethods,
     #[error(transparent)]
     Unfit(#[from] BadCall),
@@ -332,21 +336,24 @@ mod tests {
             ("add id=1 id=2", "id is given twice"),
             (
                 "jobs add id=1",
-                "\"add\": want NAME=VALUE. The method comes",
+                "\"add\": expected NAME=VALUE. The method comes",
             ),
-            ("add id = 1", "\"id\": want NAME=VALUE"),
-            ("add --wait=3s", "\"--wait=3s\": a call has no options"),
+            ("add id = 1", "\"id\": expected NAME=VALUE"),
+            ("add --wait=3s", "\"--wait=3s\": options are not supported"),
             ("add any:=word", "any: expected value"),
             (r#"add {"id":}"#, "the arguments: expected value"),
             ("add id='a", "the quote ' is not closed"),
-            ("add id=\u{201c}a\u{201d}", "\u{201c} is no quote here"),
-            (r"add id=a\nb", "a call has no escapes"),
-            (r"add id=$'a\nb'", "a call has no escapes"),
-            ("add id=$jbo", "no earlier line keeps an answer as `jbo`"),
-            ("add any=[$jbo]", "no earlier line keeps an answer as `jbo`"),
+            (
+                "add id=\u{201c}a\u{201d}",
+                "\u{201c} is a typographic quote",
+            ),
+            (r"add id=a\nb", "backslash escapes are not supported"),
+            (r"add id=$'a\nb'", "backslash escapes are not supported"),
+            ("add id=$jbo", "undefined variable `jbo`"),
+            ("add any=[$jbo]", "undefined variable `jbo`"),
             ("add id=$job.nam", "`$job.nam`: there is no `nam` in {"),
-            ("id=1", "\"id=1\" is no name of a method"),
-            ("", "\"\" is no name of a method"),
+            ("id=1", "invalid method name \"id=1\""),
+            ("", "invalid method name \"\""),
         ] {
             let error = read(line).expect_err(line).to_string();
             assert!(error.starts_with(said), "{line}: {error}");

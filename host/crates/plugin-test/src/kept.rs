@@ -66,7 +66,7 @@ impl Kept {
         let kept = self.0.get(reference.name);
         let kept = kept.ok_or_else(|| CallError::NotKept(reference.name.to_owned()))?;
         let Some(mut value) = kept.as_deref() else {
-            return Ok(RawValue::from_string("1".into()).expect("invariant: that is JSON"));
+            return Ok(RawValue::from_string("1".into()).expect("invariant: `1` is valid JSON"));
         };
         let steps = reference.path.split(['.', '[', ']']);
         for step in steps.filter(|step| !step.is_empty()) {
@@ -189,7 +189,8 @@ pub(crate) fn text_of(value: &RawValue) -> String {
 }
 
 pub(crate) fn string(text: &str) -> Box<RawValue> {
-    serde_json::value::to_raw_value(text).expect("invariant: each text is a string of JSON")
+    serde_json::value::to_raw_value(text)
+        .expect("invariant: every string can be serialized as JSON")
 }
 
 /// Looks up an object's field or a list's item.

@@ -85,69 +85,74 @@ pub struct ScriptError {
 pub enum Mistake {
     /// The line starts with an unknown keyword.
     #[error(
-        "{0:?} is no step: there are call METHOD NAME=VALUE, apply, query, snapshot, restore, wait SECONDS and fill NUMBER COMMAND, and for messages answer, join, on and deliver"
+        "unknown step {0:?}: expected call METHOD NAME=VALUE, apply, query, snapshot, restore, wait SECONDS, fill \
+         NUMBER COMMAND, answer, join, on or deliver"
     )]
     Unknown(String),
     /// An indented line that is none of `= ANSWER`, `! REFUSAL`, `? TOPIC`, `~ TOPIC DATA` and `> LINK COMMAND`.
     #[error(
-        "an expected answer begins with \"= \", an expected refusal with \"! \", the topic of a \"not yet\" with \"? \", an event with \"~ \", a message with \"> \""
+        "invalid expectation: start the line with \"= \" for an answer, \"! \" for a refusal, \"? \" for the \
+         topic of a \"not yet\", \"~ \" for an event, or \"> \" for a message"
     )]
     Expected,
     /// An expected result does not follow a step that has a result.
-    #[error("this is an answer to nothing: it must follow a call, an apply, a query or a snapshot")]
+    #[error(
+        "an expected answer must follow a `call`, `apply`, `query` or `snapshot` step that has no expected \
+         answer yet"
+    )]
     Orphan,
     /// An expected event does not follow a step that can emit events.
     #[error(
-        "this is an event of nothing: it must follow a call, an apply, a wait, a restore, an answer or a deliver"
+        "an expected event must follow a `call`, `apply`, `wait`, `restore`, `answer` or `deliver` step"
     )]
     OrphanEvent,
     /// An expected message does not follow a step that can send messages.
     #[error(
-        "nothing sends this: it must follow a call, an apply, a wait, a restore, an answer or a deliver"
+        "an expected message must follow a `call`, `apply`, `wait`, `restore`, `answer` or `deliver` step"
     )]
     OrphanSend,
     /// An `answer` without a link or an outcome.
     #[error(
-        "want `answer LINK` and one of: ok [JSON], refused REASON, failed, unknown, or a hook's STATUS [BODY]"
+        "expected `answer LINK` and one of: ok [JSON], refused REASON, failed, unknown, or a webhook's STATUS \
+         [BODY]"
     )]
     Answer,
     /// The result in an `answer` is not valid JSON.
-    #[error("the result is no JSON, in which a text needs quotes: {0}")]
+    #[error("the result is not valid JSON (strings need quotes): {0}")]
     NoJson(String),
     /// A `join` has a missing or invalid link name.
     #[error(
-        "want `join LINK [FILE.wasm] [as NAME]`, with names of letters, digits, `_`, `-` and `.`"
+        "expected `join LINK [FILE.wasm] [as NAME]`, where names contain only letters, digits, `_`, `-` and `.`"
     )]
     Join,
     /// A `join` repeats a name or exceeds the limit on joined machines.
-    #[error("{0} cannot be joined: a script joins each name once, and {MAX_JOINED} at most")]
+    #[error(
+        "cannot join {0}: names must be unique, and a script can join at most {MAX_JOINED} machines"
+    )]
     Joined(String),
     /// A step needs a machine that has not been joined.
-    #[error("no earlier line joins a machine for this step: write `join {0}` before")]
+    #[error("this step needs a joined machine: add `join {0}` on an earlier line")]
     NotJoined(String),
     /// A number is missing or too large.
-    #[error("want a number of at most {0} here")]
+    #[error("expected a number of at most {0}")]
     Number(u64),
     /// The script has too many lines.
-    #[error("a script has at most {MAX_LINES} lines")]
+    #[error("the script exceeds the limit of {MAX_LINES} lines")]
     Long,
     /// The script has only comments and blank lines.
-    #[error(
-        "the script ends without a step, so it would prove nothing: write one, like `call METHOD` or `apply COMMAND`"
-    )]
+    #[error("the script has no steps: add a step such as `call METHOD` or `apply COMMAND`")]
     Empty,
     /// A `call` has invalid syntax or uses an undefined variable.
     #[error(transparent)]
     Call(#[from] CallError),
     /// A `wait` has an invalid duration.
     #[error(
-        "{0:?}: want a number of whole seconds, or a time such as 90s, 15m, 2h or 7d, of at most {MAX_WAIT} seconds"
+        "invalid duration {0:?}: expected whole seconds or a duration such as 90s, 15m, 2h or 7d, up to \
+         {MAX_WAIT} seconds"
     )]
     Time(String),
     /// A variable is assigned from a step that has no result.
-    #[error(
-        "there is no answer to keep as `{0}`: only a call, an apply or a query that succeeds has one"
-    )]
+    #[error("cannot assign to `{0}`: only a successful `call`, `apply` or `query` has a result")]
     NothingToKeep(String),
 }
 
@@ -530,37 +535,55 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_line() {
         for (text, message) in [
-            ("\nput a 1", "line 2: \"put\" is no step"),
-            ("apply a\n  ok", "line 2: an expected answer begins"),
+            ("\nput a 1", "line 2: unknown step \"put\""),
+            ("apply a\n  ok", "line 2: invalid expectation"),
             (
                 "apply a\n  = a\n  = b",
-                "line 3: this is an answer to nothing",
+                "line 3: an expected answer must follow",
             ),
-            ("", "line 1: the script ends without a step"),
-            ("# to do\n\n", "line 2: the script ends without a step"),
-            ("query a\n  ~ a 1", "line 2: this is an event of nothing"),
-            ("wait 1\n  ? a", "line 2: this is an answer to nothing"),
-            ("wait long", "line 1: \"long\": want a number of whole"),
-            ("wait 500ms", "line 1: \"500ms\": want a number of whole"),
-            ("wait 99999999999d", "line 1: \"99999999999d\": want"),
+            ("", "line 1: the script has no steps"),
+            ("# to do\n\n", "line 2: the script has no steps"),
+            ("query a\n  ~ a 1", "line 2: an expected event must follow"),
+            ("wait 1\n  ? a", "line 2: an expected answer must follow"),
+            ("wait long", "line 1: invalid duration \"long\""),
+            ("wait 500ms", "line 1: invalid duration \"500ms\""),
+            (
+                "wait 99999999999d",
+                "line 1: invalid duration \"99999999999d\"",
+            ),
             ("call a\ncall b c='d", "line 2: the quote ' is not closed"),
-            ("call a\nfill 2 call b c", "line 2: \"c\": want NAME=VALUE"),
-            ("call a b=$c\nc = call d", "line 1: no earlier line keeps"),
-            ("c = call a b=$c", "line 1: no earlier line keeps"),
-            ("call a\n  = [$b]", "line 2: no earlier line keeps"),
-            ("a = wait 5", "line 1: there is no answer to keep as `a`"),
-            ("a = call b\n  ! no", "line 2: there is no answer to keep"),
-            ("query a\n  > b c {}", "line 2: nothing sends this"),
-            ("answer ok", "line 1: want `answer LINK`"),
-            ("answer a 99", "line 1: want `answer LINK`"),
-            ("answer a ok fine", "line 1: the result is no JSON"),
-            ("answer a ok\n  = 1", "line 2: this is an answer to nothing"),
-            ("join b.wasm", "line 1: want `join LINK"),
-            ("join a\njoin a", "line 2: a cannot be joined"),
-            ("join a\non b call c", "line 2: no earlier line joins"),
-            ("deliver", "line 1: no earlier line joins"),
-            ("a = take", "line 1: \"take\" is no step"),
-            ("fill 9999999 x", "line 1: want a number of at most 1000000"),
+            (
+                "call a\nfill 2 call b c",
+                "line 2: \"c\": expected NAME=VALUE",
+            ),
+            ("call a b=$c\nc = call d", "line 1: undefined variable"),
+            ("c = call a b=$c", "line 1: undefined variable"),
+            ("call a\n  = [$b]", "line 2: undefined variable"),
+            ("a = wait 5", "line 1: cannot assign to `a`"),
+            ("a = call b\n  ! no", "line 2: cannot assign to"),
+            (
+                "query a\n  > b c {}",
+                "line 2: an expected message must follow",
+            ),
+            ("answer ok", "line 1: expected `answer LINK`"),
+            ("answer a 99", "line 1: expected `answer LINK`"),
+            ("answer a ok fine", "line 1: the result is not valid JSON"),
+            (
+                "answer a ok\n  = 1",
+                "line 2: an expected answer must follow",
+            ),
+            ("join b.wasm", "line 1: expected `join LINK"),
+            ("join a\njoin a", "line 2: cannot join a"),
+            (
+                "join a\non b call c",
+                "line 2: this step needs a joined machine",
+            ),
+            ("deliver", "line 1: this step needs a joined machine"),
+            ("a = take", "line 1: unknown step \"take\""),
+            (
+                "fill 9999999 x",
+                "line 1: expected a number of at most 1000000",
+            ),
         ] {
             let error = Script::parse(text).expect_err(text).to_string();
             assert!(error.starts_with(message), "{error}");

@@ -320,9 +320,9 @@ impl Subject {
 
     /// Checks the pending timers and callbacks by simulating the future. The instance must not be used afterwards.
     pub(crate) fn check_pending(&mut self) -> Result<Option<Flaw>, Fault> {
-        let schema_mismatch = self.schema.as_ref();
+        let schema = self.schema.as_ref();
         if let Some((command, why)) =
-            schema_mismatch.and_then(|schema| self.pending.timers.first_mismatch(schema))
+            schema.and_then(|schema| self.pending.timers.first_mismatch(schema))
         {
             return Ok(Some(timer_flaw(Rule::TimerGone, command, &why)));
         }
@@ -350,7 +350,7 @@ impl Subject {
             .next()
             .is_some_and(|next| next <= at.time)
         {
-            let detail = format!("{MAX_FIRED} have fired, and more are due.");
+            let detail = format!("{MAX_FIRED} timers have fired, and more are due.");
             answer.timer_flaw = Some(Box::new(Flaw::of(Rule::Endless, detail)));
         }
         Ok(())
@@ -427,7 +427,7 @@ impl Subject {
         let before = self.guest.snapshot(at)?;
         Ok((before != after).then(|| Flaw {
             values: Some(Values::of_change(&before, &after)),
-            ..timer_flaw(Rule::ChecksFirst, command, "it did not succeed")
+            ..timer_flaw(Rule::ChecksFirst, command, "the method refused or waited")
         }))
     }
 

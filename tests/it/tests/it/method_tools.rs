@@ -135,7 +135,7 @@ apply sett {"key":"a","value":"c"}
 "#;
     let (passed, report) = test("config", script, &[]);
     assert!(!passed, "{report}");
-    assert_has(&report, &["No method has run", "(line 5)"]);
+    assert_has(&report, &["Invalid call", "(line 5)"]);
     assert_eq!(report.matches("FAILED").count(), 1, "{report}");
 }
 

@@ -291,7 +291,7 @@ fn scripts_are_read_in_the_same_way_and_need_a_step() {
     cluster.coracle_ok(&["test", kv, "--script", &save(&cluster, utf16(&script))]);
 
     let empty = cluster.coracle(&["test", kv, "--script", &save(&cluster, "# to do\n")]);
-    assert!(!empty.status.success() && said(&empty).contains("without a step"));
+    assert!(!empty.status.success() && said(&empty).contains("has no steps"));
 
     let typed = save(
         &cluster,

@@ -45,9 +45,9 @@ call done ticket=$none.ticket
     let (passed, report) = test("queue", script, &[]);
     assert!(!passed, "{report}");
     let said = [
-        "(line 3)\n         No method has run: there is no method \"psuh\"; there are ",
+        "(line 3)\n         Invalid call: there is no method \"psuh\"; there are ",
         "(line 6)\n         `$job.tiket`: there is no `tiket` in {\"job\":\"a\",",
-        "There is no answer to keep as `none`, so the script ends here: ? ready",
+        "The call has no result to assign to `none`, so the script ends here: ? ready",
     ];
     assert_has(&report, &said);
     assert_eq!(report.matches("FAILED").count(), 3, "{report}");
@@ -62,7 +62,7 @@ fn what_needs_no_compiler_is_reported_before_the_build() {
     write("good.txt", "call take\n");
     let good = |more: &str| format!("--script good.txt {more}");
     for (arguments, code, said) in [
-        (String::new(), 2, "line 2: no earlier line keeps an answer"),
+        (String::new(), 2, "line 2: undefined variable"),
         ("--script none.txt".into(), 2, "cannot read none.txt"),
         (good("--limit fule=1"), 2, "fule"),
         (good("--from old.wasm"), 1, "cannot read old.wasm"),

@@ -230,7 +230,7 @@ fn with_remedy(program: &str) -> String {
 fn remedy_for_missing(module: &str) -> String {
     match module {
         "coracle" => {
-            "The SDK is the folder `coracle` beside main.py, and no package. To get it back, run \
+            "The SDK is the directory `coracle` next to main.py, not a PyPI package. To restore it, run \
                       `coracle sdk update --force`."
                 .to_owned()
         }
@@ -241,7 +241,7 @@ fn remedy_for_missing(module: &str) -> String {
         }
         _ => format!(
             "If `{module}` comes from a package in pure Python, look up that package's name, which may differ, \
-             and install it in the project's folder:\n  python3 -m venv .venv && .venv/bin/pip install PACKAGE"
+             and install it in the project's directory:\n  python3 -m venv .venv && .venv/bin/pip install PACKAGE"
         ),
     }
 }

@@ -15,7 +15,7 @@ const NAMES: (&str, &str) = ("rows in memory", "rows on disk");
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     // The restore check already reports plugin failures of this kind.
-    let skipped = |_| Finding::Skipped("the machine does not go on from its snapshot");
+    let skipped = |_| Finding::Skipped("the machine cannot be restored from its snapshot");
     compare(lab, history).or_else(|fault| plugin_error(fault).map(skipped))
 }
 
@@ -37,7 +37,7 @@ fn compare(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         chunk.map_err(|error| Fault::from(&error))?;
     }
     Ok(Finding::Good(format!(
-        "the same answers, rows and fuel when the rows go to the disk at {flushes} points"
+        "the same answers, rows and fuel when rows are flushed to disk at {flushes} points"
     )))
 }
 

@@ -16,7 +16,7 @@ const SIZES: [usize; 4] = [2, 3, 7, 256];
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     if lab.begin()?.is_called_singly() {
         return Ok(Finding::Skipped(
-            "a plugin that asks who calls gets its commands one by one",
+            "a plugin that reads its caller does not receive commands in batches",
         ));
     }
     let commands = history.events.iter();
@@ -36,9 +36,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
                     rule: Rule::Group,
                     call: None,
                     values: None,
-                    detail: Some(format!(
-                        "A call with up to {size} commands failed: {detail}"
-                    )),
+                    detail: Some(format!("A batch of up to {size} commands failed: {detail}")),
                 }]));
             }
         };

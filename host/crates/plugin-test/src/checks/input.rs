@@ -101,7 +101,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         flaws.push(Flaw { call, ..flaw });
     }
     Ok(Finding::of(flaws, || {
-        format!("{tried} odd commands and queries are refused or answered")
+        format!("{tried} unusual commands and queries are handled without a trap")
     }))
 }
 

@@ -16,7 +16,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
     )?;
     Ok(Finding::of(Vec::from_iter(flaw), || {
         format!(
-            "the same answers for the same fuel ({} units)",
+            "the same answers and fuel usage ({} units)",
             pair[0].fuel_used()
         )
     }))
@@ -41,7 +41,10 @@ pub(super) fn run(
                 rule: Rule::Chance,
                 call: Some(event.call.clone()),
                 values: Some(values),
-                detail: Some(format!("They have used {} and {} fuel.", fuel.0, fuel.1)),
+                detail: Some(format!(
+                    "The instances used {} and {} units of fuel.",
+                    fuel.0, fuel.1
+                )),
             }));
         }
     }

@@ -38,7 +38,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
             Ok(flaw) => flaws.extend(flaw),
             // The restore check already reports plugin failures of this kind.
             Err(fault) => {
-                let skipped = Finding::Skipped("the machine does not go on from its snapshot");
+                let skipped = Finding::Skipped("the machine cannot be restored from its snapshot");
                 return plugin_error(fault).map(|_| skipped);
             }
         }
@@ -49,7 +49,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         let methods =
             BTreeSet::from_iter(methods.map(|callback| excerpt(method_of(&callback.command))));
         format!(
-            "ok, refused, failed and unknown are tried with {}",
+            "the outcomes ok, refused, failed and unknown are handled by {}",
             Vec::from_iter(methods).join(", ")
         )
     }))
@@ -122,12 +122,13 @@ impl Case {
                 };
                 let (outcome, after) = (answer.outcome, &history.events[place - 1].call);
                 let mut detail = format!(
-                    "Its message was answered `{}` after {after}.\n{}",
+                    "The call's message was answered `{}` after {after}.\n{}",
                     outcome.name(),
                     why.trim_end()
                 );
                 if outcome == MessageOutcome::Ok && self.given[outcome as usize].is_none() {
-                    detail += "\nThat answer was empty. If the script answers such a message, its result or body is used.";
+                    detail += "\nThat answer was empty. To test with a realistic result or body, answer such a \
+                         message in the script.";
                 }
                 let call = Some(history.events[self.places[0] - 1].call.clone());
                 return Ok(Some(Flaw {

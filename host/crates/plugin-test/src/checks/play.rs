@@ -117,7 +117,7 @@ fn summary(history: &History, compared: usize) -> String {
     let is_bad = |answer: &&Answer| matches!(answer.ending, Ending::BadCall(_));
     for (what, count) in [
         (
-            "calls that fit no method",
+            "invalid calls",
             history.answers.iter().filter(is_bad).count(),
         ),
         ("timers that succeeded", fired(true)),
@@ -370,11 +370,11 @@ fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
     let detail = match (&answer.ending, &step.variable) {
         (Ending::Ok(_), _) | (Ending::Refused(_) | Ending::NotYet(_), None) => return None,
         (_, Some(name)) => format!(
-            "There is no answer to keep as `{name}`, so the script ends here: {mark} {}",
+            "The call has no result to assign to `{name}`, so the script ends here: {mark} {}",
             excerpt(text)
         ),
         (Ending::BadCall(_), None) => format!(
-            "No method has run: {}\nIf that is meant, expect it with `!`.",
+            "Invalid call: {}\nIf this is intended, expect the error with `!`.",
             excerpt(text)
         ),
     };
@@ -408,7 +408,7 @@ fn other_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call)
             first: ("script", first),
             second: ("plugin", second),
         }),
-        detail: (same > 0).then(|| format!("That is {what} {} of the step.", same + 1)),
+        detail: (same > 0).then(|| format!("The mismatch is in {what} {} of the step.", same + 1)),
     })
 }
 

@@ -63,12 +63,12 @@ pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Fin
         let mut actions = script.steps.iter().map(|step| &step.action);
         let has_fill = actions.any(|action| matches!(action, Action::Fill(..)));
         return Ok(Finding::Skipped(match (has_fill, lab.schema()) {
-            (true, _) => "no `fill` of the script has run to its end",
+            (true, _) => "no `fill` step in the script completed",
             (false, Some(_)) => {
-                "the script has no line such as `fill 1000 call put key=key-%n`, which lets the state grow"
+                "the script has no line such as `fill 1000 call put key=key-%n` to grow the state"
             }
             (false, None) => {
-                "the script has no line such as `fill 1000 put key-%n value`, which lets the state grow"
+                "the script has no line such as `fill 1000 put key-%n value` to grow the state"
             }
         }));
     }
@@ -152,7 +152,7 @@ impl GrowthTest<'_> {
                 call: Some(generated(text)),
                 values: None,
                 detail: Some(format!(
-                    "It needs {first} fuel in the beginning and {last} after {all} commands; the limit is {limit}."
+                    "The command uses {first} fuel initially and {last} after {all} commands; the limit is {limit}."
                 )),
             }));
         }
@@ -198,7 +198,7 @@ impl GrowthTest<'_> {
         };
         let needed = state.and_then(|state| self.needed(state));
         let needed = needed.map_or_else(String::new, |needed| {
-            format!(" `--limit state_fuel_per_mib={needed}` would do.")
+            format!(" `--limit state_fuel_per_mib={needed}` would be sufficient.")
         });
         Ok(Flaw {
             rule,
@@ -298,7 +298,7 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
         call: None,
         values: None,
         detail: Some(format!(
-            "The script's commands, given over and over, took {}.",
+            "Repeating the script's commands increased memory usage by {}.",
             taken.join(", then ")
         )),
     }))

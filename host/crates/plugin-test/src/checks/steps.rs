@@ -70,9 +70,9 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
     walk.restores
         .dedup_by(|later, first| later.rule == first.rule);
     let restores = Finding::of(walk.restores, || {
-        format!("goes on from each of {restored} states as if it had never stopped")
+        format!("behaves identically after a restore at each of {restored} points")
     });
-    let writes = Finding::of(walk.writes, || "leave the state as it was".to_owned());
+    let writes = Finding::of(walk.writes, || "leave the state unchanged".to_owned());
     Ok((restores, writes))
 }
 
@@ -180,8 +180,11 @@ impl Walk<'_> {
 
     fn since(&self, restored: usize) -> String {
         match restored.checked_sub(1) {
-            Some(last) => format!("It was restored after {}.", self.history.events[last].call),
-            None => "It was restored from the state before the first command.".to_owned(),
+            Some(last) => format!(
+                "The machine was restored after {}.",
+                self.history.events[last].call
+            ),
+            None => "The machine was restored from the state before the first command.".to_owned(),
         }
     }
 

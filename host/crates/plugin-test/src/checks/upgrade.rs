@@ -15,7 +15,7 @@ use crate::subject::{Lab, Pending, Subject, timer_flaw};
 /// The maximum number of points at which an upgrade is tested.
 const MAX_UPGRADES: usize = 50;
 
-const ACCEPTS: &str = "only one of the two accepts";
+const ACCEPTS: &str = "only one build accepts";
 
 pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding, Fault> {
     let mut subject = older.begin()?;
@@ -50,8 +50,7 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
                 };
                 // The builds have diverged, so their later states are not comparable.
                 return Ok(Finding::Good(format!(
-                    "the older build's state is taken over at {tried} points; {divergence} {}, so the rest is not \
-                     compared{warning}",
+                    "the upgrade succeeds at {tried} points; {divergence} {}, so the rest is not compared{warning}",
                     event.call
                 )));
             }
@@ -85,7 +84,7 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
             }
             UpgradeOutcome::FieldAdded(field) => {
                 note = format!(
-                    "; some answers differ, because `{field}` is new and begins at the upgrade"
+                    "; some answers differ, because `{field}` is new and is initialized at the upgrade"
                 )
             }
             UpgradeOutcome::Varying(field) => {
@@ -103,7 +102,7 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
         tried += 1;
     }
     Ok(Finding::Good(format!(
-        "the older build's state is taken over at each of {tried} points{note}"
+        "the upgrade succeeds at each of {tried} points{note}"
     )))
 }
 
@@ -132,7 +131,7 @@ fn divergence(older: &Answer, newer: &Answer) -> Option<&'static str> {
         [older, newer].map(|answer| answer.messages().map(|message| &message.link));
     older
         .ne(newer)
-        .then_some("the two send different messages for")
+        .then_some("the builds send different messages for")
 }
 
 /// The result of testing an upgrade at one point.
@@ -266,7 +265,8 @@ fn check_handlers(lab: &Lab, Pending { timers, outbox }: &Pending) -> Option<Fla
     }
     let Some(schema) = lab.schema() else {
         let count = timers.len();
-        let detail = format!("The new build has no methods, and timers are set: {count}.");
+        let detail =
+            format!("The new build has no methods, so it cannot run the pending timers ({count}).");
         return (count > 0).then(|| Flaw::of(Rule::TimerGone, detail));
     };
     let (command, why) = timers.first_mismatch(schema)?;

@@ -52,9 +52,12 @@ impl ScriptRunner<'_> {
         if outbox.oldest(&receipt.link).is_none() {
             let others = match Vec::from_iter(outbox.links()).join(", ") {
                 links if links.is_empty() => links,
-                links => format!(", but some do on {}", excerpt(links.as_bytes())),
+                links => format!(
+                    " (links with queued messages: {})",
+                    excerpt(links.as_bytes())
+                ),
             };
-            let why = format!("No message waits on the link {}{others}.", receipt.link);
+            let why = format!("No message is queued on the link {}{others}.", receipt.link);
             return Ok(self.reject(call, &why));
         }
         let answer = self.settle(call.clone(), receipt)?;
@@ -72,7 +75,8 @@ impl ScriptRunner<'_> {
                 return Ok(self.overrun(call));
             }
             if count == MAX_DELIVERED {
-                let detail = format!("{MAX_DELIVERED} were delivered, and more wait.");
+                let detail =
+                    format!("{MAX_DELIVERED} messages were delivered, and more are queued.");
                 let (flaw, call) = (Flaw::of(Rule::EndlessMessages, detail), Some(call));
                 self.flaws.push(Flaw { call, ..flaw });
                 return Ok(false);
@@ -133,7 +137,7 @@ impl ScriptRunner<'_> {
     fn overrun(&mut self, call: Call) -> bool {
         let limit = MAX_BYTES >> 20;
         let why = format!(
-            "More than {limit} MiB of messages have waited, and a test keeps no more: answer them sooner."
+            "The queued messages exceed the test's limit of {limit} MiB: answer or deliver them sooner."
         );
         self.reject(call, &why)
     }
