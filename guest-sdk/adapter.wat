@@ -5,7 +5,7 @@
   (import "coracle:fsm/environment@0.1.0" "random" (func $random (param $size i32) (param $answer i32)))
   (import "coracle:fsm/log@0.1.0" "write" (func $log (param $level i32) (param $text i32) (param $size i32)))
 
-  ;; Clocks. Go's collector reads a clock during host allocations, when imports are forbidden. Go flags those periods.
+  ;; Clocks. Go's collector also reads them during host allocations, which forbid imports. Go passes 1 before, 0 after.
   (global $quiet (mut i32) (i32.const 0))
   (global $now (mut i64) (i64.const 0))
   (func (export "coracle_quiet") (param i32)

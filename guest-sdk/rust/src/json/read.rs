@@ -445,7 +445,8 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
 
     deserialize_kinds!(deserialize_unit Unit, deserialize_f32 F32, deserialize_f64 F64);
     forward_methods!(deserialize_u64: deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u128());
-    forward_methods!(deserialize_u64: deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128());
+    forward_methods!(deserialize_u64: deserialize_i8() deserialize_i16() deserialize_i32());
+    forward_methods!(deserialize_u64: deserialize_i64() deserialize_i128());
     forward_methods!(deserialize_str: deserialize_char() deserialize_string());
     forward_methods!(deserialize_bytes: deserialize_byte_buf());
     forward_methods!(deserialize_unit: deserialize_unit_struct(&'static str));

@@ -104,7 +104,8 @@ fn named(
             }
             _ => {
                 return Err(format!(
-                    "{name} has {count} parameters and gets {arguments:.80}: give a tuple or an array with one item for each"
+                    "{name} has {count} parameters and gets {arguments:.80}: give a tuple or an array with one \
+                     item for each"
                 ));
             }
         },

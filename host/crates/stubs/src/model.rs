@@ -259,7 +259,7 @@ impl Model {
         fields.filter(|field| !field.optional).map(mark).collect()
     }
 
-    /// Returns a list literal of a record's optional fields, which distinguish records with equal [marks](Self::discriminators).
+    /// Returns a list literal of a record's optional fields, which distinguish records with equal discriminators.
     pub(crate) fn optional_names(&self, record: usize, quoted: fn(&str) -> String) -> String {
         let fields = self.records[record]
             .fields

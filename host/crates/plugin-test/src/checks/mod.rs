@@ -66,7 +66,7 @@ impl Finding {
     }
 }
 
-/// Runs all checks, passing each result to `report` as soon as it is available. `older` is an earlier build from which to
+/// Runs all checks, passing each result to `report` as soon as it is ready. `older` is an earlier build from which to
 /// test an upgrade. The calling thread needs a stack of `coracle_runtime::STACK_BYTES`.
 ///
 /// # Errors
