@@ -26,10 +26,10 @@ inventory::submit!(Build {
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    // The node starts this program once more for each plugin that has to be compiled.
+    // A node compiles each plugin in a child process that runs this same binary.
     if std::env::args_os()
         .nth(1)
-        .is_some_and(|word| word == coracle_runtime::COMPILE)
+        .is_some_and(|argument| argument == coracle_runtime::COMPILE)
     {
         return coracle_runtime::serve_compiler();
     }

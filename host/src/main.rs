@@ -1,4 +1,4 @@
-//! The one binary: node and command line.
+//! The `coracle` binary, which contains both the node and the command line.
 
 fn main() -> std::process::ExitCode {
     coracle::main()

@@ -1,4 +1,4 @@
-//! The program with failpoints and the other hooks for tests.
+//! The binary with failpoints and other test hooks enabled.
 
 fn main() -> std::process::ExitCode {
     coracle::main()

@@ -1,4 +1,4 @@
-//! The program without what only Linux has, to test on Linux how it runs elsewhere.
+//! The binary without Linux-only features, for testing the portable code paths on Linux.
 
 fn main() -> std::process::ExitCode {
     coracle::main()

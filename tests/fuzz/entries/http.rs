@@ -14,7 +14,7 @@ use super::batch::{Format, commands::Commands};
 use super::{HttpLimits, conditional, events, request, serve};
 use crate::api::Service;
 use crate::api::admission::clients::Clients;
-use crate::api::admission::{Came, Way};
+use crate::api::admission::{ConnectionInfo, ConnectionSecurity};
 use crate::metrics::Metrics;
 
 /// Bytes on the way in one direction.
@@ -57,7 +57,7 @@ pub fn read_headers(pairs: &[(Vec<u8>, Vec<u8>)]) -> usize {
 pub async fn read_uri(uri: &str) -> Option<bool> {
     let request = Request::builder().uri(uri).body(()).ok()?;
     let (mut parts, ()) = request.into_parts();
-    let wanted = Query::<events::Wanted>::from_request_parts(&mut parts, &()).await;
+    let wanted = Query::<events::EventParams>::from_request_parts(&mut parts, &()).await;
     let path = parts.uri.path().trim_start_matches('/').to_owned();
     let named = request::fsm_name(Ok(axum::extract::Path(path)));
     let filtered = wanted.map(|Query(wanted)| events::filter(&wanted).is_ok());
@@ -124,8 +124,8 @@ async fn connect(
     let (closing, closed) = watch::channel(false);
     let connection = serve::Connection {
         router,
-        came: Came {
-            way: Way::Local,
+        conn: ConnectionInfo {
+            security: ConnectionSecurity::Local,
             from: ([127, 0, 0, 1], 1).into(),
             shown: None,
             client: Arc::new(Arc::new(Clients::default()).add()),

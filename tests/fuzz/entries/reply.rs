@@ -1,6 +1,8 @@
 //! Ways in for `tests/fuzz`: what a call makes of a response.
 
-use super::{Client, ClientError, Endpoint, Failed, Incoming, Instant, Reply, Response, Tries};
+use super::{
+    Client, ClientError, Endpoint, Failed, Incoming, Instant, Reply, Response, RetryState,
+};
 
 /// What a call makes of a response.
 pub(crate) async fn receive(
@@ -12,7 +14,7 @@ pub(crate) async fn receive(
         Ok(reply) => return Ok(reply),
         Err(failed) => failed,
     };
-    let mut tries = Tries::new(&client.inner, Instant::now());
-    let (_, problem) = tries.judge(0, failed)?;
-    Err(tries.give_up(problem))
+    let mut retry = RetryState::new(&client.inner, Instant::now());
+    let (_, problem) = retry.record_failure(0, failed)?;
+    Err(retry.give_up(problem))
 }

@@ -105,11 +105,11 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("host/crates/node/src/api/", &[
         ("time for the head", "HEAD_TIMEOUT"),
-        ("silence", "SILENCE"),
+        ("silence", "BODY_IDLE_TIMEOUT"),
         ("topics of a watch", "MAX_TOPICS"),
-        ("time for which an answer", "GONE"),
-        ("buffered requests", "HELD_BYTES"),
-        ("unread answers", "UNTAKEN_BYTES"),
+        ("time for which an answer", "TRANSFER_IDLE_TIMEOUT"),
+        ("buffered requests", "MAX_BUFFERED_BYTES"),
+        ("unread answers", "MAX_UNREAD_BYTES"),
     ]),
 ];
 

@@ -25,6 +25,7 @@ mod pool;
 mod proxy;
 mod recovery;
 mod releases;
+mod retry;
 mod saved;
 pub(crate) mod send;
 mod session;
@@ -32,7 +33,6 @@ pub(crate) mod slow;
 mod snapshots;
 mod tenants;
 mod time;
-mod tries;
 mod upgrades;
 mod verification;
 mod waiter;
@@ -62,7 +62,7 @@ pub use events::EventStream;
 pub use exact::ExactClient;
 use leaders::Leaders;
 pub use methods::{Called, Fsm};
-use native::{Lanes, Links};
+use native::{Connections, Lanes};
 use pool::Pool;
 pub use proxy::PROXY_BODY_BYTES;
 use send::{Call, Reply};
@@ -88,13 +88,13 @@ pub struct Client {
 #[derive(Debug)]
 struct Inner {
     http: Pool,
-    /// The initial endpoints. `links` has the current ones, which change with the cluster's membership.
+    /// The initial endpoints. `connections` has the current ones, which change with the cluster's membership.
     endpoints: Vec<Endpoint>,
-    links: Links,
+    connections: Connections,
     leaders: Leaders,
     /// Whether requests are sent directly to leaders. This requires the native protocol, in which nodes report their
     /// ids, and retries, in case the leader has failed.
-    seeks_leaders: bool,
+    routes_to_leaders: bool,
     /// The `Authorization` header of every HTTP request.
     authorization: Option<HeaderValue>,
     /// The index of the endpoint to use when no leader is known.
@@ -104,11 +104,11 @@ struct Inner {
     retries: bool,
     /// Counts the open watches and waits, each of which holds a clone. The member list is refreshed more often while
     /// any exist.
-    followed: Arc<()>,
+    open_waits: Arc<()>,
     /// Whether a request has started since the member list was last refreshed. This shortens the refresh interval.
     is_busy: AtomicBool,
     /// The task that refreshes the member list. Dropping the set aborts the task.
-    follower: OnceLock<JoinSet<Option<()>>>,
+    member_refresher: OnceLock<JoinSet<Option<()>>>,
 }
 
 /// Configures and creates a [`Client`].
@@ -201,17 +201,17 @@ impl ClientBuilder {
         });
         let authorization = authorization.transpose()?;
         let tls = https::tls(&self.endpoints, self.authority.as_deref())?;
-        let links = Links::new(&self.endpoints, tls.clone(), self.token.as_ref());
+        let connections = Connections::new(&self.endpoints, tls.clone(), self.token.as_ref());
         Ok(Client {
             lanes: self.native.then(Arc::default),
             inner: Arc::new(Inner {
-                links,
+                connections,
                 leaders: Leaders::default(),
-                seeks_leaders: self.native && self.retries,
+                routes_to_leaders: self.native && self.retries,
                 http: Pool::new(https::connector(tls)),
-                followed: Arc::default(),
+                open_waits: Arc::default(),
                 is_busy: AtomicBool::new(false),
-                follower: OnceLock::new(),
+                member_refresher: OnceLock::new(),
                 endpoints: self.endpoints,
                 authorization,
                 current: AtomicUsize::new(0),
@@ -530,10 +530,10 @@ impl Client {
             self.inner.admin_timeout,
         );
         (call.repeatable, call.long) = (true, true);
-        let mut tries = call.tries(&self.inner);
-        match self.repeat(&call, &mut tries).await {
+        let mut retry = call.retry(&self.inner);
+        match self.repeat(&call, &mut retry).await {
             // Assume that an earlier attempt removed the fsm, and that its response was lost.
-            Err(error) if tries.in_doubt && error.code() == Some(Code::NotFound) => {
+            Err(error) if retry.outcome_unknown && error.code() == Some(Code::NotFound) => {
                 Ok(Removed { name: name.into() })
             }
             sent => sent?.json(),
@@ -675,13 +675,13 @@ impl Client {
 
 impl Inner {
     fn current(&self) -> usize {
-        self.current.load(Ordering::Relaxed) % self.links.count()
+        self.current.load(Ordering::Relaxed) % self.connections.count()
     }
 
     /// Switches to the endpoint after `failed`. Concurrent failures of the same endpoint cause only one switch.
-    fn move_on(&self, failed: usize) {
-        self.links.shun(failed);
-        let count = self.links.count();
+    fn fail_over(&self, failed: usize) {
+        self.connections.mark_failed(failed);
+        let count = self.connections.count();
         let next = |now| (now % count == failed).then_some((failed + 1) % count);
         // The update fails if another request has already switched.
         let _ = self
@@ -700,7 +700,7 @@ fn fsm_path(name: &str, rest: &str) -> Result<String, ClientError> {
 impl Reply {
     pub(crate) fn index(&self) -> Result<u64, ClientError> {
         header_number(&self.headers, header::INDEX).ok_or_else(|| {
-            self.nonsense(format!(
+            self.protocol_error(format!(
                 "the response has no valid {} header",
                 header::INDEX
             ))

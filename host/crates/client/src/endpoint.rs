@@ -58,7 +58,7 @@ impl FromStr for Endpoint {
         let uri: Uri = text.parse().map_err(|_| invalid("it is not a URL"))?;
         let scheme = uri
             .scheme()
-            .filter(|it| [Scheme::HTTP, Scheme::HTTPS].contains(it));
+            .filter(|scheme| [Scheme::HTTP, Scheme::HTTPS].contains(scheme));
         let scheme = scheme.ok_or_else(|| invalid("its scheme is not http or https"))?;
         if uri.query().is_some() || !matches!(uri.path(), "" | "/") {
             return Err(invalid("it has a path"));

@@ -1,6 +1,6 @@
 //! Operational events of nodes, such as leader changes and snapshots.
 
-mod heard;
+mod deserialize;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -426,7 +426,7 @@ impl RollbackPlan {
     pub fn accept(&self) -> Rollback {
         Rollback {
             upgrade: Some(self.upgrade),
-            through: self.replay.as_ref().map(|it| it.through),
+            through: self.replay.as_ref().map(|replay| replay.through),
             ..Rollback::new(self.way, !self.losses.is_empty())
         }
     }

@@ -41,7 +41,7 @@ pub struct SetLink {
 impl fmt::Debug for SetLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A URL's path may also contain a secret.
-        let redacted = |it: &Option<String>| it.as_ref().map(|_| "(redacted)");
+        let redacted = |value: &Option<String>| value.as_ref().map(|_| "(redacted)");
         f.debug_struct("SetLink")
             .field("to", &self.to)
             .field("url", &redacted(&self.url))
@@ -70,7 +70,7 @@ pub struct FsmLinks {
 impl FsmLinks {
     /// Looks up an outgoing link by name.
     pub fn link(&self, name: &str) -> Option<&OutgoingLink> {
-        self.outgoing.iter().find(|it| it.name == name)
+        self.outgoing.iter().find(|link| link.name == name)
     }
 
     /// Whether the fsm has no link in either direction.

@@ -1,6 +1,6 @@
 //! The API's error format: RFC 9457 problem details.
 
-mod heard;
+mod deserialize;
 
 use data_encoding::BASE64;
 use schemars::JsonSchema;

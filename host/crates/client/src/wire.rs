@@ -1,4 +1,5 @@
-//! The native protocol: frames with many commands, queries or answers each. `docs/internals/wire-format.md` specifies it.
+//! The native protocol: frames with many commands, queries or answers each. `docs/internals/wire-format.md` specifies
+//! it.
 //!
 //! ```text
 //! length u32 | id u32 | kind u8 | body        little-endian; the length counts kind and body

@@ -24,7 +24,9 @@ pub(crate) fn from_bits(bits: &[u8; 16]) -> String {
 /// Whether `text` has the format of a generated token.
 pub fn is_token(text: &str) -> bool {
     let drawn = text.strip_prefix(PREFIX);
-    drawn.is_some_and(|drawn| drawn.len() == 32 && drawn.bytes().all(|it| it.is_ascii_hexdigit()))
+    drawn.is_some_and(|drawn| {
+        drawn.len() == 32 && drawn.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
 }
 
 /// Redacts the tokens in a message, such as one that quotes a file.
@@ -33,7 +35,7 @@ pub fn hide(message: &str) -> String {
     let mut parts = message.split(PREFIX);
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |shown, part| {
-        let rest = part.trim_start_matches(|it: char| it.is_ascii_hexdigit());
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_hexdigit());
         let gap = if rest.len() < part.len() { "..." } else { "" };
         format!("{shown}{PREFIX}{gap}{rest}")
     })

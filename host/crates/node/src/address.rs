@@ -91,9 +91,9 @@ pub(crate) async fn to_bind(listen: &Address) -> io::Result<SocketAddr> {
 /// Waits until both listen addresses resolve to this machine.
 pub(crate) async fn wait_for(listen: [&Address; 2]) {
     for address in listen {
-        let mut said = false;
+        let mut has_warned = false;
         while let Err(error) = to_bind(address).await {
-            if !std::mem::replace(&mut said, true) {
+            if !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(%address, %error, "waiting for the listen address to resolve to this machine");
             }
             tokio::time::sleep(LOOKUP_PAUSE).await;

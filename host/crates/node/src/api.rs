@@ -29,7 +29,11 @@ pub use error::ApiError;
 pub use links::LinkService;
 pub use members::MemberService;
 pub use methods::{MethodService, Wanted};
-pub use service::{Applied, Care, Future, LeaderAction, Message, Queried, Service};
+pub use service::{Applied, Future, LeaderAction, Message, Queried, Service, UpgradeMode};
 pub use snapshots::{OpenSnapshot, SnapshotService};
 pub use tenants::{Connected, TenantService};
 pub use time::TimeService;
+
+/// The former name of `UpgradeMode`.
+#[deprecated(note = "renamed to `UpgradeMode`")]
+pub use UpgradeMode as Care;

@@ -20,7 +20,7 @@ use coracle_backup::{Key, Scope};
 use coracle_driver::directory;
 
 /// The configuration sections that are machine-specific or define trust. Backups exclude them.
-const OF_THE_MACHINE: [&str; 6] = ["access", "compiler", "listen", "peers", "store", "tls"];
+const HOST_SPECIFIC_SECTIONS: [&str; 6] = ["access", "compiler", "listen", "peers", "store", "tls"];
 
 /// Why a backup was not taken or not restored.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +72,7 @@ pub enum BackupError {
 /// Reads the encryption key from `path`, if given.
 pub fn read_key(path: Option<&Path>) -> Result<Option<Key>, BackupError> {
     let read = |path: &Path| {
-        let key = crate::text::read(path).and_then(|it| it.parse().map_err(io::Error::other));
+        let key = crate::text::read(path).and_then(|text| text.parse().map_err(io::Error::other));
         key.map_err(|error| BackupError::Key {
             path: path.to_owned(),
             reason: error.to_string(),
@@ -84,7 +84,8 @@ pub fn read_key(path: Option<&Path>) -> Result<Option<Key>, BackupError> {
 /// Whether a setting is backed up and restored. `raft.commit_zones` is not, because the new nodes may have no zones.
 pub fn is_carried(setting: &str) -> bool {
     let section = setting.split_once('.').map(|(section, _)| section);
-    section.is_some_and(|it| !OF_THE_MACHINE.contains(&it)) && setting != "raft.commit_zones"
+    section.is_some_and(|section| !HOST_SPECIFIC_SECTIONS.contains(&section))
+        && setting != "raft.commit_zones"
 }
 
 /// Converts a backup scope to a directory scope.

@@ -53,6 +53,6 @@ pub enum BootstrapError {
 }
 
 /// Returns the TCP bootstrap address of the node that announces `quic`.
-fn asked_at(quic: &Address) -> Address {
+fn bootstrap_address(quic: &Address) -> Address {
     quic.with_port(quic.port().saturating_add(PORT_DISTANCE))
 }

@@ -134,7 +134,8 @@ pub struct Tls {
     /// beside the certificate if not given.
     #[serde(default)]
     pub ca_key: Option<PathBuf>,
-    /// Names and addresses under which clients reach this node by HTTPS, besides those that it listens on and announces.
+    /// Names and addresses under which clients reach this node by HTTPS, besides those that it listens on and
+    /// announces.
     #[serde(default)]
     pub names: Vec<String>,
 }
@@ -436,7 +437,9 @@ impl Config {
         let mut names = self.tls.names.clone();
         let announced = self.own_peer().map(|own| for_clients(&own.quic, &own.http));
         let own = announced.iter().chain([&self.listen.http]);
-        let own = own.filter(|it| !it.is_wildcard()).map(Address::host);
+        let own = own
+            .filter(|address| !address.is_wildcard())
+            .map(Address::host);
         for name in own.chain(LOCAL_HOSTS.map(str::to_owned)) {
             names.extend((!names.contains(&name)).then_some(name));
         }

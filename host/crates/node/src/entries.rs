@@ -26,19 +26,19 @@ pub fn content(entry: &Entry) -> (Option<u64>, Content) {
             );
         }
         EntryKind::Configuration => {
-            let members = Configuration::decode(&entry.payload).map(|it| it.to_string());
+            let members = Configuration::decode(&entry.payload).map(|members| members.to_string());
             let text = members.unwrap_or_else(|error| error.to_string());
             return (None, Content::Other(format!("(members: {text})")));
         }
         EntryKind::Normal => decode(&entry.payload),
     };
     match payload {
-        Ok(Payload { time, body, .. }) => (Some(time), of_body(body)),
+        Ok(Payload { time, body, .. }) => (Some(time), describe_body(body)),
         Err(error) => (None, Content::Other(format!("({error})"))),
     }
 }
 
-fn of_body(body: Body) -> Content {
+fn describe_body(body: Body) -> Content {
     let short = |digest: &Digest| digest.to_string()[..12].to_owned();
     Content::Other(match body {
         Body::Commands(batch) => return Content::Commands(batch),
@@ -75,7 +75,7 @@ fn of_body(body: Body) -> Content {
         Body::Activate(spec) => format!(
             "(request to activate plugin {}{})",
             short(&spec.plugin),
-            unusual(&spec.limits)
+            non_default_limits(&spec.limits)
         ),
         Body::Checkpoint => "(snapshot)".into(),
         Body::Export => "(snapshot, for an export)".into(),
@@ -84,14 +84,17 @@ fn of_body(body: Body) -> Content {
         Body::Retire => "(removed)".into(),
         Body::Rewind | Body::RewindWithHooks => "(time is set back)".into(),
         Body::Restore { image, .. } => format!("(request to restore snapshot {})", short(&image)),
-        Body::Rollback(it) => format!("(request to roll back to plugin {})", short(&it.plugin)),
+        Body::Rollback(request) => format!(
+            "(request to roll back to plugin {})",
+            short(&request.plugin)
+        ),
         Body::Skip { index } => format!("(entry {index} is skipped)"),
-        Body::Link(entry) => format!("({})", printable(&of_link(&entry))),
+        Body::Link(entry) => format!("({})", printable(&describe_link_entry(&entry))),
     })
 }
 
-fn of_link(entry: &LinkEntry) -> String {
-    let incoming = |it: &Sender| format!("link {} from {}", it.link, it.fsm);
+fn describe_link_entry(entry: &LinkEntry) -> String {
+    let incoming = |sender: &Sender| format!("link {} from {}", sender.link, sender.fsm);
     match entry {
         LinkEntry::Open { link, route } | LinkEntry::OpenHook { link, route, .. } => match route
             .resumption
@@ -100,13 +103,13 @@ fn of_link(entry: &LinkEntry) -> String {
             Resumption::Resend => format!("request to open link {link} and resend its backlog"),
             Resumption::GiveUp => format!("request to open link {link} and abandon its backlog"),
         },
-        LinkEntry::Accept(it) => format!("request to accept {}", incoming(&it.sender)),
+        LinkEntry::Accept(request) => format!("request to accept {}", incoming(&request.sender)),
         LinkEntry::Accepted { link, .. } => format!("the receiver has accepted link {link}"),
         LinkEntry::Receipts { link, receipts, .. } => {
             let counts = MessageOutcome::ALL.into_iter().filter_map(|outcome| {
                 let count = receipts
                     .iter()
-                    .filter(|it| it.answer.outcome == outcome)
+                    .filter(|receipt| receipt.answer.outcome == outcome)
                     .count();
                 (count > 0).then(|| format!("{count} {}", outcome.name()))
             });
@@ -134,13 +137,14 @@ fn of_link(entry: &LinkEntry) -> String {
 }
 
 /// The limits that differ from their defaults, each after a space.
-fn unusual(limits: &Limits) -> String {
+fn non_default_limits(limits: &Limits) -> String {
     let defaults = Limits::default()
         .by_name()
         .zip(crate::config::new_fsm_limits().by_name());
     let both = limits.by_name().zip(defaults);
-    let unusual = both.filter(|(limit, (former, default))| limit != former && limit != default);
-    unusual
+    let non_default_limits =
+        both.filter(|(limit, (former, default))| limit != former && limit != default);
+    non_default_limits
         .map(|((name, value), _)| format!(" {}={value}", Limits::public_name(name)))
         .collect()
 }

@@ -12,10 +12,10 @@ use tokio::sync::broadcast;
 use crate::metrics::Metrics;
 
 /// The number of events retained for reconnecting clients.
-const KEPT: usize = 4096;
+const MAX_RETAINED_EVENTS: usize = 4096;
 
 /// The maximum number of events queued for one subscriber.
-const WAITING: usize = 1024;
+const MAX_QUEUED_EVENTS: usize = 1024;
 
 /// The maximum number of subscribers.
 pub const MAX_SUBSCRIBERS: i64 = 256;
@@ -24,30 +24,34 @@ pub const MAX_SUBSCRIBERS: i64 = 256;
 const IDS_PER_MILLISECOND: u64 = 1024;
 
 /// The increment between event ids. The remainder modulo this value distinguishes the ids of different nodes.
-const STEP: u64 = 32;
+const ID_STEP: u64 = 32;
 
 /// Fsm events added after [`Happening`] was released. Programs match that enum exhaustively and older ones reject
 /// unknown types, so they see these as missed events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "exact_type", rename_all = "snake_case")]
-pub(crate) enum Newer {
+pub(crate) enum ExtendedEvent {
     /// An export would be refused.
     FsmUnexportable { index: u64, reason: String },
     /// An export is possible again.
     FsmExportable { index: u64 },
 }
 
-/// An event as it is sent.
+/// The former name of `PublishedEvent`.
+#[deprecated(note = "renamed to `PublishedEvent`")]
+pub use PublishedEvent as Told;
+
+/// An event in the form that subscribers receive.
 #[derive(Debug, Clone, Serialize)]
-pub struct Told {
+pub struct PublishedEvent {
     /// The part of the event that all client versions can parse.
     #[serde(flatten)]
     pub event: Event,
     #[serde(flatten)]
-    newer: Option<Newer>,
+    newer: Option<ExtendedEvent>,
 }
 
-impl Told {
+impl PublishedEvent {
     /// Returns the event's kind, or `None` if all subscribers receive it.
     pub fn kind(&self) -> Option<EventKind> {
         let newer = self.newer.as_ref().map(|_| EventKind::Fsm);
@@ -58,7 +62,7 @@ impl Told {
     pub(crate) fn json(&self) -> String {
         let json = match self.event.what {
             // An audit record has its own `time_ms`. Going through a map removes the duplicate key.
-            Happening::Administered(_) => serde_json::to_value(self).map(|it| it.to_string()),
+            Happening::Administered(_) => serde_json::to_value(self).map(|value| value.to_string()),
             _ => serde_json::to_string(self),
         };
         json.expect("invariant: events can be serialized as JSON")
@@ -82,9 +86,9 @@ pub struct Events {
 
 struct Ring {
     next: u64,
-    kept: VecDeque<Arc<Told>>,
+    kept: VecDeque<Arc<PublishedEvent>>,
     /// The channel to live subscribers, or `None` once the node stops.
-    live: Option<broadcast::Sender<Arc<Told>>>,
+    live: Option<broadcast::Sender<Arc<PublishedEvent>>>,
 }
 
 /// The events for one client.
@@ -93,10 +97,10 @@ pub struct Subscriber {
     node: u64,
     /// The last event that was seen or passed over.
     last: u64,
-    backlog: VecDeque<Arc<Told>>,
+    backlog: VecDeque<Arc<PublishedEvent>>,
     /// A gap to report before any event, with its size if known.
     missed: Option<Option<u64>>,
-    live: broadcast::Receiver<Arc<Told>>,
+    live: broadcast::Receiver<Arc<PublishedEvent>>,
     metrics: Arc<Metrics>,
 }
 
@@ -111,30 +115,30 @@ impl Events {
             node,
             metrics,
             ring: Mutex::new(Ring {
-                next: now_ms().saturating_mul(IDS_PER_MILLISECOND) + STEP + node % STEP,
-                kept: VecDeque::with_capacity(KEPT),
-                live: Some(broadcast::Sender::new(WAITING)),
+                next: now_ms().saturating_mul(IDS_PER_MILLISECOND) + ID_STEP + node % ID_STEP,
+                kept: VecDeque::with_capacity(MAX_RETAINED_EVENTS),
+                live: Some(broadcast::Sender::new(MAX_QUEUED_EVENTS)),
             }),
         }
     }
 
     /// Publishes an event.
-    pub(crate) fn tell(&self, group: Option<u64>, fsm: Option<String>, what: Happening) {
-        self.publish(group, fsm, what, None);
+    pub(crate) fn publish(&self, group: Option<u64>, fsm: Option<String>, what: Happening) {
+        self.broadcast_event(group, fsm, what, None);
     }
 
     /// Publishes an event of a kind that [`Happening`] lacks.
-    pub(crate) fn tell_newer(&self, group: u64, fsm: Option<String>, newer: Newer) {
+    pub(crate) fn publish_extended(&self, group: u64, fsm: Option<String>, newer: ExtendedEvent) {
         let missed = Happening::Lagged { missed: Some(1) };
-        self.publish(Some(group), fsm, missed, Some(newer));
+        self.broadcast_event(Some(group), fsm, missed, Some(newer));
     }
 
-    fn publish(
+    fn broadcast_event(
         &self,
         group: Option<u64>,
         fsm: Option<String>,
         what: Happening,
-        newer: Option<Newer>,
+        newer: Option<ExtendedEvent>,
     ) {
         let mut ring = self.ring();
         let event = Event {
@@ -145,11 +149,11 @@ impl Events {
             fsm,
             what,
         };
-        let event = Arc::new(Told { event, newer });
+        let event = Arc::new(PublishedEvent { event, newer });
         let kind = event.kind().map_or("other", EventKind::word);
         self.metrics.events.emitted(kind);
-        ring.next += STEP;
-        if ring.kept.len() == KEPT {
+        ring.next += ID_STEP;
+        if ring.kept.len() == MAX_RETAINED_EVENTS {
             ring.kept.pop_front();
         }
         ring.kept.push_back(Arc::clone(&event));
@@ -173,20 +177,27 @@ impl Events {
         let mut subscriber = Subscriber {
             filter,
             node: self.node,
-            last: ring.next - STEP,
+            last: ring.next - ID_STEP,
             backlog: VecDeque::new(),
             missed: None,
             live: live.subscribe(),
             metrics: Arc::clone(&self.metrics),
         };
         if let Some(from) = from {
-            let oldest = ring.kept.front().map_or(ring.next, |told| told.event.id);
-            let is_own = (oldest - STEP..ring.next).contains(&from) && from % STEP == oldest % STEP;
+            let oldest = ring
+                .kept
+                .front()
+                .map_or(ring.next, |published| published.event.id);
+            let is_own =
+                (oldest - ID_STEP..ring.next).contains(&from) && from % ID_STEP == oldest % ID_STEP;
             // An id that is too old, or from another node or run, implies a gap of unknown size.
             subscriber.missed = (!is_own).then_some(None);
-            let after = ring.kept.iter().filter(|told| told.event.id > from);
+            let after = ring
+                .kept
+                .iter()
+                .filter(|published| published.event.id > from);
             subscriber.backlog = after.cloned().collect();
-            subscriber.last -= STEP * subscriber.backlog.len() as u64;
+            subscriber.last -= ID_STEP * subscriber.backlog.len() as u64;
         }
         Ok(subscriber)
     }
@@ -210,37 +221,38 @@ impl Subscriber {
     /// Drops buffered events of earlier fsms with the same name, unless the client resumes without a gap.
     pub(crate) fn begin_with(&mut self, group: u64) {
         if self.missed.is_some() {
-            let is_earlier = |told: &Told| told.event.group.is_some_and(|it| it < group);
-            self.backlog.retain(|told| !is_earlier(told));
+            let is_earlier =
+                |published: &PublishedEvent| published.event.group.is_some_and(|id| id < group);
+            self.backlog.retain(|published| !is_earlier(published));
         }
     }
 
     /// The next event that the filter lets through; `None` once the node stops.
-    pub async fn next(&mut self) -> Option<Told> {
+    pub async fn next(&mut self) -> Option<PublishedEvent> {
         if let Some(missed) = self.missed.take() {
             return Some(self.lagged(missed));
         }
         loop {
-            let told = match self.backlog.pop_front() {
-                Some(told) => told,
+            let published = match self.backlog.pop_front() {
+                Some(published) => published,
                 None => match self.live.recv().await {
-                    Ok(told) => told,
+                    Ok(published) => published,
                     Err(broadcast::error::RecvError::Lagged(count)) => {
                         self.metrics.events.lagged.inc_by(count);
-                        self.last += STEP * count;
+                        self.last += ID_STEP * count;
                         return Some(self.lagged(Some(count)));
                     }
                     Err(broadcast::error::RecvError::Closed) => return None,
                 },
             };
-            self.last = self.last.max(told.event.id);
-            if told.passes(&self.filter) {
-                return Some((*told).clone());
+            self.last = self.last.max(published.event.id);
+            if published.passes(&self.filter) {
+                return Some((*published).clone());
             }
         }
     }
 
-    fn lagged(&self, missed: Option<u64>) -> Told {
+    fn lagged(&self, missed: Option<u64>) -> PublishedEvent {
         let event = Event {
             id: self.last,
             time_ms: now_ms(),
@@ -249,7 +261,7 @@ impl Subscriber {
             fsm: None,
             what: Happening::Lagged { missed },
         };
-        Told { event, newer: None }
+        PublishedEvent { event, newer: None }
     }
 }
 
@@ -295,8 +307,8 @@ mod tests {
         Happening::SnapshotTaken { index }
     }
 
-    fn tell(events: &Events, index: u64) {
-        events.tell(Some(3), Some("kv".into()), taken(index));
+    fn publish(events: &Events, index: u64) {
+        events.publish(Some(3), Some("kv".into()), taken(index));
     }
 
     #[tokio::test]
@@ -305,14 +317,14 @@ mod tests {
         let kinds = BTreeSet::from([EventKind::Snapshot]);
         let filter = EventFilter { kinds, fsm: None };
         let mut follower = events.subscribe(filter, None).unwrap();
-        tell(&events, 1);
-        events.tell(None, None, Happening::PeerUp { peer: 2 });
-        tell(&events, 2);
+        publish(&events, 1);
+        events.publish(None, None, Happening::PeerUp { peer: 2 });
+        publish(&events, 2);
         events.close();
 
         let mut seen = Vec::new();
-        while let Some(told) = follower.next().await {
-            seen.push(told.event.what);
+        while let Some(published) = follower.next().await {
+            seen.push(published.event.what);
         }
         assert_eq!(seen, [taken(1), taken(2)]);
     }
@@ -326,7 +338,11 @@ mod tests {
         };
         let mut follower = follow(EventKind::Fsm, "kv");
         let others = [follow(EventKind::Fsm, "x"), follow(EventKind::Peer, "kv")];
-        events.tell_newer(3, Some("kv".into()), Newer::FsmExportable { index: 7 });
+        events.publish_extended(
+            3,
+            Some("kv".into()),
+            ExtendedEvent::FsmExportable { index: 7 },
+        );
         events.close();
 
         let json = serde_json::to_string(&follower.next().await.unwrap()).unwrap();
@@ -341,11 +357,11 @@ mod tests {
     async fn a_follower_that_comes_back_goes_on_where_it_was() {
         let events = events();
         let mut follower = events.subscribe(EventFilter::default(), None).unwrap();
-        tell(&events, 1);
+        publish(&events, 1);
         let last = follower.next().await.unwrap().event.id;
         drop(follower);
-        tell(&events, 2);
-        tell(&events, 3);
+        publish(&events, 2);
+        publish(&events, 3);
 
         let mut back = events
             .subscribe(EventFilter::default(), Some(last))
@@ -357,8 +373,8 @@ mod tests {
     #[tokio::test]
     async fn one_that_was_away_for_too_long_is_told_that_it_missed_some() {
         let events = events();
-        let count = KEPT as u64 + 10;
-        (0..count).for_each(|index| tell(&events, index));
+        let count = MAX_RETAINED_EVENTS as u64 + 10;
+        (0..count).for_each(|index| publish(&events, index));
         let mut back = events.subscribe(EventFilter::default(), Some(5)).unwrap();
 
         let first = back.next().await.unwrap().event.what;
@@ -369,7 +385,7 @@ mod tests {
     #[tokio::test]
     async fn an_id_of_another_node_or_run_is_told_to_be_a_gap_once() {
         let (events, other) = (events(), Events::new(2, Arc::new(Metrics::new())));
-        (0..1000).for_each(|index| tell(&events, index));
+        (0..1000).for_each(|index| publish(&events, index));
         let follow =
             |events: &Events, from| events.subscribe(EventFilter::default(), from).unwrap();
         for foreign in [follow(&other, None).last, 0, u64::MAX] {
@@ -383,8 +399,8 @@ mod tests {
     async fn a_slow_follower_is_told_how_many_it_missed_and_holds_up_nobody() {
         let events = events();
         let mut slow = events.subscribe(EventFilter::default(), None).unwrap();
-        let count = WAITING as u64 + 7;
-        (0..count).for_each(|index| tell(&events, index));
+        let count = MAX_QUEUED_EVENTS as u64 + 7;
+        (0..count).for_each(|index| publish(&events, index));
 
         let first = slow.next().await.unwrap().event.what;
         assert_eq!(first, Happening::Lagged { missed: Some(7) });

@@ -25,7 +25,7 @@ pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
         .any(|name| entry.file_name() == *name)
 }
 
-/// Removes the contents of a folder, if it exists. The folder itself may be a mount point or a symbolic link.
+/// Removes the contents of a directory, if it exists. The directory itself may be a mount point or a symbolic link.
 pub(crate) fn empty_folder(folder: &Path) -> io::Result<()> {
     if !folder.try_exists()? {
         return Ok(());
@@ -67,7 +67,7 @@ fn has_no_files(folder: &Path, depth: u32) -> bool {
     })
 }
 
-/// Creates a folder, and those above it that are missing, for its owner only.
+/// Creates a directory, and those above it that are missing, for its owner only.
 pub fn create_private_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
@@ -75,7 +75,7 @@ pub fn create_private_folder(path: &Path) -> io::Result<()> {
         .create(path)
 }
 
-/// A folder in `parent` that is for its owner only, and is removed when it is dropped.
+/// A directory in `parent` that is for its owner only, and is removed when it is dropped.
 pub fn private_temporary(parent: &Path) -> io::Result<TempDir> {
     let private = Permissions::from_mode(PRIVATE_FOLDER);
     tempfile::Builder::new()
@@ -132,7 +132,9 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(temporary, path)?;
-    let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 

@@ -20,11 +20,11 @@ use crate::server::FIRST_START;
 /// The maximum number of nodes in a new cluster.
 pub const MAX_NODES: u64 = 9;
 
-/// The name of the configuration file in a node's folder.
+/// The name of the configuration file in a node's directory.
 #[doc(hidden)]
 pub const CONFIGURATION: &str = "coracle.toml";
 
-/// The file with the admin's access token, in the folder of the cluster.
+/// The file with the admin's access token, in the directory of the cluster.
 const TOKEN_FILE: &str = "admin.token";
 
 const FIRST_START_TEXT: &str = "\
@@ -147,8 +147,8 @@ pub fn local_addresses(nodes: u64, base: u16) -> Result<Vec<Addresses>, InitErro
         .collect())
 }
 
-/// Addresses for a node on each of these machines, given as `HOST` or `HOST:PORT`. The port is for QUIC and the next one
-/// for HTTP. Unless given it is `base`, or the first pair after it that no other node of that host has.
+/// Addresses for a node on each of these machines, given as `HOST` or `HOST:PORT`. The port is for QUIC and the next
+/// one for HTTP. Unless given it is `base`, or the first pair after it that no other node of that host has.
 ///
 /// # Errors
 ///
@@ -162,8 +162,8 @@ pub fn host_addresses(hosts: &[String], base: u16) -> Result<Vec<Addresses>, Ini
         for pair in pairs.iter().rev() {
             let quic = Address::parse_or(host.trim(), pair.quic.port())?;
             let http = quic.with_port(quic.port().wrapping_add(1));
-            let mut used = all.iter().flat_map(|it| [&it.quic, &it.http]);
-            if free.is_none() || !used.any(|it| *it == quic || *it == http) {
+            let mut used = all.iter().flat_map(|node| [&node.quic, &node.http]);
+            if free.is_none() || !used.any(|address| *address == quic || *address == http) {
                 free = Some(Addresses { quic, http });
             }
         }
@@ -177,8 +177,12 @@ pub fn host_addresses(hosts: &[String], base: u16) -> Result<Vec<Addresses>, Ini
 
 fn check_reachable(new: &Addresses, others: &[Addresses]) -> Result<(), InitError> {
     let Addresses { quic, http } = new;
-    let any = |is: &dyn Fn(&Address) -> bool| others.iter().any(|it| is(&it.quic) || is(&it.http));
-    let family = |address: &Address| address.socket().map(|it| it.is_ipv4());
+    let any = |is: &dyn Fn(&Address) -> bool| {
+        others
+            .iter()
+            .any(|other| is(&other.quic) || is(&other.http))
+    };
+    let family = |address: &Address| address.socket().map(|socket| socket.is_ipv4());
     let reason = if !quic.can_be_dialled() || !http.can_be_dialled() {
         "expected the name or address of the node's machine, and a port from 1 to 65534"
     } else if any(&|other| other == quic || other == http) {
@@ -234,7 +238,7 @@ pub fn init_for(
 /// Generates the CA of a new cluster. The name defaults to a random one.
 #[doc(hidden)]
 pub fn new_authority(cluster: Option<&str>) -> Result<Authority, InitError> {
-    let cluster = cluster.map_or_else(draw_name, |name| Ok(name.to_owned()))?;
+    let cluster = cluster.map_or_else(generate_name, |name| Ok(name.to_owned()))?;
     Ok(Authority::generate(&cluster)?)
 }
 
@@ -285,12 +289,12 @@ pub fn lay_out(
 
 /// Initialises a single-node cluster in `folder`, overwriting an interrupted attempt. Returns the node's id.
 pub(crate) fn found_alone(folder: &Path, own: Addresses, token: &str) -> Result<u64, InitError> {
-    let (cluster, id) = (draw_name()?, 1);
+    let (cluster, id) = (generate_name()?, 1);
     let text = configuration(&cluster, (id, id), &[own], false, &first_admin(token));
     lay_out_node(folder, &Authority::generate(&cluster)?, id, &text).map(|_| id)
 }
 
-fn draw_name() -> Result<String, InitError> {
+fn generate_name() -> Result<String, InitError> {
     let drawn = coracle_client::random_key().map_err(InitError::Random)?;
     Ok(format!("c-{}", &drawn[..8]))
 }
@@ -430,7 +434,7 @@ mod tests {
             let hosts: Vec<_> = hosts.split(',').map(str::to_owned).collect();
             let all = host_addresses(&hosts, 70)?.into_iter();
             Ok::<_, InitError>(
-                all.map(|it| it.quic.to_string())
+                all.map(|node| node.quic.to_string())
                     .collect::<Vec<_>>()
                     .join(","),
             )

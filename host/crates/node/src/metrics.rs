@@ -1,7 +1,7 @@
 //! A node's metrics, exported as OpenMetrics text. Each node has its own [`Metrics`], even within one process.
 //!
-//! Counters and histograms are updated as events occur. State such as terms, indexes and sizes is read from a [`Scene`]
-//! at scrape time.
+//! Counters and histograms are updated as events occur. State such as terms, indexes and sizes is read from a
+//! [`NodeSample`] at scrape time.
 
 mod api;
 mod backups;
@@ -17,7 +17,7 @@ mod net;
 mod per_group;
 mod process;
 mod raft;
-mod scene;
+mod sample;
 mod store;
 mod timeline;
 
@@ -41,7 +41,7 @@ pub(crate) use methods::{BOUNDS_MS, ByMethod, CallKind, Calls, Methods};
 pub(crate) use net::Net;
 pub(crate) use process::Process;
 pub(crate) use raft::Raft;
-pub(crate) use scene::{GroupScene, PeerScene, Scene, StoreScene};
+pub(crate) use sample::{GroupSample, NodeSample, PeerSample, StoreSample};
 pub(crate) use store::Store;
 pub(crate) use timeline::{Cost, Timeline};
 
@@ -105,17 +105,17 @@ impl Metrics {
         }
     }
 
-    /// Encodes all metrics, taking the current state from `scene`.
-    pub(crate) fn encode(&self, scene: &Scene) -> String {
+    /// Encodes all metrics, taking the current state from `sample`.
+    pub(crate) fn encode(&self, sample: &NodeSample) -> String {
         let _turn = self.scraping.lock().unwrap_or_else(PoisonError::into_inner);
-        self.raft.show(scene);
-        self.store.show(scene);
-        self.fsms.show(scene);
-        self.methods.show(scene);
-        self.links.show(&scene.links);
-        self.cluster.show(scene);
-        self.net.show(scene);
-        self.process.show(scene);
+        self.raft.update(sample);
+        self.store.update(sample);
+        self.fsms.update(sample);
+        self.methods.update(sample);
+        self.links.update(&sample.links);
+        self.cluster.update(sample);
+        self.net.update(sample);
+        self.process.update(sample);
         let mut text = String::new();
         text::encode(&mut text, &self.registry)
             .expect("invariant: writing to a String cannot fail");

@@ -96,7 +96,7 @@ pub(crate) fn open(
         migrated,
         Err(MigrationError::NewerLog { .. } | MigrationError::NewerSnapshot { .. })
     ) {
-        folder::tidy(path);
+        folder::remove_empty_dirs(path);
     }
     let copy = path.join(folder::COPY);
     let advice = "to downgrade, restore the copies on all nodes together, which loses everything written since \
@@ -129,16 +129,16 @@ pub(crate) fn check(disk: &Arc<dyn Disk>) -> Result<LogFormats, MigrationError> 
         (folder::LOG, formats.table),
         (folder::ANCHOR, formats.anchor),
     ] {
-        if let Some(found) = found.filter(|it| ![LOG_FORMAT, OLD_LOG_FORMAT].contains(it)) {
+        if let Some(found) = found.filter(|format| ![LOG_FORMAT, OLD_LOG_FORMAT].contains(format)) {
             return Err(MigrationError::NewerLog { file, found });
         }
     }
     // Skip images, because any client can upload one.
     let files = disk.list(Path::new(SNAPSHOTS))?.into_iter();
-    for file in files.filter(|file| folder::ends_in(file, "snapshot")) {
+    for file in files.filter(|file| folder::has_extension(file, "snapshot")) {
         // An unreadable snapshot is handled by its group.
         let opened = disk.open(&file, false).ok();
-        if let Some(newer) = opened.and_then(|it| NewerSnapshot::of(&*it)) {
+        if let Some(newer) = opened.and_then(|file| NewerSnapshot::of(&*file)) {
             return Err(MigrationError::NewerSnapshot { file, newer });
         }
     }

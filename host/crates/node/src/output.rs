@@ -15,7 +15,7 @@ pub(crate) use lines::Lines;
 pub use targets::{Text, filter_of};
 
 /// How long the last lines may take to be written when the process ends.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node's non-blocking stderr. Unset in other commands, which block rather than drop lines.
 static STDERR: OnceLock<Arc<Lines>> = OnceLock::new();
@@ -50,5 +50,5 @@ pub fn detached() -> Option<&'static Arc<Lines>> {
 pub fn finish() {
     STDERR
         .get()
-        .inspect(|lines| lines.wait_until_written(LAST_WORDS));
+        .inspect(|lines| lines.wait_until_written(FLUSH_TIMEOUT));
 }

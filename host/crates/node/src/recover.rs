@@ -1,9 +1,9 @@
 //! Recovery of a cluster that has lost the majority of its nodes for good (`coracle recover`).
 //!
-//! It works on the data folders of stopped nodes. Every group gets a forced configuration: an entry
+//! It works on the data directories of stopped nodes. Every group gets a forced configuration: an entry
 //! in a new term on top of the best log, in which the survivors are the only members. Everything in
 //! that log counts as committed from then on. The fsms finish their [recoveries](coracle_driver::recovery) when the
-//! nodes start. Each folder is copied before anything is written.
+//! nodes start. Each data directory is copied before anything is written.
 
 mod copy;
 mod directory;
@@ -31,13 +31,13 @@ pub use report::{
     SnapshotReport,
 };
 
-use folder::{Folder, Locked};
+use folder::{DataDir, LockedDir};
 use plan::Plan;
 
 /// A request to recover.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// Data folders of different nodes of one cluster.
+    /// Data directories of different nodes of one cluster.
     pub folders: Vec<PathBuf>,
     /// The nodes that continue. Defaults to the node with the best log.
     pub survivors: Option<BTreeSet<NodeId>>,
@@ -47,36 +47,36 @@ pub struct Request {
     pub write: bool,
 }
 
-/// Inspects the data directories, and recovers them if `request.write` is set. `said` receives progress messages.
+/// Inspects the data directories, and recovers them if `request.write` is set. `progress` receives progress messages.
 ///
 /// # Errors
 /// See [`RecoverError`]. If a write fails, the backup copies are already complete.
-pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, RecoverError> {
-    let locked: Vec<Locked> = request
+pub fn recover(request: &Request, progress: &dyn Fn(&str)) -> Result<Report, RecoverError> {
+    let locked: Vec<LockedDir> = request
         .folders
         .iter()
-        .map(|folder| Locked::open(folder))
+        .map(|folder| LockedDir::open(folder))
         .collect::<Result<_, _>>()?;
-    let folders = look(&locked, said)?;
+    let folders = inspect(&locked, progress)?;
     folder::check_distinct(&folders)?;
     same::check_one_cluster(&folders)?;
     folders
         .iter()
-        .for_each(|folder| folder.warn_of_quarantines(said));
+        .for_each(|folder| folder.warn_of_quarantines(progress));
     let directory = directory::best(&folders);
     let plan = Plan::make(&folders, request.survivors.as_ref(), directory.as_ref())?;
     let mut report = report::report(&folders, &plan, directory.as_ref());
     if request.write {
         // The inspection's repairs exist only in memory. The following steps use the real disk.
         drop(folders);
-        report.copies = copy::copy_survivors(&locked, &plan, request.copies.as_deref(), said)?;
-        let written = write::write(&locked, &plan, &report, said);
-        let mut survivors = locked.iter().filter(|it| {
+        report.copies = copy::copy_survivors(&locked, &plan, request.copies.as_deref(), progress)?;
+        let written = write::write(&locked, &plan, &report, progress);
+        let mut survivors = locked.iter().filter(|candidate| {
             let mut folders = report.folders.iter();
-            folders.any(|folder| folder.survives && folder.path == it.path)
+            folders.any(|folder| folder.survives && folder.path == candidate.path)
         });
         // Restore ownership even after a failure, because the node may be started unrecovered.
-        let given = survivors.try_for_each(Locked::give_to_owner);
+        let given = survivors.try_for_each(LockedDir::restore_ownership);
         written.and(given)?;
         report.written = true;
     }
@@ -86,7 +86,7 @@ pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, Recover
 /// Largest marker file in bytes.
 const MAX_MARKER_BYTES: u64 = 1 << 20;
 
-/// The marker of a data folder that was recovered, if it has one.
+/// The marker of a data directory that was recovered, if it has one.
 pub fn marker(data_dir: &Path) -> Option<Marker> {
     let file = File::open(data_dir.join(report::MARKER)).ok()?;
     let mut bytes = Vec::new();
@@ -103,12 +103,12 @@ pub(crate) fn forced_until(data_dir: &Path) -> Index {
 
 fn last_forced(marker: &Marker) -> Index {
     /// A marker without the index implies at least two entries: the configuration and the first removals.
-    const AT_LEAST: Index = 2;
+    const MIN_FORCED_ENTRIES: Index = 2;
     let system = marker
         .groups
         .iter()
-        .find(|it| it.group == GroupId::SYSTEM.0);
-    let guessed = system.map_or(0, |it| it.last.1.saturating_add(AT_LEAST));
+        .find(|group| group.group == GroupId::SYSTEM.0);
+    let guessed = system.map_or(0, |group| group.last.1.saturating_add(MIN_FORCED_ENTRIES));
     marker.forced_until.unwrap_or(guessed)
 }
 
@@ -118,12 +118,12 @@ pub fn decode_marker(bytes: &[u8]) -> Option<Marker> {
     serde_json::from_slice(bytes).ok()
 }
 
-fn look(locked: &[Locked], said: &dyn Fn(&str)) -> Result<Vec<Folder>, RecoverError> {
+fn inspect(locked: &[LockedDir], progress: &dyn Fn(&str)) -> Result<Vec<DataDir>, RecoverError> {
     let looked = locked.iter().map(|folder| {
-        said(&format!("reading {}", folder.path.display()));
-        let looked = folder.look()?;
+        progress(&format!("reading {}", folder.path.display()));
+        let looked = folder.inspect()?;
         if looked.is_migrated {
-            said("this data directory is from an earlier release, and will be migrated first if it is a survivor");
+            progress("this data directory is from an earlier release, and will be migrated first if it is a survivor");
         }
         Ok(looked)
     });

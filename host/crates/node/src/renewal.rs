@@ -29,7 +29,10 @@ pub enum RenewalError {
         path: PathBuf,
         source: IdentityError,
     },
-    #[error("no certificate authority in {} has signed {}: the node must join the cluster again", authority.display(), certificate.display())]
+    #[error(
+        "no certificate authority in {} has signed {}: the node must join the cluster again",
+        authority.display(), certificate.display()
+    )]
     Foreign {
         certificate: PathBuf,
         authority: PathBuf,

@@ -7,7 +7,7 @@ use sd_notify::NotifyState;
 use crate::api::Service;
 
 /// The number of pings per watchdog timeout, which tolerates a late ping.
-const SIGNS: u32 = 3;
+const PINGS_PER_TIMEOUT: u32 = 3;
 
 /// Sets the line that `systemctl status` shows.
 pub fn status(line: &str) {
@@ -20,17 +20,19 @@ pub(crate) fn stopping() {
 
 /// Reports readiness, then pings the watchdog while the node is live. Neither depends on a leader, so that a cluster
 /// outage does not restart every node. Never returns.
-pub(crate) async fn attend(service: Arc<dyn Service>) {
+pub(crate) async fn run_watchdog(service: Arc<dyn Service>) {
     tell(&[NotifyState::Ready, NotifyState::Status("serving")]);
     let Some(timeout) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;
     };
     loop {
         // Listing the members also shows that the consensus thread responds.
-        if Arc::clone(&service).members().await.is_ok() && service.live().iter().all(|it| it.ok) {
+        if Arc::clone(&service).members().await.is_ok()
+            && service.live().iter().all(|check| check.ok)
+        {
             tell(&[NotifyState::Watchdog]);
         }
-        tokio::time::sleep(timeout / SIGNS).await;
+        tokio::time::sleep(timeout / PINGS_PER_TIMEOUT).await;
     }
 }
 

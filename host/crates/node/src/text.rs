@@ -89,7 +89,7 @@ pub fn value(bytes: &[u8]) -> Result<&str, TextError> {
         _ => bytes,
     };
     let text = str::from_utf8(bytes).map_err(|_| TextError::NotUtf8(1))?;
-    let is_unseen = |it: char| it.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&it);
+    let is_unseen = |c: char| c.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&c);
     Ok(text.trim_matches(is_unseen))
 }
 

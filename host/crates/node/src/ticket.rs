@@ -108,7 +108,11 @@ impl Ticket {
             role: self.role,
             expires: self.expires,
         };
-        let names: Vec<_> = self.addresses.iter().filter(|it| it.is_name()).collect();
+        let names: Vec<_> = self
+            .addresses
+            .iter()
+            .filter(|address| address.is_name())
+            .collect();
         match names.is_empty() {
             true => postcard::to_stdvec(&fields),
             false => postcard::to_stdvec(&(fields, names)),

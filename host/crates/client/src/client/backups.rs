@@ -77,7 +77,8 @@ impl Client {
         of: &BackupOf,
     ) -> Result<T, ClientError> {
         let mut call = self.repeatable(Method::POST, "/v1/backups/inventory".into());
-        let body = serde_json::to_vec(of).map_err(|it| ClientError::Request(it.to_string()))?;
+        let body =
+            serde_json::to_vec(of).map_err(|error| ClientError::Request(error.to_string()))?;
         (call.body, call.read_only) = (body.into(), true);
         call.set_header("content-type", "application/json")?;
         self.send(&call).await?.json()
@@ -137,7 +138,7 @@ impl Client {
         tenant: &str,
         plugin: Bytes,
     ) -> Result<PluginInfo, ClientError> {
-        check_fsm_name(tenant).map_err(|it| ClientError::Request(it.to_string()))?;
+        check_fsm_name(tenant).map_err(|error| ClientError::Request(error.to_string()))?;
         let digest = DigestHex(Sha256::digest(&plugin).into());
         self.upload(plugin, (digest, Some(tenant)), Arc::new(drop))
             .await

@@ -54,8 +54,8 @@ impl hyper::body::Body for Body {
         let length = self.rest.len().min(CHUNK_BYTES);
         let chunk = self.rest.split_to(length);
         self.sent += chunk.len() as u64;
-        if let Some(OnProgress(tell)) = &self.on_progress {
-            tell(self.sent);
+        if let Some(OnProgress(report)) = &self.on_progress {
+            report(self.sent);
         }
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }

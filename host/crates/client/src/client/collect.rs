@@ -8,7 +8,7 @@ use super::send::chain;
 
 /// An error from reading a response body.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Incomplete {
+pub(super) enum BodyError {
     /// The connection failed.
     #[error("{}", chain(.0))]
     Broken(#[source] hyper::Error),
@@ -24,15 +24,15 @@ pub(super) enum Incomplete {
 ///
 /// A single chunk is returned without copying. Multiple chunks are copied into one buffer, because their overhead would
 /// otherwise let a server exceed the limit by sending tiny chunks.
-pub(super) async fn collect(mut body: Incoming, limit: usize) -> Result<Bytes, Incomplete> {
+pub(super) async fn collect(mut body: Incoming, limit: usize) -> Result<Bytes, BodyError> {
     let mut only = Bytes::new();
     let mut all = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(Incomplete::Broken)?.into_data() else {
+        let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else {
             continue;
         };
         if only.len() + all.len() + data.len() > limit {
-            return Err(Incomplete::TooLarge { limit });
+            return Err(BodyError::TooLarge { limit });
         }
         if only.is_empty() && all.is_empty() {
             only = data;

@@ -87,12 +87,13 @@ impl ClientBuilder {
             None => context.endpoints.join(","),
         };
         let endpoints: Result<_, InvalidEndpoint> =
-            urls.split(',').map(|it| it.trim().parse()).collect();
-        let mut builder = Client::builder(endpoints.map_err(|it| wrong(it.to_string()))?);
+            urls.split(',').map(|url| url.trim().parse()).collect();
+        let mut builder =
+            Client::builder(endpoints.map_err(|error| config_error(error.to_string()))?);
         let token = variable("CORACLE_TOKEN").or(context.token);
-        builder.token = token.map(|it| Token(trimmed(&it).to_owned()));
+        builder.token = token.map(|token| Token(trimmed(&token).to_owned()));
         builder.authority = match variable("CORACLE_CA").map(PathBuf::from) {
-            Some(file) => Some(read(&file).map_err(|it| unreadable(&file, &it))?),
+            Some(file) => Some(read(&file).map_err(|error| unreadable(&file, &error))?),
             None => context.authority,
         };
         Ok(builder)
@@ -116,9 +117,9 @@ impl ClientBuilder {
             Members::Denied | Members::Unknown => &self.endpoints,
         };
         let client = self.clone().endpoints(endpoints.clone()).build()?;
-        client.inner.follower.get_or_init(|| {
+        client.inner.member_refresher.get_or_init(|| {
             let mut task = JoinSet::new();
-            task.spawn(self.follow_members(Arc::downgrade(&client.inner), found));
+            task.spawn(self.refresh_members(Arc::downgrade(&client.inner), found));
             task
         });
         Ok(client)
@@ -126,25 +127,25 @@ impl ClientBuilder {
 
     /// Refreshes the member list until the client is dropped. Must not hold a strong reference to the client across an
     /// `await`.
-    async fn follow_members(self, client: Weak<Inner>, mut last: Members) -> Option<()> {
+    async fn refresh_members(self, client: Weak<Inner>, mut last: Members) -> Option<()> {
         let mut asked = Instant::now();
         loop {
             sleep(MEMBERS_TIMEOUT).await;
-            let is_followed = Arc::strong_count(&client.upgrade()?.followed) > 1
+            let is_followed = Arc::strong_count(&client.upgrade()?.open_waits) > 1
                 || client.upgrade()?.is_busy.load(Ordering::Relaxed);
-            let kept = match last {
+            let interval = match last {
                 Members::Unknown => Duration::ZERO,
                 Members::Found(_) if is_followed => BUSY_REFRESH_INTERVAL,
                 Members::Found(_) | Members::Denied => IDLE_REFRESH_INTERVAL,
             };
-            if asked.elapsed() < kept {
+            if asked.elapsed() < interval {
                 continue;
             }
             client.upgrade()?.is_busy.store(false, Ordering::Relaxed);
-            let known = client.upgrade()?.endpoints_in_turn();
+            let known = client.upgrade()?.endpoints_from_current();
             (last, asked) = (self.members(&known).await, Instant::now());
             if let Members::Found(found) = &last {
-                client.upgrade()?.links.replace(found);
+                client.upgrade()?.connections.replace(found);
             }
         }
     }
@@ -159,12 +160,12 @@ impl ClientBuilder {
             };
             let found = match list {
                 // A node that has just started or joined may not know any members yet.
-                Ok(list) => usable(&list, asked, self.authority.is_some()),
+                Ok(list) => usable_endpoints(&list, asked, self.authority.is_some()),
                 Err(ClientError::Problem(it)) if !it.retryable => return Members::Denied,
                 Err(_) => None,
             };
             if let Some(mut found) = found {
-                found.retain(|it| !self.endpoints.contains(it));
+                found.retain(|endpoint| !self.endpoints.contains(endpoint));
                 return Members::Found([&self.endpoints[..], &found].concat());
             }
         }
@@ -174,10 +175,10 @@ impl ClientBuilder {
 
 impl Inner {
     /// Returns all endpoints, starting with the current one, because the configured nodes may have been removed.
-    fn endpoints_in_turn(&self) -> Vec<Endpoint> {
-        let (first, links) = (self.current(), &self.links);
-        (0..links.count())
-            .map(|at| links.endpoint(first + at))
+    fn endpoints_from_current(&self) -> Vec<Endpoint> {
+        let (first, connections) = (self.current(), &self.connections);
+        (0..connections.count())
+            .map(|at| connections.endpoint(first + at))
             .collect()
     }
 }
@@ -200,9 +201,9 @@ impl Context {
         };
         let context = known.contexts.remove(&name);
         let mut context = context
-            .filter(|it| !it.endpoints.is_empty())
+            .filter(|context| !context.endpoints.is_empty())
             .ok_or_else(|| {
-                wrong(format!(
+                config_error(format!(
                     "context {name} does not exist or has no endpoints; see `coracle context list`"
                 ))
             })?;
@@ -213,8 +214,8 @@ impl Context {
                 .with_extension("members")
                 .join(HEXLOWER.encode(&digest)),
         );
-        let members = members.iter().flat_map(|it| it.lines());
-        let members = members.filter(|it| it.parse::<Endpoint>().is_ok());
+        let members = members.iter().flat_map(|text| text.lines());
+        let members = members.filter(|line| line.parse::<Endpoint>().is_ok());
         context.endpoints.extend(members.map(str::to_owned));
         Ok(context)
     }
@@ -223,7 +224,7 @@ impl Context {
 fn contexts_file() -> Option<PathBuf> {
     let path = |name| {
         env::var_os(name)
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
             .map(PathBuf::from)
     };
     let folder = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")));
@@ -232,29 +233,39 @@ fn contexts_file() -> Option<PathBuf> {
     named.or_else(|| Some(folder?.join("coracle/contexts.toml")))
 }
 
-fn wrong(reason: String) -> ClientError {
+fn config_error(reason: String) -> ClientError {
     ClientError::Request(reason)
 }
 
 fn unreadable(file: &Path, why: &dyn std::fmt::Display) -> ClientError {
-    wrong(format!("cannot read {}: {why}", file.display()))
+    config_error(format!("cannot read {}: {why}", file.display()))
 }
 
 /// Returns the member endpoints that are safe to use from this machine. `asked` is the endpoint that returned `list`.
 /// Returns `None` if that node is missing from its own list.
-fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Option<Vec<Endpoint>> {
+fn usable_endpoints(
+    list: &MemberList,
+    asked: &Endpoint,
+    has_authority: bool,
+) -> Option<Vec<Endpoint>> {
     let parsed = |url: &str| url.parse::<Endpoint>().ok();
-    let own = parsed(&list.members.iter().find(|it| it.node == list.view)?.http)?;
+    let own = parsed(
+        &list
+            .members
+            .iter()
+            .find(|member| member.node == list.view)?
+            .http,
+    )?;
     // A remote cluster's loopback addresses must not be used, or the token would go to whichever local process listens
     // on those ports.
-    let is_here = is_loopback(asked) && asked.address().1 == own.address().1;
+    let is_local = is_loopback(asked) && asked.address().1 == own.address().1;
     let members = list.members.iter().take(MAX_MEMBERS).filter_map(|member| {
         let endpoint = parsed(&member.http)?;
         if endpoint.is_https() {
             return has_authority.then_some(endpoint);
         }
         let quic = parsed(&format!("http://{}", member.quic))?;
-        (is_here && is_loopback(&endpoint) && is_loopback(&quic)).then_some(())?;
+        (is_local && is_loopback(&endpoint) && is_loopback(&quic)).then_some(())?;
         match asked.is_https() {
             // The port serves both HTTP and HTTPS, so keep TLS if the caller chose it.
             true => parsed(&member.http.replacen("http:", "https:", 1)),
@@ -266,7 +277,7 @@ fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Option<Ve
 
 fn is_loopback(endpoint: &Endpoint) -> bool {
     let (host, _) = endpoint.address();
-    host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -289,8 +300,11 @@ mod tests {
         let list = json!({"view": 1, "cluster": "c", "term": 1, "index": 1, "pending": [], "members": members});
         let list = serde_json::from_value(list).expect("a list");
         let found = |asked: &str, has_authority| {
-            let found = usable(&list, &asked.parse().expect(asked), has_authority);
-            let found = found.into_iter().flatten().map(|it| it.to_string());
+            let found = usable_endpoints(&list, &asked.parse().expect(asked), has_authority);
+            let found = found
+                .into_iter()
+                .flatten()
+                .map(|endpoint| endpoint.to_string());
             found.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(found("http://localhost:11", false), "http://127.0.0.1:11");

@@ -25,7 +25,7 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn console_link(&self, ttl: Option<Duration>) -> Result<ConsoleLink, ClientError> {
-        let ttl_seconds = ttl.map(|it| it.as_secs());
+        let ttl_seconds = ttl.map(|ttl| ttl.as_secs());
         let wanted = CreateConsoleLink { ttl_seconds };
         self.send_json(Method::POST, "/v1/console/links".into(), &wanted)
             .await

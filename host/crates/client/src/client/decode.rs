@@ -10,11 +10,11 @@ use serde_json::value::RawValue;
 use crate::{ClientError, FsmEvent};
 
 /// The maximum length of a number, including any decimal point, that a `Value` always represents exactly.
-const SAFE_LETTERS: usize = 16;
+const MAX_EXACT_DIGITS: usize = 16;
 
 /// Deserializes JSON. Unpaired surrogates become U+FFFD, unless `T` accepts them.
 pub(super) fn value<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
-    serde_json::from_slice(json).or_else(|_| serde_json::from_slice(&well_formed(json)))
+    serde_json::from_slice(json).or_else(|_| serde_json::from_slice(&replace_lone_surrogates(json)))
 }
 
 /// Deserializes an event. Data that a `Value` cannot represent is returned as base64, because an error would block
@@ -42,8 +42,8 @@ pub(super) fn event(json: &[u8]) -> serde_json::Result<FsmEvent> {
 
 /// Returns whether `json` may contain a number that a `Value` would round. Digits in strings cause false positives.
 fn has_long_number(json: &[u8]) -> bool {
-    let mut runs = json.split(|it| !it.is_ascii_digit() && *it != b'.');
-    runs.any(|it| it.len() > SAFE_LETTERS)
+    let mut runs = json.split(|byte| !byte.is_ascii_digit() && *byte != b'.');
+    runs.any(|run| run.len() > MAX_EXACT_DIGITS)
 }
 
 impl FsmEvent {
@@ -58,9 +58,9 @@ impl FsmEvent {
             None => value(self.data.to_string().as_bytes()),
         };
         let topic = &self.topic;
-        read.map_err(|it| {
+        read.map_err(|error| {
             ClientError::Request(format!(
-                "an event on topic {topic:?} does not match the requested type: {it}"
+                "an event on topic {topic:?} does not match the requested type: {error}"
             ))
         })
     }
@@ -68,13 +68,13 @@ impl FsmEvent {
 
 /// Replaces unpaired surrogate escapes with U+FFFD. Duplicates code in `coracle-contract`, on which this crate must not
 /// depend.
-fn well_formed(json: &[u8]) -> Cow<'_, [u8]> {
+fn replace_lone_surrogates(json: &[u8]) -> Cow<'_, [u8]> {
     let unit = |at: usize| {
         let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
         u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
     };
     let (mut whole, mut at) = (Cow::Borrowed(json), 0);
-    while let Some(found) = json.iter().skip(at).position(|it| *it == b'\\') {
+    while let Some(found) = json.iter().skip(at).position(|byte| *byte == b'\\') {
         at += found;
         at += match (unit(at), unit(at + 6)) {
             (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 12,

@@ -21,7 +21,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 /// The maximum size of an error response.
 const MAX_PROBLEM_BYTES: usize = 64 << 10;
 /// The idle time after which the stream is considered dead. A live node sends heartbeats more often than this.
-const SILENCE: Duration = Duration::from_secs(45);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A stream of events from one node.
 #[derive(Debug)]
@@ -33,9 +33,9 @@ pub struct EventStream {
     /// The number of leading bytes in `buffer` that are known to contain no newline.
     scanned: usize,
     /// Whether the current message has an unknown event name. Such a message is skipped if it cannot be parsed.
-    is_foreign: bool,
+    is_unknown_kind: bool,
     /// When the current wait for data started. Stored here so that cancelling a read does not reset the timeout.
-    silent_since: Option<Instant>,
+    idle_since: Option<Instant>,
 }
 
 impl Client {
@@ -62,17 +62,17 @@ impl Client {
         *request.uri_mut() = endpoint.uri(&path);
         let accept = HeaderValue::from_static("text/event-stream");
         request.headers_mut().insert(ACCEPT, accept);
-        self.sign(&mut request);
+        self.authorize(&mut request);
         if let Some(from) = from {
             let name = http::header::HeaderName::from_static(header::LAST_EVENT_ID);
             request.headers_mut().insert(name, HeaderValue::from(from));
         }
-        let asked = async {
-            let response = self.inner.http.request_anew(request).await;
+        let exchange = async {
+            let response = self.inner.http.request_unpooled(request).await;
             let unreachable = |e| ClientError::Unreachable(vec![failed(super::send::chain(&e))]);
             opened(&endpoint, response.map_err(unreachable)?).await
         };
-        let answer = timeout(self.inner.timeout, asked).await;
+        let answer = timeout(self.inner.timeout, exchange).await;
         answer.map_err(|_| {
             ClientError::NoAnswer(vec![failed("timed out waiting for a response".into())])
         })?
@@ -91,8 +91,8 @@ pub(crate) async fn opened(
             body,
             buffer: BytesMut::new(),
             scanned: 0,
-            is_foreign: false,
-            silent_since: None,
+            is_unknown_kind: false,
+            idle_since: None,
         });
     }
     let failed = |reason: String| {
@@ -159,22 +159,22 @@ impl EventStream {
         read: fn(&[u8]) -> serde_json::Result<T>,
     ) -> Result<Option<T>, ClientError> {
         // A timeout ends this stream permanently, so the time between the caller's reads must not count.
-        self.silent_since = None;
-        while let Some(line) = self.next_line(SILENCE, MAX_LINE_BYTES).await? {
+        self.idle_since = None;
+        while let Some(line) = self.next_line(IDLE_TIMEOUT, MAX_LINE_BYTES).await? {
             if line.as_ref() == b"event: goaway" {
                 return Ok(None);
             }
             if let Some(name) = line.strip_prefix(b"event: ") {
                 let is_named = |kind: &EventKind| kind.word().as_bytes() == name;
-                self.is_foreign = !EventKind::ALL.iter().any(is_named);
+                self.is_unknown_kind = !EventKind::ALL.iter().any(is_named);
             } else if let Some(data) = line.strip_prefix(b"data:") {
                 match read(data) {
                     Ok(event) => return Ok(Some(event)),
-                    Err(_) if self.is_foreign => {}
-                    Err(e) => return Err(self.nonsense(format!("invalid event: {e}"))),
+                    Err(_) if self.is_unknown_kind => {}
+                    Err(e) => return Err(self.protocol_error(format!("invalid event: {e}"))),
                 }
             } else if line.is_empty() {
-                self.is_foreign = false;
+                self.is_unknown_kind = false;
             }
         }
         Ok(None)
@@ -184,16 +184,16 @@ impl EventStream {
     pub(super) async fn next_line(
         &mut self,
         silence: Duration,
-        most: usize,
+        max_bytes: usize,
     ) -> Result<Option<Bytes>, ClientError> {
         loop {
-            if let Some(line) = self.line(most)? {
+            if let Some(line) = self.line(max_bytes)? {
                 return Ok(Some(line));
             }
-            let since = *self.silent_since.get_or_insert_with(Instant::now);
+            let since = *self.idle_since.get_or_insert_with(Instant::now);
             match timeout_at(since + silence, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
-                    self.silent_since = None;
+                    self.idle_since = None;
                     if let Some(data) = frame.data_ref() {
                         self.buffer.extend_from_slice(data);
                     }
@@ -203,7 +203,7 @@ impl EventStream {
         }
     }
 
-    fn line(&mut self, most: usize) -> Result<Option<Bytes>, ClientError> {
+    fn line(&mut self, max_bytes: usize) -> Result<Option<Bytes>, ClientError> {
         let new = &self.buffer[self.scanned..];
         match new.iter().position(|&byte| byte == b'\n') {
             Some(end) => {
@@ -212,8 +212,8 @@ impl EventStream {
                 self.scanned = 0;
                 Ok(Some(line))
             }
-            None if self.buffer.len() > most => Err(self.nonsense(format!(
-                "a line of the event stream has more than {most} bytes"
+            None if self.buffer.len() > max_bytes => Err(self.protocol_error(format!(
+                "a line of the event stream has more than {max_bytes} bytes"
             ))),
             None => {
                 self.scanned = self.buffer.len();
@@ -229,7 +229,7 @@ impl EventStream {
         }])
     }
 
-    pub(super) fn nonsense(&self, reason: String) -> ClientError {
+    pub(super) fn protocol_error(&self, reason: String) -> ClientError {
         ClientError::Protocol(AttemptError {
             endpoint: self.endpoint.clone(),
             reason,
@@ -250,8 +250,8 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let node = async {
             let (mut connection, _) = listener.accept().await.expect("a client");
-            let asked = connection.read(&mut [0; 1024]).await;
-            assert!(asked.expect("a request") > 0);
+            let exchange = connection.read(&mut [0; 1024]).await;
+            assert!(exchange.expect("a request") > 0);
             let head = b"HTTP/1.1 503 no\r\ncontent-length: 9\r\n\r\n{";
             connection.write_all(head).await.expect("writes");
             std::future::pending::<()>().await;

@@ -1,6 +1,6 @@
 //! Reads the rows and timers of an fsm without calling its plugin. Every request needs the role `deploy`.
 
-use super::methods::escaped;
+use super::methods::percent_encode;
 use super::{Client, ClientError, fsm_path};
 use crate::{RowPage, ScanOptions, StoredRow, TableList, TimerPage};
 
@@ -28,7 +28,7 @@ impl Client {
         self.get(format!(
             "{}/row?key={}",
             table_path(fsm, table)?,
-            escaped(key)
+            percent_encode(key)
         ))
         .await
     }
@@ -76,11 +76,11 @@ fn table_path(fsm: &str, table: &str) -> Result<String, ClientError> {
             "the name of the table is empty".into(),
         ));
     }
-    fsm_path(fsm, &format!("/tables/{}", escaped(table)))
+    fsm_path(fsm, &format!("/tables/{}", percent_encode(table)))
 }
 
 fn parameter(name: &str, value: Option<impl ToString>) -> String {
     value.map_or_else(String::new, |value| {
-        format!("&{name}={}", escaped(&value.to_string()))
+        format!("&{name}={}", percent_encode(&value.to_string()))
     })
 }

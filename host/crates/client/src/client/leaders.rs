@@ -14,7 +14,7 @@ pub(super) struct Leaders(Mutex<HashMap<String, u64>>);
 impl Leaders {
     /// Caches the leader that a response reported, if any.
     pub(super) fn note(&self, fsm: &str, leader: Option<u64>) {
-        let Some(leader) = leader.filter(|it| *it != 0) else {
+        let Some(leader) = leader.filter(|node| *node != 0) else {
             return;
         };
         let mut all = self.all();
@@ -44,11 +44,11 @@ impl Inner {
     /// Returns the index of the endpoint for a request: the fsm's leader if that is known and has not failed recently,
     /// otherwise the current endpoint.
     pub(super) fn route(&self, fsm: Option<&str>) -> usize {
-        let fsm = fsm.filter(|_| self.seeks_leaders);
+        let fsm = fsm.filter(|_| self.routes_to_leaders);
         let leader = fsm.and_then(|fsm| self.leaders.all().get(fsm).copied());
         // Only a client with member discovery opens extra connections to find the leader.
-        let may_look = self.follower.get().is_some();
-        let found = leader.and_then(|node| self.links.find_sound(node, may_look));
+        let may_probe = self.member_refresher.get().is_some();
+        let found = leader.and_then(|node| self.connections.find_healthy(node, may_probe));
         found.unwrap_or_else(|| self.current())
     }
 }

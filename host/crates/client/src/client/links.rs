@@ -48,7 +48,7 @@ impl Client {
         link: &str,
         give_up: bool,
     ) -> Result<FsmLinks, ClientError> {
-        let path = link_path(fsm, "/links", link)? + giving_up(give_up);
+        let path = link_path(fsm, "/links", link)? + give_up_query(give_up);
         self.change_link(Method::DELETE, path).await
     }
 
@@ -64,9 +64,9 @@ impl Client {
         link: &str,
         give_up: bool,
     ) -> Result<FsmLinks, ClientError> {
-        check_fsm_name(sender).map_err(|it| ClientError::Request(it.to_string()))?;
+        check_fsm_name(sender).map_err(|error| ClientError::Request(error.to_string()))?;
         let sender = format!("/senders/{}", sender.replace('/', "%2F"));
-        let path = link_path(fsm, &sender, link)? + giving_up(give_up);
+        let path = link_path(fsm, &sender, link)? + give_up_query(give_up);
         self.change_link(Method::DELETE, path).await
     }
 
@@ -120,12 +120,12 @@ impl Client {
     }
 }
 
-fn giving_up(give_up: bool) -> &'static str {
+fn give_up_query(give_up: bool) -> &'static str {
     if give_up { "?give_up=true" } else { "" }
 }
 
 fn link_path(fsm: &str, under: &str, link: &str) -> Result<String, ClientError> {
-    let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"_-.".contains(&it);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     // A proxy would normalise `/links/..`, which turns the removal of a link into the removal of its fsm.
     if link.len() > MAX_LINK_NAME || !link.bytes().all(is_plain) || matches!(link, "" | "." | "..")
     {

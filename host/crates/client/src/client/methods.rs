@@ -65,17 +65,17 @@ impl Fsm {
         method: &str,
         arguments: impl Serialize,
     ) -> Result<Called<T>, ClientError> {
-        let command = command(method, &encoded(arguments)?)?;
+        let command = command(method, &encode_arguments(arguments)?)?;
         let mut waiter = Waiter::new(self, self.wait);
         loop {
             let applied = self
                 .client
                 .apply_until(&self.name, command.clone(), waiter.until());
             let error = match applied.await {
-                Ok(applied) => return self.called(&applied.reply, applied.index),
+                Ok(applied) => return self.decode_result(&applied.reply, applied.index),
                 Err(error) => error,
             };
-            if !Box::pin(waiter.goes_on(&error, false)).await? {
+            if !Box::pin(waiter.should_retry(&error, false)).await? {
                 return Err(error);
             }
         }
@@ -92,13 +92,13 @@ impl Fsm {
         arguments: impl Serialize,
         key: &str,
     ) -> Result<Called<T>, ClientError> {
-        let mut call = self.call_of(method, arguments, self.client.inner.timeout)?;
+        let mut call = self.build_call(method, arguments, self.client.inner.timeout)?;
         call.set_key(key)?;
         call.fsm = Some(self.name.clone());
         let waiter = Waiter::new(self, self.wait);
-        (call.held_until, call.waits_until) = (waiter.until(), waiter.until());
+        (call.long_poll_until, call.waits_until) = (waiter.until(), waiter.until());
         let reply = self.client.send(&call).await?;
-        self.called(&reply.body, reply.index()?)
+        self.decode_result(&reply.body, reply.index()?)
     }
 
     /// Calls a query method.
@@ -112,18 +112,21 @@ impl Fsm {
         arguments: impl Serialize,
         options: QueryOptions,
     ) -> Result<Called<T>, ClientError> {
-        let query = command(method, &encoded(&arguments)?)?;
+        let query = command(method, &encode_arguments(&arguments)?)?;
         let mut waiter = Waiter::new(self, self.wait);
         loop {
             let error = match self.client.query(&self.name, query.clone(), options).await {
-                Ok(queried) => return self.called(&queried.reply, queried.index),
+                Ok(queried) => return self.decode_result(&queried.reply, queried.index),
                 Err(error) => error,
             };
             match error.exact_code() {
                 Some("refused" | exact_code::BAD_CALL) => {
-                    return Err(self.bad_query(method, arguments).await.unwrap_or(error));
+                    return Err(self
+                        .validate_query(method, arguments)
+                        .await
+                        .unwrap_or(error));
                 }
-                _ if Box::pin(waiter.goes_on(&error, true)).await? => {}
+                _ if Box::pin(waiter.should_retry(&error, true)).await? => {}
                 _ => return Err(error),
             }
         }
@@ -131,9 +134,9 @@ impl Fsm {
 
     /// Validates a failed query against the schema, and returns the validation error, if any. Plugins from earlier
     /// releases report an invalid query as an ordinary refusal.
-    async fn bad_query(&self, method: &str, arguments: impl Serialize) -> Option<ClientError> {
+    async fn validate_query(&self, method: &str, arguments: impl Serialize) -> Option<ClientError> {
         let mut call = self
-            .call_of(method, arguments, self.client.inner.timeout)
+            .build_call(method, arguments, self.client.inner.timeout)
             .ok()?;
         (call.repeatable, call.read_only) = (true, true);
         // This header prevents the node from running the method if it is a command.
@@ -189,25 +192,25 @@ impl Fsm {
             #[serde(default)]
             tables: Vec<FsmTable>,
         }
-        let path = format!("/v1/stats?fsm={}", escaped(&self.name));
+        let path = format!("/v1/stats?fsm={}", percent_encode(&self.name));
         let stats: Stats = self.client.get(path).await?;
-        Ok(stats.fsms.into_iter().flat_map(|it| it.tables).collect())
+        Ok(stats.fsms.into_iter().flat_map(|fsm| fsm.tables).collect())
     }
 
-    fn call_of(
+    fn build_call(
         &self,
         method: &str,
         arguments: impl Serialize,
         limit: Duration,
     ) -> Result<Call, ClientError> {
-        let path = fsm_path(&self.name, &format!("/call/{}", escaped(method)))?;
+        let path = fsm_path(&self.name, &format!("/call/{}", percent_encode(method)))?;
         let mut call = Call::new(Method::POST, path, limit);
-        call.body = encoded(arguments)?.into();
+        call.body = encode_arguments(arguments)?.into();
         call.set_header("content-type", "application/json")?;
         Ok(call)
     }
 
-    fn called<T: DeserializeOwned>(
+    fn decode_result<T: DeserializeOwned>(
         &self,
         reply: &[u8],
         index: u64,
@@ -217,26 +220,26 @@ impl Fsm {
                 "the method has succeeded, but its result does not match the requested type: {error}"
             );
             let inner = &self.client.inner;
-            ClientError::Protocol(inner.links.attempt(inner.current(), &reason))
+            ClientError::Protocol(inner.connections.attempt(inner.current(), &reason))
         })?;
         Ok(Called { value, index })
     }
 }
 
 /// Serializes the arguments as a JSON object.
-fn encoded(arguments: impl Serialize) -> Result<String, ClientError> {
-    let wrong = |why: String| ClientError::Request(format!("invalid arguments: {why}"));
-    match serde_json::to_string(&arguments).map_err(|it| wrong(it.to_string()))? {
+fn encode_arguments(arguments: impl Serialize) -> Result<String, ClientError> {
+    let invalid = |why: String| ClientError::Request(format!("invalid arguments: {why}"));
+    match serde_json::to_string(&arguments).map_err(|error| invalid(error.to_string()))? {
         none if none == "null" => Ok("{}".into()),
         object if object.starts_with('{') => Ok(object),
-        _ => Err(wrong(
+        _ => Err(invalid(
             "expected a struct or map with one field per argument".into(),
         )),
     }
 }
 
 fn command(method: &str, arguments: &str) -> Result<Bytes, ClientError> {
-    match !method.is_empty() && escaped(method) == method {
+    match !method.is_empty() && percent_encode(method) == method {
         true => Ok(format!("{method} {arguments}").into()),
         false => Err(ClientError::Request(format!(
             "{method:?} is not a valid method name"
@@ -245,13 +248,13 @@ fn command(method: &str, arguments: &str) -> Result<Bytes, ClientError> {
 }
 
 /// Percent-encodes `text` for a path segment or query string.
-pub(super) fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
+pub(super) fn percent_encode(text: &str) -> String {
+    let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {
-            b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => escaped.push(byte.into()),
-            _ => _ = write!(escaped, "%{byte:02X}"),
+            b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => encoded.push(byte.into()),
+            _ => _ = write!(encoded, "%{byte:02X}"),
         }
     }
-    escaped
+    encoded
 }

@@ -5,7 +5,7 @@
 
 mod commands;
 mod connection;
-mod links;
+mod connections;
 mod queries;
 mod queue;
 
@@ -17,12 +17,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::Inner;
-use super::tries::GRACE;
+use super::retry::GRACE;
 use crate::wire::{Answer, MAX_BATCH_BYTES};
 use crate::{Applied, AttemptError, ClientError, Problem, Queried, QueryOptions, check_fsm_name};
 pub(super) use commands::{Commands, open};
-pub(super) use links::Links;
-pub(super) use queue::{Job, Queue, Told};
+pub(super) use connections::Connections;
+pub(super) use queue::{Job, JobResult, Queue};
 
 /// The maximum number of calls queued in a lane. Further callers wait until there is capacity.
 const MAX_WAITING: usize = 8192;
@@ -46,11 +46,11 @@ impl Lanes {
         fsm: &str,
         body: &Bytes,
         until: Option<Instant>,
-    ) -> Told<Applied> {
+    ) -> JobResult<Applied> {
         let start = |queue| {
             tokio::spawn(Commands::new(client, fsm, queue).run());
         };
-        give(
+        submit(
             until.map_or(&self.commands, |_| &self.waiting),
             client,
             fsm,
@@ -67,11 +67,11 @@ impl Lanes {
         fsm: &str,
         body: &Bytes,
         options: QueryOptions,
-    ) -> Told<Queried> {
+    ) -> JobResult<Queried> {
         let start = |queue| {
             tokio::spawn(queries::run(Arc::clone(client), fsm.to_owned(), queue));
         };
-        give(
+        submit(
             &self.queries,
             client,
             fsm,
@@ -84,14 +84,14 @@ impl Lanes {
 }
 
 /// Queues a job in the fsm's lane, starting the lane if necessary, and waits for the result.
-async fn give<T>(
+async fn submit<T>(
     lanes: &ByFsm<T>,
     client: &Inner,
     fsm: &str,
     (body, options, until): (&Bytes, QueryOptions, Option<Instant>),
     start: impl Fn(Queue<T>),
     unanswered: fn(Vec<AttemptError>) -> ClientError,
-) -> Told<T> {
+) -> JobResult<T> {
     // A large body cannot be batched and would delay smaller ones, so fall back to HTTP.
     if body.len() > MAX_BATCH_BYTES {
         return None;
@@ -111,21 +111,22 @@ async fn give<T>(
         }
     };
     let now = Instant::now();
-    let (mut job, told) = Job::new(body.clone(), options, now);
+    let (mut job, result) = Job::new(body.clone(), options, now);
     job.waits_until = until;
-    let told = async {
+    let result = async {
         match lane.send(job).await {
-            Ok(()) => told.await.ok(),
+            Ok(()) => result.await.ok(),
             Err(_) => Some(None),
         }
     };
     // The lane normally enforces the timeout. This one applies if the lane's runtime has shut down or is blocked.
-    let told = timeout_at(
+    let result = timeout_at(
         until.unwrap_or(now).max(now) + client.timeout + 4 * GRACE,
-        told,
+        result,
     )
     .await;
-    told.ok()
+    result
+        .ok()
         .flatten()
         .unwrap_or_else(|| Some(Err(unanswered(client.unanswered()))))
 }
@@ -133,7 +134,7 @@ async fn give<T>(
 impl Inner {
     /// Returns the error details for a job whose background task produced no result.
     pub(super) fn unanswered(&self) -> Vec<AttemptError> {
-        vec![self.links.attempt(
+        vec![self.connections.attempt(
             self.current(),
             "the client's background task has stopped or is not responding",
         )]

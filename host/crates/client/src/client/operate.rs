@@ -153,7 +153,7 @@ impl Client {
         call.read_only = true;
         let reply = self.send(&call).await?;
         let text = String::from_utf8(reply.body.to_vec());
-        text.map_err(|_| reply.nonsense("the metrics are not valid UTF-8".into()))
+        text.map_err(|_| reply.protocol_error("the metrics are not valid UTF-8".into()))
     }
 
     async fn post<T: DeserializeOwned>(

@@ -132,6 +132,6 @@ impl Client {
 
 pub(super) fn tenant_path(tenant: &str) -> Result<String, ClientError> {
     // Tenant names follow the same rules as fsm names.
-    check_fsm_name(tenant).map_err(|it| ClientError::Request(it.to_string()))?;
+    check_fsm_name(tenant).map_err(|error| ClientError::Request(error.to_string()))?;
     Ok(format!("/v1/tenants/{tenant}"))
 }

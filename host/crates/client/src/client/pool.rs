@@ -19,39 +19,39 @@ type Connector = HttpsConnector<HttpConnector>;
 #[derive(Debug)]
 pub(super) struct Pool {
     connector: Connector,
-    kept: Mutex<Client<Connector, Body>>,
+    pooled: Mutex<Client<Connector, Body>>,
 }
 
 impl Pool {
     pub(super) fn new(connector: Connector) -> Self {
-        let kept = Mutex::new(keeping(&connector, MAX_IDLE_PER_ENDPOINT));
-        Self { connector, kept }
+        let pooled = Mutex::new(build_client(&connector, MAX_IDLE_PER_ENDPOINT));
+        Self { connector, pooled }
     }
 
     pub(super) fn request(&self, request: Request<Body>) -> ResponseFuture {
-        self.kept().request(request)
+        self.pooled().request(request)
     }
 
     /// Sends a request on a new connection. Use this if the request cannot be retried after a pooled connection fails.
-    pub(super) fn request_anew(&self, request: Request<Body>) -> ResponseFuture {
-        keeping(&self.connector, 0).request(request)
+    pub(super) fn request_unpooled(&self, request: Request<Body>) -> ResponseFuture {
+        build_client(&self.connector, 0).request(request)
     }
 
     /// Closes all idle connections. After one connection fails, the others may be dead too, and each would waste an
     /// attempt.
     pub(super) fn drop_idle(&self) {
-        *self.kept() = keeping(&self.connector, MAX_IDLE_PER_ENDPOINT);
+        *self.pooled() = build_client(&self.connector, MAX_IDLE_PER_ENDPOINT);
     }
 
-    fn kept(&self) -> MutexGuard<'_, Client<Connector, Body>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pooled(&self) -> MutexGuard<'_, Client<Connector, Body>> {
+        self.pooled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn keeping(connector: &Connector, most: usize) -> Client<Connector, Body> {
+fn build_client(connector: &Connector, max_idle: usize) -> Client<Connector, Body> {
     Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIMEOUT)
-        .pool_max_idle_per_host(most)
+        .pool_max_idle_per_host(max_idle)
         .build(connector.clone())
 }

@@ -7,8 +7,8 @@ use http::{Method, StatusCode};
 
 use super::Client;
 use super::body::OnProgress;
+use super::retry::Failed;
 use super::send::Call;
-use super::tries::Failed;
 use crate::{AttemptError, ClientError, Code, DigestHex, PluginInfo, Problem};
 
 /// The default request body limit of nginx, in bytes.
@@ -47,7 +47,7 @@ impl Client {
         };
         let owner = |before| {
             tenant
-                .map(|it| format!("{before}tenant={it}"))
+                .map(|tenant| format!("{before}tenant={tenant}"))
                 .unwrap_or_default()
         };
         let mut whole = put(&owner('?'), plugin.clone());

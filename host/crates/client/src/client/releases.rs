@@ -2,7 +2,7 @@
 
 use http::Method;
 
-use super::methods::escaped;
+use super::methods::percent_encode;
 use super::{Call, Client, ClientError};
 use crate::releases::{EnableTokens, Releases, TokensEnabled};
 
@@ -23,7 +23,7 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn use_feature(&self, name: &str) -> Result<Releases, ClientError> {
-        let path = format!("/v1/features/{}", escaped(name));
+        let path = format!("/v1/features/{}", percent_encode(name));
         let call = Call::new(Method::POST, path, self.inner.admin_timeout);
         self.send(&call).await?.json()
     }

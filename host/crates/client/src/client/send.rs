@@ -13,8 +13,8 @@ use tokio::time::{Instant, timeout};
 
 use super::body::{Body, OnProgress};
 use super::collect::collect;
-use super::tries::{Failed, GRACE, Tries};
-use super::waiter::WAIT_SLICE;
+use super::retry::{Failed, GRACE, RetryState};
+use super::waiter::LONG_POLL_TIMEOUT;
 use super::{Client, Inner, header_number};
 use crate::{AttemptError, ClientError, Endpoint, Outcome, Problem, header};
 
@@ -22,30 +22,33 @@ use crate::{AttemptError, ClientError, Endpoint, Outcome, Problem, header};
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// The maximum timeout or wait time that a node accepts for a request.
-const LONGEST_HOLD: Duration = Duration::from_secs(600);
+const MAX_NODE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// An attempt that is cancelled after this long counts as a failure of its endpoint. Otherwise, a caller whose own
 /// timeout is shorter than an attempt would never fail over from a hung node.
-const TOO_SLOW: Duration = Duration::from_millis(50);
+const FAILOVER_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// A guard that fails over to the next endpoint if the caller cancels a slow attempt.
-struct Unanswered<'a> {
+struct AttemptGuard<'a> {
     client: &'a Inner,
     at: usize,
     /// The attempt's start time, or `None` if a cancellation should not cause a failover.
     since: Option<Instant>,
 }
 
-impl Unanswered<'_> {
+impl AttemptGuard<'_> {
     fn end(&mut self) {
         self.since = None;
     }
 }
 
-impl Drop for Unanswered<'_> {
+impl Drop for AttemptGuard<'_> {
     fn drop(&mut self) {
-        if self.since.is_some_and(|it| it.elapsed() >= TOO_SLOW) {
-            self.client.move_on(self.at);
+        if self
+            .since
+            .is_some_and(|since| since.elapsed() >= FAILOVER_THRESHOLD)
+        {
+            self.client.fail_over(self.at);
         }
     }
 }
@@ -66,11 +69,11 @@ pub(super) struct Call {
     /// to restart the work.
     pub(super) long: bool,
     /// Whether the timeout scales with a file's size, and may exceed the maximum that a node accepts in a header.
-    pub(super) is_sized: bool,
+    pub(super) has_scaled_timeout: bool,
     /// Whether the request only reads.
     pub(super) read_only: bool,
     /// The time until which the node may delay its response, as in a long poll.
-    pub(super) held_until: Option<Instant>,
+    pub(super) long_poll_until: Option<Instant>,
     /// The time until which retries continue, even after the timeout.
     pub(super) waits_until: Option<Instant>,
     pub(super) on_progress: Option<OnProgress>,
@@ -95,9 +98,9 @@ impl Call {
             fsm: None,
             repeatable: false,
             long: false,
-            is_sized: false,
+            has_scaled_timeout: false,
             read_only: false,
-            held_until: None,
+            long_poll_until: None,
             waits_until: None,
             on_progress: None,
         }
@@ -135,44 +138,44 @@ impl Call {
         self.set_header(header::IDEMPOTENCY_KEY, key)
     }
 
-    pub(super) fn tries<'a>(&self, client: &'a Inner) -> Tries<'a> {
-        let mut tries = Tries::new(client, Instant::now() + self.limit);
-        (tries.repeatable, tries.long, tries.read_only) =
+    pub(super) fn retry<'a>(&self, client: &'a Inner) -> RetryState<'a> {
+        let mut retry = RetryState::new(client, Instant::now() + self.limit);
+        (retry.repeatable, retry.long, retry.read_only) =
             (self.repeatable, self.long, self.read_only);
-        tries.waits_until = self.waits_until;
-        tries
+        retry.waits_until = self.waits_until;
+        retry
     }
 
     /// Returns the duration for the `Coracle-Wait` header.
-    fn held(&self) -> Option<Duration> {
-        self.held_until
-            .map(|until| LONGEST_HOLD.min(until - Instant::now()))
+    fn long_poll_time(&self) -> Option<Duration> {
+        self.long_poll_until
+            .map(|until| MAX_NODE_TIMEOUT.min(until - Instant::now()))
     }
 }
 
 impl Client {
     pub(super) async fn send(&self, call: &Call) -> Result<Reply, ClientError> {
-        self.repeat(call, &mut call.tries(&self.inner)).await
+        self.repeat(call, &mut call.retry(&self.inner)).await
     }
 
     pub(super) async fn repeat(
         &self,
         call: &Call,
-        tries: &mut Tries<'_>,
+        retry: &mut RetryState<'_>,
     ) -> Result<Reply, ClientError> {
         loop {
             let at = self.inner.route(call.fsm.as_deref());
-            let is_prompt = !call.long && call.held().unwrap_or_default().is_zero();
-            let mut unanswered = Unanswered {
+            let is_prompt = !call.long && call.long_poll_time().unwrap_or_default().is_zero();
+            let mut guard = AttemptGuard {
                 client: &self.inner,
                 at,
                 since: (self.inner.retries && is_prompt).then(Instant::now),
             };
-            let heard = self
-                .attempt(call, &self.inner.links.endpoint(at), tries.limit())
+            let result = self
+                .attempt(call, &self.inner.connections.endpoint(at), retry.limit())
                 .await;
-            unanswered.end();
-            match heard {
+            guard.end();
+            match result {
                 Ok(reply) => {
                     if let Some(fsm) = &call.fsm {
                         let leader = header_number(&reply.headers, header::LEADER);
@@ -180,37 +183,37 @@ impl Client {
                     }
                     return Ok(reply);
                 }
-                Err(failed) => tries.again(at, failed).await?,
+                Err(failed) => retry.wait_to_retry(at, failed).await?,
             }
         }
     }
 
     /// Sends a read-only request without retries, and returns the body as a stream.
     pub(super) async fn open(&self, call: &Call) -> Result<Incoming, ClientError> {
-        let endpoint = self.inner.links.endpoint(self.inner.current());
-        let silent = |reason: String| {
+        let endpoint = self.inner.connections.endpoint(self.inner.current());
+        let no_response = |reason: String| {
             let endpoint = endpoint.clone();
             ClientError::NoAnswer(vec![AttemptError { endpoint, reason }])
         };
         let mut request = request(call, &endpoint, call.limit).map_err(ClientError::Request)?;
-        self.sign(&mut request);
+        self.authorize(&mut request);
         let exchange = async {
-            let response = self.inner.http.request_anew(request).await;
-            let response = response.map_err(|e| silent(chain(&e)))?;
+            let response = self.inner.http.request_unpooled(request).await;
+            let response = response.map_err(|e| no_response(chain(&e)))?;
             match response.status() {
                 StatusCode::OK => Ok(response.into_body()),
                 status => Err(match receive(&endpoint, response).await {
                     Err(Failed::Problem(problem)) => ClientError::Problem(problem),
-                    _ => silent(format!("status {status}")),
+                    _ => no_response(format!("status {status}")),
                 }),
             }
         };
         let answer = timeout(call.limit + GRACE, exchange).await;
-        answer.map_err(|_| silent(format!("no response within {:.1?}", call.limit)))?
+        answer.map_err(|_| no_response(format!("no response within {:.1?}", call.limit)))?
     }
 
     /// Adds the `Authorization` header, if the client has a token.
-    pub(super) fn sign(&self, request: &mut Request<Body>) {
+    pub(super) fn authorize(&self, request: &mut Request<Body>) {
         if let Some(authorization) = &self.inner.authorization {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
@@ -229,16 +232,16 @@ impl Client {
         };
         let mut request =
             request(call, endpoint, limit).map_err(|e| Failed::Protocol(failure(e)))?;
-        self.sign(&mut request);
-        let (inner, mut held) = (&self.inner, call.held().unwrap_or_default());
+        self.authorize(&mut request);
+        let (inner, mut long_poll_time) = (&self.inner, call.long_poll_time().unwrap_or_default());
         if inner.retries {
             // When its wait expires, the node records "not yet" under the idempotency key. The header therefore has the
             // full wait time, but the client retries sooner in case the node has failed.
-            held = held.min(WAIT_SLICE);
+            long_poll_time = long_poll_time.min(LONG_POLL_TIMEOUT);
         }
         let exchange = async {
             let response = match inner.retries && (call.long || !call.repeatable) {
-                true => inner.http.request_anew(request),
+                true => inner.http.request_unpooled(request),
                 false => inner.http.request(request),
             };
             let response = response.await.map_err(|e| {
@@ -251,7 +254,7 @@ impl Client {
             })?;
             let is_relayed = [SERVER, VIA]
                 .iter()
-                .any(|it| response.headers().contains_key(it));
+                .any(|name| response.headers().contains_key(name));
             let mut received = receive(endpoint, response).await;
             // Only proxies set `Server` or `Via`. A proxy may already have sent the command to another node.
             if let Err(Failed::Problem(problem)) = &mut received
@@ -263,20 +266,20 @@ impl Client {
             }
             received
         };
-        let late = |_| {
+        let timed_out = |_| {
             Err(Failed::Lost(failure(format!(
                 "no response within {limit:.1?}"
             ))))
         };
-        let heard = timeout(held + limit + GRACE, exchange)
+        let result = timeout(long_poll_time + limit + GRACE, exchange)
             .await
-            .unwrap_or_else(late);
-        match heard {
+            .unwrap_or_else(timed_out);
+        match result {
             Err(Failed::Lost(_)) => inner.http.drop_idle(),
             Err(Failed::NotSent(_)) => {}
-            _ => inner.links.note_answer(),
+            _ => inner.connections.record_response(),
         }
-        heard
+        result
     }
 }
 
@@ -290,11 +293,11 @@ fn request(call: &Call, endpoint: &Endpoint, limit: Duration) -> Result<Request<
     *request.method_mut() = call.method.clone();
     *request.uri_mut() = endpoint.uri(&path);
     *request.headers_mut() = call.headers.clone();
-    if !call.is_sized || limit <= LONGEST_HOLD {
+    if !call.has_scaled_timeout || limit <= MAX_NODE_TIMEOUT {
         set_time(&mut request, header::TIMEOUT, limit);
     }
-    if let Some(held) = call.held() {
-        set_time(&mut request, header::WAIT, held);
+    if let Some(long_poll_time) = call.long_poll_time() {
+        set_time(&mut request, header::WAIT, long_poll_time);
     }
     Ok(request)
 }
@@ -341,7 +344,7 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
         });
     }
     // A failed readiness probe returns 503 with an ordinary JSON body.
-    let is_json = media_type.is_some_and(|it| it.starts_with("application/json"));
+    let is_json = media_type.is_some_and(|media_type| media_type.starts_with("application/json"));
     let probe = parts.status == StatusCode::SERVICE_UNAVAILABLE && is_json;
     if !parts.status.is_success() && !probe {
         let attempt = AttemptError {
@@ -363,10 +366,10 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
 impl Reply {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         serde_json::from_slice(&self.body)
-            .map_err(|e| self.nonsense(format!("unexpected response body: {e}")))
+            .map_err(|e| self.protocol_error(format!("unexpected response body: {e}")))
     }
 
-    pub(super) fn nonsense(&self, reason: String) -> ClientError {
+    pub(super) fn protocol_error(&self, reason: String) -> ClientError {
         ClientError::Protocol(AttemptError {
             endpoint: self.endpoint.clone(),
             reason,

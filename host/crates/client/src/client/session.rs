@@ -117,7 +117,7 @@ impl Session {
                 return Poll::Ready(None);
             }
             let answer = ready!(answers.poll_next_unpin(context));
-            ended = matches!(&answer, Some(Err(error)) if !goes_on_after(error, strict));
+            ended = matches!(&answer, Some(Err(error)) if !can_continue_after(error, strict));
             Poll::Ready(answer)
         })
     }
@@ -142,31 +142,31 @@ impl Session {
                 && let Poll::Ready(Some(command)) = commands.poll_next_unpin(context)
             {
                 let size = command.len();
-                let (job, told) = Job::new(command, QueryOptions::default(), Instant::now());
+                let (job, result) = Job::new(command, QueryOptions::default(), Instant::now());
                 // The queue holds a full window, so this fails only if the task has stopped. An earlier result reports
                 // why.
                 let _ = lane.try_send(job);
-                waiting.push_back((told, size));
+                waiting.push_back((result, size));
                 bytes += size;
             }
-            let Some((told, size)) = waiting.front_mut() else {
+            let Some((result, size)) = waiting.front_mut() else {
                 return if commands.is_done() {
                     Poll::Ready(None)
                 } else {
                     Poll::Pending
                 };
             };
-            let told = ready!(Pin::new(told).poll(context));
+            let result = ready!(Pin::new(result).poll(context));
             bytes -= *size;
             waiting.pop_front();
             let unknown = || Err(ClientError::Unknown(self.client.inner.unanswered()));
-            Poll::Ready(Some(told.ok().flatten().unwrap_or_else(unknown)))
+            Poll::Ready(Some(result.ok().flatten().unwrap_or_else(unknown)))
         })
     }
 }
 
 /// Returns whether `error` affects only one command, so that the session can continue.
-fn goes_on_after(error: &ClientError, strict: bool) -> bool {
+fn can_continue_after(error: &ClientError, strict: bool) -> bool {
     match error {
         ClientError::Problem(problem) => !strict && problem.index.is_some(),
         error => *error == ClientError::Forgotten,

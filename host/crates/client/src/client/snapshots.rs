@@ -40,8 +40,8 @@ impl Client {
         call.set_header("range", "bytes=0-0")?;
         let headers = self.send(&call).await?.headers;
         let text = |name| headers.get(name)?.to_str().ok();
-        let digest = text("etag").and_then(|it| it.split('"').nth(1)?.parse().ok());
-        let bytes = text("content-range").and_then(|it| it.split_once('/')?.1.parse().ok());
+        let digest = text("etag").and_then(|etag| etag.split('"').nth(1)?.parse().ok());
+        let bytes = text("content-range").and_then(|range| range.split_once('/')?.1.parse().ok());
         // A proxy may strip these headers. The fallback is safe, because the node rejects parts with a wrong digest.
         let (digest, bytes) = digest.zip(bytes).unwrap_or((listed.digest, listed.bytes));
         Ok(SnapshotInfo {
@@ -250,7 +250,7 @@ impl Client {
             path,
             self.inner.admin_timeout + time_for_bytes(bytes),
         );
-        call.is_sized = true;
+        call.has_scaled_timeout = true;
         call
     }
 }

@@ -48,7 +48,7 @@ impl Client {
             Err(error) => error,
         };
         let change = PluginChange::Upgrade(plugin);
-        let Some(id) = self.continuing(fsm, &error, change).await else {
+        let Some(id) = self.pending_operation(fsm, &error, change).await else {
             return Err(error);
         };
         let index = self.wait_for_switch(fsm, id, change, error).await?;
@@ -70,7 +70,10 @@ impl Client {
         fsm: &str,
         error: ClientError,
     ) -> Result<RolledBack, ClientError> {
-        let Some(id) = self.continuing(fsm, &error, PluginChange::Rollback).await else {
+        let Some(id) = self
+            .pending_operation(fsm, &error, PluginChange::Rollback)
+            .await
+        else {
             return Err(error);
         };
         // The node does not store the plan, and cannot compute it again after the switch.
@@ -88,7 +91,7 @@ impl Client {
     }
 
     /// Returns the id of the operation that continues although its request ended with `error`.
-    async fn continuing(
+    async fn pending_operation(
         &self,
         fsm: &str,
         error: &ClientError,

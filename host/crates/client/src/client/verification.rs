@@ -20,7 +20,7 @@ impl Client {
         plugin: DigestHex,
         force: bool,
     ) -> Result<Checked<Upgraded>, ClientError> {
-        let path = forced(name, "/upgrade", force)?;
+        let path = path_with_force(name, "/upgrade", force)?;
         self.send_upgrade(name, plugin, path, &Upgrade { plugin })
             .await
     }
@@ -36,7 +36,10 @@ impl Client {
         name: &str,
         force: bool,
     ) -> Result<Checked<Snapshotted>, ClientError> {
-        let (limit, path) = (self.inner.admin_timeout, forced(name, "/snapshot", force)?);
+        let (limit, path) = (
+            self.inner.admin_timeout,
+            path_with_force(name, "/snapshot", force)?,
+        );
         self.send_json_within(limit, Method::POST, path, &TakeSnapshot { export: true })
             .await
     }
@@ -67,6 +70,6 @@ impl Client {
     }
 }
 
-fn forced(fsm: &str, rest: &str, force: bool) -> Result<String, ClientError> {
+fn path_with_force(fsm: &str, rest: &str, force: bool) -> Result<String, ClientError> {
     Ok(fsm_path(fsm, rest)? + if force { "?force=true" } else { "" })
 }

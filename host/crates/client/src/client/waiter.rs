@@ -8,75 +8,76 @@ use http::Method;
 use tokio::time::{Instant, sleep_until};
 
 use super::fsm_path;
-use super::methods::{Fsm, escaped};
+use super::methods::{Fsm, percent_encode};
+use super::retry::{BACKOFF, Failed};
 use super::send::Call;
-use super::tries::{BACKOFF, Failed};
 use crate::{ClientError, Outcome, Woken, exact_code};
 
 /// The maximum duration of one long poll. The client then polls again, possibly on another node.
-pub(super) const WAIT_SLICE: Duration = Duration::from_secs(20);
+pub(super) const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The initial and maximum delay before retrying a command when long polling fails. The delay doubles because each
 /// retry writes to the log.
-const BLIND_TRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(4));
+const FALLBACK_BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(4));
 
 /// The maximum wait, which is effectively unlimited. A longer duration could overflow an `Instant`.
-const LONGEST_WAIT: Duration = Duration::from_secs(1 << 32);
+const MAX_WAIT: Duration = Duration::from_secs(1 << 32);
 
 pub(super) struct Waiter<'a> {
     fsm: &'a Fsm,
     until: Instant,
-    patience: Duration,
+    fallback_delay: Duration,
     /// A guard that counts this wait as open. `None` if the call does not wait.
-    followed: Option<Arc<()>>,
+    open_waits: Option<Arc<()>>,
 }
 
 impl<'a> Waiter<'a> {
     pub(super) fn new(fsm: &'a Fsm, wait: Duration) -> Self {
         Self {
             fsm,
-            until: Instant::now() + wait.min(LONGEST_WAIT),
-            patience: BLIND_TRY.0,
-            followed: (!wait.is_zero()).then(|| Arc::clone(&fsm.client.inner.followed)),
+            until: Instant::now() + wait.min(MAX_WAIT),
+            fallback_delay: FALLBACK_BACKOFF.0,
+            open_waits: (!wait.is_zero()).then(|| Arc::clone(&fsm.client.inner.open_waits)),
         }
     }
 
     /// Returns the end of the wait, or `None` if the call does not wait.
     pub(super) fn until(&self) -> Option<Instant> {
-        self.followed.as_ref().map(|_| self.until)
+        self.open_waits.as_ref().map(|_| self.until)
     }
 
     /// Returns whether to retry the call after `error`, and first waits until the retry is due.
-    pub(super) async fn goes_on(
+    pub(super) async fn should_retry(
         &mut self,
         error: &ClientError,
         is_query: bool,
     ) -> Result<bool, ClientError> {
         let is_outage = match error {
-            ClientError::Problem(it) if it.exact_code() == exact_code::NOT_YET => {
-                return match it.reply.as_deref().zip(it.index) {
+            ClientError::Problem(problem) if problem.exact_code() == exact_code::NOT_YET => {
+                return match problem.reply.as_deref().zip(problem.index) {
                     Some((topic, index)) => self.woken(topic, index).await,
                     None => Ok(false),
                 };
             }
-            ClientError::Problem(it) => {
-                it.retryable && (is_query || it.outcome == Outcome::NotApplied)
+            ClientError::Problem(problem) => {
+                problem.retryable && (is_query || problem.outcome == Outcome::NotApplied)
             }
             other => matches!(
                 other,
                 ClientError::Unreachable(_) | ClientError::NoAnswer(_)
             ),
         };
-        let goes_on = is_outage && self.fsm.client.inner.retries && Instant::now() < self.until;
-        if goes_on {
+        let should_retry =
+            is_outage && self.fsm.client.inner.retries && Instant::now() < self.until;
+        if should_retry {
             sleep_until(self.until.min(Instant::now() + BACKOFF.1)).await;
         }
-        Ok(goes_on)
+        Ok(should_retry)
     }
 
     /// Long-polls for an event on `topic` after `index`. Returns whether to retry the call.
     async fn woken(&mut self, topic: &str, index: u64) -> Result<bool, ClientError> {
-        let query = format!("/wait?topic={}&index={index}", escaped(topic));
+        let query = format!("/wait?topic={}&index={index}", percent_encode(topic));
         let mut call = Call::new(
             Method::GET,
             fsm_path(&self.fsm.name, &query)?,
@@ -86,19 +87,19 @@ impl<'a> Waiter<'a> {
         // `due` is the time to retry the call anyway if polls keep failing.
         let (mut due, mut pause) = (None, BACKOFF.0);
         while Instant::now() < self.until {
-            let asked = Instant::now();
-            let held = WAIT_SLICE.min(self.until - asked);
-            call.held_until = Some(asked + held);
-            match self.ask(&call).await {
+            let started = Instant::now();
+            let held = LONG_POLL_TIMEOUT.min(self.until - started);
+            call.long_poll_until = Some(started + held);
+            match self.long_poll(&call).await {
                 Some(true) => return Ok(true),
-                Some(false) if asked.elapsed() >= held / 2 => due = None,
+                Some(false) if started.elapsed() >= held / 2 => due = None,
                 // The poll failed or ended early. The next poll uses the same index, so it misses no event.
                 _ => {
                     let now = Instant::now();
-                    let due = *due.get_or_insert(self.until.min(now + self.patience));
+                    let due = *due.get_or_insert(self.until.min(now + self.fallback_delay));
                     sleep_until(due.min(now + pause)).await;
                     if now + pause >= due {
-                        self.patience = BLIND_TRY.1.min(2 * self.patience);
+                        self.fallback_delay = FALLBACK_BACKOFF.1.min(2 * self.fallback_delay);
                         return Ok(true);
                     }
                     pause = BACKOFF.1.min(2 * pause);
@@ -109,13 +110,16 @@ impl<'a> Waiter<'a> {
     }
 
     /// Sends one long poll, and returns `None` if it fails. After a transient failure, switches to the next endpoint.
-    async fn ask(&self, call: &Call) -> Option<bool> {
+    async fn long_poll(&self, call: &Call) -> Option<bool> {
         let (client, inner) = (&self.fsm.client, &self.fsm.client.inner);
-        let (at, limit) = (inner.route(Some(&self.fsm.name)), inner.time_to_begin());
-        match client.attempt(call, &inner.links.endpoint(at), limit).await {
-            Ok(reply) => return reply.json::<Woken>().ok().map(|it| it.woken),
+        let (at, limit) = (inner.route(Some(&self.fsm.name)), inner.start_timeout());
+        match client
+            .attempt(call, &inner.connections.endpoint(at), limit)
+            .await
+        {
+            Ok(reply) => return reply.json::<Woken>().ok().map(|response| response.woken),
             Err(Failed::Problem(problem)) if !problem.retryable => {}
-            Err(_) => inner.move_on(at),
+            Err(_) => inner.fail_over(at),
         }
         None
     }

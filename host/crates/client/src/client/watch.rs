@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::body::Body;
 use super::events::{EventStream, opened};
-use super::methods::{Fsm, escaped};
+use super::methods::{Fsm, percent_encode};
+use super::retry::{BACKOFF, GRACE};
 use super::send::{chain, set_time};
-use super::tries::{BACKOFF, GRACE};
 use super::{Client, fsm_path};
 use crate::{AttemptError, ClientError, Endpoint, FsmEvent, Problem, header};
 
@@ -55,12 +55,12 @@ pub struct Watch {
     /// The task that opens the next stream. A task makes progress even if calls to `next` are cancelled, and is aborted
     /// when the watch is dropped.
     opening: JoinSet<Result<EventStream, ClientError>>,
-    patience: Duration,
+    max_outage: Duration,
     outage: Option<Outage>,
-    _followed: Arc<()>,
+    _open_wait: Arc<()>,
     stream: Option<EventStream>,
     /// Whether the current stream has reported its position.
-    has_heard: bool,
+    has_position: bool,
     frame: Frame,
 }
 
@@ -90,34 +90,34 @@ impl Fsm {
     pub async fn watch(&self, topics: &[&str], from: WatchFrom) -> Result<Watch, ClientError> {
         let mut watch = Watch {
             fsm: self.clone(),
-            topics: topics.iter().map(|it| (*it).to_owned()).collect(),
+            topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
             from,
             at: 0,
             pause: Duration::ZERO,
             opening: JoinSet::new(),
-            patience: Duration::MAX,
+            max_outage: Duration::MAX,
             outage: None,
-            _followed: Arc::clone(&self.client.inner.followed),
+            _open_wait: Arc::clone(&self.client.inner.open_waits),
             stream: None,
-            has_heard: false,
+            has_position: false,
             frame: Frame::default(),
         };
         let until = Instant::now() + self.client.inner.timeout;
         // The first frame is a heartbeat with the starting position.
-        while !watch.has_heard {
+        while !watch.has_position {
             let at = self.client.inner.route(Some(&self.name));
-            let late = |_| {
+            let timed_out = |_| {
                 Err(ClientError::NoAnswer(vec![
                     self.client
                         .inner
-                        .links
+                        .connections
                         .attempt(at, "timed out waiting for a response"),
                 ]))
             };
             if let Err(error) = timeout_at(until + GRACE, watch.step())
                 .await
-                .unwrap_or_else(late)
-                && (!watch.moves_on(&error) || Instant::now() >= until)
+                .unwrap_or_else(timed_out)
+                && (!watch.try_fail_over(&error) || Instant::now() >= until)
             {
                 return Err(error);
             }
@@ -142,7 +142,7 @@ impl Watch {
         loop {
             match self.step().await {
                 Ok(Some(event)) => return Ok(event),
-                Err(error) if !self.moves_on(&error) => return Err(error),
+                Err(error) if !self.try_fail_over(&error) => return Err(error),
                 Ok(None) => {}
                 Err(error) => self.record_failure(error)?,
             }
@@ -150,8 +150,8 @@ impl Watch {
     }
 
     /// Limits how long [`next`](Self::next) waits while no node serves the watch. By default there is no limit.
-    pub fn set_patience(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub fn set_patience(&mut self, max_outage: Duration) {
+        self.max_outage = max_outage;
     }
 
     /// Returns the position from which a new watch can resume.
@@ -166,7 +166,7 @@ impl Watch {
             warn_after: FIRST_WARNING,
         });
         let elapsed = outage.began.elapsed();
-        if elapsed >= self.patience {
+        if elapsed >= self.max_outage {
             self.outage = None;
             return Err(error);
         }
@@ -182,7 +182,7 @@ impl Watch {
     }
 
     /// Closes the stream. If `error` is transient, switches to the next endpoint and returns `true`.
-    fn moves_on(&mut self, error: &ClientError) -> bool {
+    fn try_fail_over(&mut self, error: &ClientError) -> bool {
         let had_stream = self.stream.take().is_some();
         let is_final = match error {
             ClientError::Request(_) => true,
@@ -192,7 +192,7 @@ impl Watch {
             _ => false,
         };
         if !is_final {
-            self.fsm.client.inner.move_on(self.at);
+            self.fsm.client.inner.fail_over(self.at);
             self.pause = (2 * self.pause).clamp(BACKOFF.0, BACKOFF.1);
         }
         !is_final
@@ -204,7 +204,7 @@ impl Watch {
             Some(stream) => stream,
             None => {
                 let opened = self.next_stream().await?;
-                (self.frame, self.has_heard) = (Frame::default(), false);
+                (self.frame, self.has_position) = (Frame::default(), false);
                 self.stream.insert(opened)
             }
         };
@@ -213,7 +213,7 @@ impl Watch {
             let line = line.ok_or_else(|| stream.ended())?;
             let field = |name: &str| {
                 line.strip_prefix(name.as_bytes())
-                    .map(|it| line.slice_ref(it))
+                    .map(|value| line.slice_ref(value))
             };
             if let Some(id) = field("id: ") {
                 self.frame.id = Some(String::from_utf8_lossy(&id).into_owned());
@@ -226,11 +226,11 @@ impl Watch {
             }
         }
         let Frame { id, name, data } = std::mem::take(&mut self.frame);
-        let wrong = |error| stream.nonsense(format!("invalid event: {error}"));
+        let invalid = |error| stream.protocol_error(format!("invalid event: {error}"));
         let event = match &*name {
-            b"" if !data.is_empty() => Some(super::decode::event(&data).map_err(wrong)?),
+            b"" if !data.is_empty() => Some(super::decode::event(&data).map_err(invalid)?),
             b"problem" => {
-                let problem: Problem = serde_json::from_slice(&data).map_err(wrong)?;
+                let problem: Problem = serde_json::from_slice(&data).map_err(invalid)?;
                 return Err(ClientError::Problem(Box::new(problem)));
             }
             _ => None,
@@ -238,7 +238,7 @@ impl Watch {
         if let Some(id) = id {
             self.from = WatchFrom::Cursor(id);
             // Reset the backoff only from the second frame on, because a stream may always fail after its first.
-            if std::mem::replace(&mut self.has_heard, true) {
+            if std::mem::replace(&mut self.has_position, true) {
                 (self.pause, self.outage) = (Duration::ZERO, None);
             }
         }
@@ -249,7 +249,7 @@ impl Watch {
         let (path, client) = (self.path()?, &self.fsm.client);
         if self.opening.is_empty() {
             self.at = client.inner.route(Some(&self.fsm.name));
-            let endpoint = client.inner.links.endpoint(self.at);
+            let endpoint = client.inner.connections.endpoint(self.at);
             self.opening
                 .spawn(open(client.clone(), endpoint, path, self.pause));
         }
@@ -261,16 +261,16 @@ impl Watch {
         let from = match &self.from {
             WatchFrom::Now => None,
             WatchFrom::Index(index) => Some(format!("index={index}")),
-            WatchFrom::Cursor(cursor) => Some(format!("after={}", escaped(cursor))),
+            WatchFrom::Cursor(cursor) => Some(format!("after={}", percent_encode(cursor))),
         };
         let topics = self
             .topics
             .iter()
-            .map(|it| format!("topic={}", escaped(it)));
+            .map(|topic| format!("topic={}", percent_encode(topic)));
         let query: Vec<_> = topics.chain(from).collect();
         let path = fsm_path(&self.fsm.name, &format!("/watch?{}", query.join("&")))?;
         path.parse()
-            .map_err(|it| ClientError::Request(format!("{it}")))
+            .map_err(|error| ClientError::Request(format!("{error}")))
     }
 }
 
@@ -281,20 +281,20 @@ async fn open(
     pause: Duration,
 ) -> Result<EventStream, ClientError> {
     sleep(pause).await;
-    let limit = client.inner.time_to_begin();
+    let limit = client.inner.start_timeout();
     let mut request = Request::new(Body::new(Bytes::new(), None));
     *request.uri_mut() = endpoint.uri(&path);
     set_time(&mut request, header::TIMEOUT, limit);
-    client.sign(&mut request);
+    client.authorize(&mut request);
     let failed = |reason| {
         let endpoint = endpoint.clone();
         vec![AttemptError { endpoint, reason }]
     };
-    let asked = async {
-        let response = client.inner.http.request_anew(request).await;
-        let response = response.map_err(|it| ClientError::Unreachable(failed(chain(&it))))?;
+    let exchange = async {
+        let response = client.inner.http.request_unpooled(request).await;
+        let response = response.map_err(|error| ClientError::Unreachable(failed(chain(&error))))?;
         opened(&endpoint, response).await
     };
-    let answer = timeout(limit + GRACE, asked).await;
+    let answer = timeout(limit + GRACE, exchange).await;
     answer.map_err(|_| ClientError::NoAnswer(failed("timed out waiting for a response".into())))?
 }

@@ -62,7 +62,7 @@ pub(super) fn number(frame: &mut Bytes) -> Result<Option<u64>, WireError> {
 
 pub(super) fn put_time(out: &mut Vec<u8>, time: Option<Duration>) {
     out.put_u64_le(
-        time.and_then(|it| it.as_millis().try_into().ok())
+        time.and_then(|time| time.as_millis().try_into().ok())
             .unwrap_or(NO_TIME),
     );
 }

@@ -105,7 +105,7 @@ impl Response {
 
     /// Decodes a response from a possibly newer node. Ignores trailing fields, and reports an unknown answer status as
     /// an unknown outcome. Returns `None` for an unknown frame kind.
-    pub(crate) fn hear(mut frame: Bytes) -> Result<Option<Self>, WireError> {
+    pub(crate) fn decode_lenient(mut frame: Bytes) -> Result<Option<Self>, WireError> {
         Self::begin(&mut frame, |status| {
             let detail =
                 format!("the response has the unknown status {status}, which needs a newer client");

@@ -7,7 +7,9 @@ use coracle_client::{
     AccessCreated, AccessInfo, AccessRevoked, AuditTrail, Code, EnableTokens, Grant, TokensEnabled,
 };
 use coracle_contract::Digest;
-use coracle_driver::directory::{AccessToken, Author, Deed, FIRST_PRINCIPAL, Role, Scope};
+use coracle_driver::directory::{
+    AccessToken, AuditedOperation, Author, FIRST_PRINCIPAL, Role, Scope,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -119,7 +121,11 @@ pub trait AccessService: Send + Sync {
     }
 
     /// Records the start of an audited operation. Returns its id, or `None` if the cluster has no audit trail yet.
-    fn begin_deed(self: Arc<Self>, deed: Deed, deadline: Instant) -> Future<Option<u64>> {
+    fn begin_deed(
+        self: Arc<Self>,
+        deed: AuditedOperation,
+        deadline: Instant,
+    ) -> Future<Option<u64>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 

@@ -4,8 +4,8 @@
 mod caller;
 pub(crate) mod clients;
 mod denials;
-mod lasting;
 mod limits;
+mod long_lived;
 mod slots;
 
 use std::fmt;
@@ -21,16 +21,16 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::denials::Denials;
-use self::lasting::LastingConnections;
+use self::long_lived::LongLivedConnections;
 use self::slots::Slots;
 use crate::api::{ApiError, Caller, Connected, Service};
 use crate::metrics::Metrics;
 
-pub(crate) use self::caller::{Came, Needs, Way, unauthorized};
-pub(crate) use self::lasting::Lasting;
+pub(crate) use self::caller::{ConnectionInfo, ConnectionSecurity, Permission, unauthorized};
 pub use self::limits::HttpLimits;
-pub(crate) use self::limits::Time;
-pub(crate) use self::slots::{Slot, With};
+pub(crate) use self::limits::RequestTimeout;
+pub(crate) use self::long_lived::LongLivedSlot;
+pub(crate) use self::slots::{GuardedBytes, Slot};
 
 /// The default size limit of a JSON body.
 const JSON_BYTES: usize = 16 << 10;
@@ -39,7 +39,7 @@ const JSON_BYTES: usize = 16 << 10;
 const BYTES_PER_COMMAND: usize = 1 << 10;
 
 /// How long a successful token check remains valid.
-pub(crate) const SOON: Duration = Duration::from_millis(100);
+pub(crate) const TOKEN_CHECK_TTL: Duration = Duration::from_millis(100);
 
 /// The timeout for rechecking a token. It allows a newly started node to catch up on revocations.
 const TOKEN_RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -55,17 +55,17 @@ const MAX_DOWNLOADS: usize = 64;
 const MAX_INSPECTIONS: usize = 32;
 
 /// Slots for requests that look at all fsms or ask all nodes.
-const MAX_SURVEYS: usize = 64;
+const MAX_STATISTICS_REQUESTS: usize = 64;
 
 /// The admission policy of an API operation.
 #[derive(Clone, Copy)]
-pub(crate) struct Entrance {
+pub(crate) struct AdmissionPolicy {
     /// The OpenAPI operation id, which code generators use as a function name.
     pub(crate) name: &'static str,
     /// Whether the operation is audited.
     pub(crate) recorded: bool,
     /// The required permission.
-    pub(crate) needs: Needs,
+    pub(crate) needs: Permission,
     /// Returns the maximum body size.
     pub(crate) body_bytes: fn(&HttpLimits) -> usize,
     /// Whether a request needs a slot. Operations needed to manage an overloaded node do not.
@@ -74,9 +74,9 @@ pub(crate) struct Entrance {
     pub(crate) is_tagged: bool,
 }
 
-impl Entrance {
-    /// Returns the entrance of an operation that takes a slot and a small body, and is not in the audit trail.
-    pub(crate) const fn of(name: &'static str, needs: Needs) -> Self {
+impl AdmissionPolicy {
+    /// Returns the policy of an operation that takes a slot and a small body, and is not in the audit trail.
+    pub(crate) const fn of(name: &'static str, needs: Permission) -> Self {
         Self {
             name,
             recorded: false,
@@ -89,38 +89,38 @@ impl Entrance {
 }
 
 /// A request awaiting admission.
-pub(crate) struct Applicant<'a> {
-    pub(crate) came: &'a Came,
-    pub(crate) entrance: Entrance,
+pub(crate) struct AdmissionRequest<'a> {
+    pub(crate) conn: &'a ConnectionInfo,
+    pub(crate) policy: AdmissionPolicy,
     /// The cluster, tenant or fsm that the request targets.
     pub(crate) scope: &'a Scope,
     /// The credential digest and the requested timeout, or the error from parsing them.
-    pub(crate) credentials: Result<(Digest, Time), ApiError>,
+    pub(crate) credentials: Result<(Digest, RequestTimeout), ApiError>,
 }
 
 /// An admitted request. Its slot is released once the permit and all clones of the payload are dropped.
 pub(crate) struct Permit {
     pub(crate) caller: Caller,
-    pub(crate) time: Time,
+    pub(crate) time: RequestTimeout,
     _slot: Option<Arc<Slot>>,
 }
 
 impl Permit {
     /// Releases the permit's hold on the slot before a long wait.
-    pub(crate) fn leave(self) -> (Caller, Time) {
+    pub(crate) fn leave(self) -> (Caller, RequestTimeout) {
         (self.caller, self.time)
     }
 }
 
 /// The resources that a watching or waiting client holds instead of a request slot.
-pub(crate) struct WatcherPlace {
+pub(crate) struct WatcherSlot {
     _slot: Slot,
-    _lasting: Arc<Lasting>,
+    _lasting: Arc<LongLivedSlot>,
     _connection: Option<Connected>,
     metrics: Arc<Metrics>,
 }
 
-impl Drop for WatcherPlace {
+impl Drop for WatcherSlot {
     fn drop(&mut self) {
         self.metrics.api.watchers.dec();
     }
@@ -141,7 +141,7 @@ impl Payload for Bytes {
     }
 
     fn keep(&mut self, slot: &Arc<Slot>) {
-        *self = Self::from_owner(With(std::mem::take(self), Arc::clone(slot)));
+        *self = Self::from_owner(GuardedBytes(std::mem::take(self), Arc::clone(slot)));
     }
 }
 
@@ -176,7 +176,7 @@ pub(crate) struct Admission {
     inspections: Arc<Slots>,
     surveys: Arc<Slots>,
     watchers: Arc<Slots>,
-    lasting: LastingConnections,
+    long_lived: LongLivedConnections,
     denials: Denials,
 }
 
@@ -205,7 +205,7 @@ impl Admission {
             inspections: Arc::default(),
             surveys: Arc::default(),
             watchers: Arc::default(),
-            lasting: LastingConnections::default(),
+            long_lived: LongLivedConnections::default(),
             denials: Denials::default(),
         }
     }
@@ -228,18 +228,18 @@ impl Admission {
     /// clients.
     pub(crate) async fn admit<P: Payload>(
         &self,
-        applicant: Applicant<'_>,
+        admission_request: AdmissionRequest<'_>,
         payload: impl Future<Output = Result<P, ApiError>>,
     ) -> Result<(Permit, P), ApiError> {
-        let (entrance, scope) = (applicant.entrance, applicant.scope);
-        let (mut caller, time) = self.identify(applicant).await?;
+        let (policy, scope) = (admission_request.policy, admission_request.scope);
+        let (mut caller, time) = self.identify(admission_request).await?;
         let began = Instant::now();
         let mut payload = payload.await?;
-        if began.elapsed() > SOON {
+        if began.elapsed() > TOKEN_CHECK_TTL {
             // Its token may have been revoked meanwhile.
-            caller = self.authorize(caller.token, time, entrance, scope).await?;
+            caller = self.authorize(caller.token, time, policy, scope).await?;
         }
-        let slot = entrance
+        let slot = policy
             .gated
             .then(|| self.request_slot(&caller, scope, payload.bytes()));
         let _slot = slot.transpose()?.inspect(|slot| payload.keep(slot));
@@ -257,34 +257,34 @@ impl Admission {
     /// then admit each request.
     pub(crate) async fn identify(
         &self,
-        applicant: Applicant<'_>,
-    ) -> Result<(Caller, Time), ApiError> {
-        let Applicant {
-            came,
-            entrance,
+        admission_request: AdmissionRequest<'_>,
+    ) -> Result<(Caller, RequestTimeout), ApiError> {
+        let AdmissionRequest {
+            conn,
+            policy,
             scope,
             credentials,
-        } = applicant;
+        } = admission_request;
         let identified = async {
             let (token, time) = credentials?;
-            let caller = self.authorize(token, time, entrance, scope).await?;
+            let caller = self.authorize(token, time, policy, scope).await?;
             if let Some(tenant) = caller.access.scope.tenant() {
-                came.client.belongs_to(tenant, &*self.service)?;
+                conn.client.charge_to(tenant, &*self.service)?;
             }
             Ok((caller, time))
         };
         identified
             .await
-            .inspect_err(|error| self.denials.log(came, entrance, error))
+            .inspect_err(|error| self.denials.log(conn, policy, error))
     }
 
     /// Whether a previously accepted token is still valid. Long responses check this periodically.
-    pub(crate) async fn is_still_good(&self, token: Digest) -> bool {
-        self.check_again(token).await.is_ok()
+    pub(crate) async fn is_still_valid(&self, token: Digest) -> bool {
+        self.revalidate(token).await.is_ok()
     }
 
     /// Revalidates a token. The error distinguishes a revoked token from a partitioned node.
-    pub(crate) async fn check_again(&self, token: Digest) -> Result<(), ApiError> {
+    pub(crate) async fn revalidate(&self, token: Digest) -> Result<(), ApiError> {
         let deadline = Instant::now() + TOKEN_RECHECK_TIMEOUT;
         self.service()
             .caller(token, false, deadline)
@@ -294,14 +294,19 @@ impl Admission {
 
     /// Takes a slot for a plugin upload.
     pub(crate) fn upload_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
-        let slot = self.take(&self.uploads, &beside_fsms(caller), 0, MAX_UPLOADS);
+        let slot = self.take(&self.uploads, &non_fsm_key(caller), 0, MAX_UPLOADS);
         slot.ok_or_else(|| ApiError::new(Code::Busy, "too many uploads are in progress"))
     }
 
     /// Takes a slot for reading counters or slow commands. The pool is separate, so that diagnostics work under
     /// overload.
-    pub(crate) fn survey_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
-        let slot = self.take(&self.surveys, &beside_fsms(caller), 0, MAX_SURVEYS);
+    pub(crate) fn statistics_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
+        let slot = self.take(
+            &self.surveys,
+            &non_fsm_key(caller),
+            0,
+            MAX_STATISTICS_REQUESTS,
+        );
         slot.ok_or_else(|| {
             ApiError::new(
                 Code::Busy,
@@ -331,15 +336,23 @@ impl Admission {
     }
 
     /// Registers the request's connection as long-lived.
-    pub(crate) fn lasting(&self, came: &Came, caller: &Caller) -> Result<Arc<Lasting>, ApiError> {
-        self.lasting_for(came, &beside_fsms(caller))
+    pub(crate) fn long_lived(
+        &self,
+        conn: &ConnectionInfo,
+        caller: &Caller,
+    ) -> Result<Arc<LongLivedSlot>, ApiError> {
+        self.long_lived_slot(conn, &non_fsm_key(caller))
     }
 
-    fn lasting_for(&self, came: &Came, fsm: &str) -> Result<Arc<Lasting>, ApiError> {
+    fn long_lived_slot(
+        &self,
+        conn: &ConnectionInfo,
+        fsm: &str,
+    ) -> Result<Arc<LongLivedSlot>, ApiError> {
         let limit = self.limits().connections();
         let room = limit.saturating_sub(self.requests.count());
-        came.client
-            .lasting(|| self.lasting.add(fsm, room))
+        conn.client
+            .long_lived(|| self.long_lived.add(fsm, room))
             .ok_or_else(|| {
                 let hint = format!(
                     "use another node, or raise `limits.http_connections`, which is {limit}"
@@ -354,12 +367,12 @@ impl Admission {
 
     /// Takes a slot for an event stream, or for a waiting command of size `bytes`. The slot also counts as a connection
     /// of the caller's tenant.
-    pub(crate) fn watcher_place(
+    pub(crate) fn watcher_slot(
         &self,
-        (came, caller): (&Came, &Caller),
+        (conn, caller): (&ConnectionInfo, &Caller),
         fsm: &str,
         bytes: usize,
-    ) -> Result<WatcherPlace, ApiError> {
+    ) -> Result<WatcherSlot, ApiError> {
         let limit = self.service().methods().max_watchers();
         let slot = self
             .take(&self.watchers, fsm, bytes, limit)
@@ -370,12 +383,17 @@ impl Admission {
                     format!("use another node, or raise `limits.watchers`, which is {limit}");
                 ApiError::new(Code::Busy, detail).with_hint(hint)
             })?;
-        let (lasting, tenant) = (self.lasting_for(came, fsm)?, caller.access.scope.tenant());
-        let connection = tenant.map(|it| self.service.connect(it)).transpose()?;
+        let (long_lived, tenant) = (
+            self.long_lived_slot(conn, fsm)?,
+            caller.access.scope.tenant(),
+        );
+        let connection = tenant
+            .map(|tenant| self.service.connect(tenant))
+            .transpose()?;
         self.metrics.api.watchers.inc();
-        Ok(WatcherPlace {
+        Ok(WatcherSlot {
             _slot: slot,
-            _lasting: lasting,
+            _lasting: long_lived,
             _connection: connection,
             metrics: Arc::clone(&self.metrics),
         })
@@ -385,16 +403,14 @@ impl Admission {
     async fn authorize(
         &self,
         token: Digest,
-        time: Time,
-        entrance: Entrance,
+        time: RequestTimeout,
+        policy: AdmissionPolicy,
         scope: &Scope,
     ) -> Result<Caller, ApiError> {
         // Operations without a slot must work during an outage, so they use local token state.
-        let known = self
-            .service()
-            .caller(token, !entrance.gated, time.deadline());
+        let known = self.service().caller(token, !policy.gated, time.deadline());
         let caller = time.read(known).await?;
-        entrance.needs.check(&caller, scope)?;
+        policy.needs.check(&caller, scope)?;
         Ok(caller)
     }
 
@@ -406,9 +422,9 @@ impl Admission {
     ) -> Result<Arc<Slot>, ApiError> {
         let fsm = match scope {
             Scope::Fsm(name) => name,
-            _ => &beside_fsms(caller),
+            _ => &non_fsm_key(caller),
         };
-        let limit = self.limits().slots(self.lasting.count());
+        let limit = self.limits().slots(self.long_lived.count());
         let slot = self.take(&self.requests, fsm, bytes, limit);
         slot.map(Arc::new).ok_or_else(|| {
             self.metrics.api.turned_away.inc();
@@ -428,7 +444,7 @@ impl Admission {
 }
 
 /// Returns the accounting key for a request that targets no fsm. It is charged to the caller's tenant.
-fn beside_fsms(caller: &Caller) -> String {
+fn non_fsm_key(caller: &Caller) -> String {
     let tenant = caller.access.scope.tenant();
     tenant.map_or_else(String::new, |tenant| format!("{tenant}/"))
 }

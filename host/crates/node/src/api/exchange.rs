@@ -8,25 +8,27 @@ use coracle_contract::Digest;
 use coracle_driver::directory::{Role, Scope};
 
 use crate::api::ApiError;
-use crate::api::admission::{Admission, Applicant, Came, Entrance, Needs, Time};
+use crate::api::admission::{
+    Admission, AdmissionPolicy, AdmissionRequest, ConnectionInfo, Permission, RequestTimeout,
+};
 use crate::api::error::bad_request;
 
-pub(super) const APPLY: Entrance = Entrance {
+pub(super) const APPLY: AdmissionPolicy = AdmissionPolicy {
     body_bytes: |limits| limits.command_bytes,
-    ..Entrance::of("apply", Needs::Role(Role::Write))
+    ..AdmissionPolicy::of("apply", Permission::Role(Role::Write))
 };
-const QUERY: Entrance = Entrance::of("query", Needs::Role(Role::Read));
+const QUERY: AdmissionPolicy = AdmissionPolicy::of("query", Permission::Role(Role::Read));
 
 /// Admits a request and serves it. Its token may have been revoked since the last one.
 pub(super) async fn answer(
     admission: &Admission,
-    came: &Came,
-    (token, time): (Digest, Time),
+    conn: &ConnectionInfo,
+    (token, time): (Digest, RequestTimeout),
     fsm: String,
     ask: Ask,
 ) -> Result<Response, ApiError> {
     let deadline = time.deadline();
-    let entrance = match ask {
+    let policy = match ask {
         Ask::Hello => {
             return Err(bad_request(
                 "a hello is allowed only as the first frame".into(),
@@ -36,9 +38,9 @@ pub(super) async fn answer(
         Ask::Query(..) => QUERY,
     };
     check_fsm_name(&fsm).map_err(|error| bad_request(error.to_string()))?;
-    let applicant = Applicant {
-        came,
-        entrance,
+    let admission_request = AdmissionRequest {
+        conn,
+        policy,
         scope: &Scope::Fsm(fsm.clone()),
         credentials: Ok((token, time)),
     };
@@ -47,7 +49,7 @@ pub(super) async fn answer(
         _ => Ok(()),
     };
     let (permit, ask) = admission
-        .admit(applicant, ready(checked.map(|()| ask)))
+        .admit(admission_request, ready(checked.map(|()| ask)))
         .await?;
     let (service, caller) = (admission.service(), permit.caller);
     Ok(match ask {

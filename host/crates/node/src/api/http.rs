@@ -22,7 +22,7 @@ use coracle_client::Code;
 use tokio::sync::watch::Receiver;
 
 use self::operation::Operation;
-use crate::api::admission::{Admission, Time};
+use crate::api::admission::{Admission, RequestTimeout};
 use crate::api::{ApiError, Service};
 use crate::metrics::Metrics;
 
@@ -102,13 +102,13 @@ impl Shared {
     }
 
     /// Returns the request's timeout, or the default for commands and queries.
-    fn time(&self, headers: &HeaderMap) -> Result<Time, ApiError> {
+    fn time(&self, headers: &HeaderMap) -> Result<RequestTimeout, ApiError> {
         self.time_or(headers, self.limits().timeout)
     }
 
     /// Returns the request's timeout, or `default`.
-    fn time_or(&self, headers: &HeaderMap, default: Duration) -> Result<Time, ApiError> {
-        request::time_limit(headers, &self.limits(), default).map(Time)
+    fn time_or(&self, headers: &HeaderMap, default: Duration) -> Result<RequestTimeout, ApiError> {
+        request::time_limit(headers, &self.limits(), default).map(RequestTimeout)
     }
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn router(
     let mut paths = vec![DESCRIPTION];
     for operation in operations {
         paths.extend(operation.successor.is_none().then_some(operation.path));
-        let state = (api.clone(), operation.entrance);
+        let state = (api.clone(), operation.policy);
         let admit = middleware::from_fn_with_state(state, gate::admit);
         let handler = match operation.admits_itself {
             true => operation.handler,
@@ -177,9 +177,9 @@ pub(crate) fn router(
         all = all.route(operation.path, handler);
     }
     paths.dedup();
-    let unknown = move |asked: Request| {
-        let error = unknown_path(asked.uri(), &paths);
-        request::refuse(asked, error)
+    let unknown = move |incoming: Request| {
+        let error = unknown_path(incoming.uri(), &paths);
+        request::refuse(incoming, error)
     };
     let router = all
         .method_not_allowed_fallback(wrong_method)
@@ -200,7 +200,10 @@ pub(crate) fn router(
 fn unknown_path(uri: &Uri, paths: &[&str]) -> ApiError {
     let near = |path: &&&str| {
         let mut parts = path.split('/').zip(uri.path().split('/'));
-        parts.by_ref().take(3).all(|(there, asked)| there == asked)
+        parts
+            .by_ref()
+            .take(3)
+            .all(|(there, incoming)| there == incoming)
     };
     let mut hint: Vec<&str> = paths.iter().filter(near).copied().collect();
     if hint.is_empty() {
@@ -210,11 +213,11 @@ fn unknown_path(uri: &Uri, paths: &[&str]) -> ApiError {
     ApiError::new(Code::NotFound, detail).with_hint(format!("paths: {}", hint.join(", ")))
 }
 
-async fn wrong_method(asked: Request) -> ApiError {
+async fn wrong_method(incoming: Request) -> ApiError {
     let detail = format!(
         "{} does not support the method {}",
-        asked.uri().path(),
-        asked.method()
+        incoming.uri().path(),
+        incoming.method()
     );
-    request::refuse(asked, ApiError::new(Code::MethodNotAllowed, detail)).await
+    request::refuse(incoming, ApiError::new(Code::MethodNotAllowed, detail)).await
 }

@@ -1,5 +1,5 @@
-//! A connection of the native protocol (`docs/internals/wire-format.md`). One task reads its frames, waits for all of them, and
-//! writes their responses.
+//! A connection of the native protocol (`docs/internals/wire-format.md`). One task reads its frames, waits for all of
+//! them, and writes their responses.
 
 mod frames;
 
@@ -17,7 +17,10 @@ use tokio::sync::watch;
 
 use self::frames::{Incoming, Outgoing};
 use crate::api::admission::clients::closed;
-use crate::api::admission::{Admission, Applicant, Came, Entrance, Inflight, Needs, Time};
+use crate::api::admission::{
+    Admission, AdmissionPolicy, AdmissionRequest, ConnectionInfo, Inflight, Permission,
+    RequestTimeout,
+};
 use crate::api::error::bad_request;
 use crate::api::{ApiError, exchange};
 
@@ -28,27 +31,27 @@ const WINDOW_BYTES: usize = 16 << 20;
 /// The maximum size of a hello, and of a frame's overhead beyond its commands.
 const OVERHEAD_BYTES: usize = 4 << 10;
 
-const HELLO: Entrance = Entrance::of("hello", Needs::Nothing);
+const HELLO: AdmissionPolicy = AdmissionPolicy::of("hello", Permission::Nothing);
 
 /// Serves a connection until it ends or is evicted. After `closing`, only in-flight requests are completed.
 pub(super) async fn serve(
     admission: &Admission,
-    came: &Came,
+    conn: &ConnectionInfo,
     stream: impl AsyncRead + AsyncWrite,
     closing: watch::Receiver<bool>,
 ) {
     let (from, to) = tokio::io::split(stream);
     let (mut from, mut to) = (
-        Incoming::new(from, &came.client),
-        Outgoing::new(to, &came.client),
+        Incoming::new(from, &conn.client),
+        Outgoing::new(to, &conn.client),
     );
     let served = async {
         from.preface().await?;
         let (id, frame) = from.next(OVERHEAD_BYTES).await?;
-        match hello(admission, came, frame).await {
+        match hello(admission, conn, frame).await {
             Ok((token, node)) => {
                 to.push(id, &Response::Welcome(node));
-                converse((admission, came, token), &mut from, &mut to, closing).await?;
+                exchange_frames((admission, conn, token), &mut from, &mut to, closing).await?;
             }
             Err(error) => to.push(id, &Response::Problem(error.into_problem())),
         }
@@ -56,14 +59,14 @@ pub(super) async fn serve(
     };
     tokio::select! {
         served = served => tracing::debug!(?served, "connection ended"),
-        () = came.client.must_leave() => tracing::debug!("closing an idle connection"),
+        () = conn.client.evicted_or_idle() => tracing::debug!("closing an idle connection"),
     }
 }
 
 /// Authenticates the hello frame. Returns the client's credential digest and this node's id.
 async fn hello(
     admission: &Admission,
-    came: &Came,
+    conn: &ConnectionInfo,
     frame: Result<Bytes, ApiError>,
 ) -> Result<(Digest, u64), ApiError> {
     let credentials = frame
@@ -73,20 +76,20 @@ async fn hello(
                 return Err(bad_request("the first frame must be a hello".into()));
             }
             let token = Some(request.subject.trim()).filter(|token| !token.is_empty());
-            Ok((came.credential(token)?, time))
+            Ok((conn.credential(token)?, time))
         });
-    let applicant = Applicant {
-        came,
-        entrance: HELLO,
+    let admission_request = AdmissionRequest {
+        conn,
+        policy: HELLO,
         scope: &Scope::Cluster,
         credentials,
     };
-    let (caller, _) = admission.identify(applicant).await?;
+    let (caller, _) = admission.identify(admission_request).await?;
     Ok((caller.token, admission.service().version().await?.node))
 }
 
-async fn converse(
-    (admission, came, token): (&Admission, &Came, Digest),
+async fn exchange_frames(
+    (admission, conn, token): (&Admission, &ConnectionInfo, Digest),
     from: &mut Incoming<impl AsyncRead + Unpin>,
     to: &mut Outgoing<impl AsyncWrite + Unpin>,
     mut closing: watch::Receiver<bool>,
@@ -95,9 +98,9 @@ async fn converse(
     let (mut requests, mut bytes, mut reads) = (FuturesUnordered::new(), 0, true);
     while reads || !requests.is_empty() {
         match (to.is_done(), requests.is_empty()) {
-            (true, true) => came.client.is_answered(),
-            (true, false) if !from.is_inside_a_frame() => came.client.waits(),
-            _ => came.client.is_waited_for(),
+            (true, true) => conn.client.end_request(),
+            (true, false) if !from.is_inside_a_frame() => conn.client.stop_idle_timer(),
+            _ => conn.client.start_idle_timer(),
         }
         let has_room = requests.len() < MAX_REQUESTS && bytes + to.bytes() < WINDOW_BYTES;
         let limit = admission.limits().command_bytes.max(MAX_BATCH_BYTES) + OVERHEAD_BYTES;
@@ -113,8 +116,8 @@ async fn converse(
                 let (id, frame) = next?;
                 let size = frame.as_ref().map_or(0, Bytes::len);
                 bytes += size;
-                came.client.asks();
-                requests.push(async move { (id, size, respond(admission, came, token, frame).await) });
+                conn.client.begin_request();
+                requests.push(async move { (id, size, respond(admission, conn, token, frame).await) });
             }
         }
     }
@@ -123,14 +126,14 @@ async fn converse(
 
 async fn respond(
     admission: &Admission,
-    came: &Came,
+    conn: &ConnectionInfo,
     token: Digest,
     frame: Result<Bytes, ApiError>,
 ) -> Response {
     let (began, _inflight) = (Instant::now(), Inflight::begin(admission.metrics()));
     let response = async {
         let (request, time) = read(admission, frame?)?;
-        exchange::answer(admission, came, (token, time), request.subject, request.ask).await
+        exchange::answer(admission, conn, (token, time), request.subject, request.ask).await
     };
     let response = response.await;
     let status = response
@@ -140,12 +143,12 @@ async fn respond(
     response.unwrap_or_else(|error| Response::Problem(error.into_problem()))
 }
 
-fn read(admission: &Admission, frame: Bytes) -> Result<(Request, Time), ApiError> {
+fn read(admission: &Admission, frame: Bytes) -> Result<(Request, RequestTimeout), ApiError> {
     let request = Request::decode(frame).map_err(|error| bad_request(error.to_string()))?;
     let limits = admission.limits();
     let time = request
         .timeout
         .unwrap_or(limits.timeout)
         .min(limits.max_timeout);
-    Ok((request, Time(time.max(Duration::from_millis(1)))))
+    Ok((request, RequestTimeout(time.max(Duration::from_millis(1)))))
 }

@@ -70,9 +70,9 @@ pub trait ObserveService: Send + Sync {
 }
 
 /// Stands in for a service without diagnostics.
-pub(super) struct Unobserved;
+pub(super) struct NoDiagnostics;
 
-impl ObserveService for Unobserved {}
+impl ObserveService for NoDiagnostics {}
 
 /// Selects a filtered page of fsms, ordered by name.
 #[derive(Debug, Clone)]

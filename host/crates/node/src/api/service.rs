@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::inspection::Inspection;
 use super::methods::NoMethods;
-use super::observe::{ObserveService, Unobserved};
+use super::observe::{NoDiagnostics, ObserveService};
 use super::placement::{NoPlacement, PlacementService};
 use super::{
     AccessService, ApiError, AuthorityService, Caller, MemberService, MethodService,
@@ -30,7 +30,7 @@ use crate::events::Subscriber;
 pub type Future<T> = Pin<Box<dyn std::future::Future<Output = Result<T, ApiError>> + Send>>;
 
 /// Returns the error for a method that a service does not implement.
-pub(super) fn not_served<T: Send + 'static>() -> Future<T> {
+pub(crate) fn not_served<T: Send + 'static>() -> Future<T> {
     Box::pin(std::future::ready(Err(ApiError::new(
         Code::Unavailable,
         "this service does not implement the operation",
@@ -57,7 +57,7 @@ pub enum LeaderAction {
 
 /// The safety checks for an upgrade.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Care {
+pub enum UpgradeMode {
     /// No checks.
     Forced,
     /// The upgrade is tested in a dry run.
@@ -65,6 +65,10 @@ pub enum Care {
     /// The upgrade and its rollback are both tested, and the upgrade is rolled back if too many calls fail.
     Probation(Probation),
 }
+
+/// The former name of `UpgradeMode`.
+#[deprecated(note = "renamed to `UpgradeMode`")]
+pub use UpgradeMode as Care;
 
 /// A command or a query for an fsm.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,8 +113,10 @@ pub struct Queried {
 
 /// A node's client API. The implementation forwards requests from followers to the leader.
 ///
-/// Callers must validate fsm names. Every future completes soon after its deadline. Most methods fail by default, so a
-/// test implements only those that it needs.
+/// Callers must validate fsm names. Every future completes soon after its deadline.
+///
+/// Most methods of the service traits fail by default, because released implementations may omit them. The node's own
+/// implementations deny `clippy::missing_trait_methods`, so they cannot fall back to a default by accident.
 #[expect(unused_variables, reason = "default methods ignore arguments")]
 pub trait Service:
     AccessService
@@ -187,7 +193,7 @@ pub trait Service:
 
     /// Returns the diagnostics service.
     fn observer(self: Arc<Self>) -> Arc<dyn ObserveService> {
-        Arc::new(Unobserved)
+        Arc::new(NoDiagnostics)
     }
 
     /// Waits until this node has applied all previously acknowledged commands.
@@ -382,12 +388,12 @@ pub trait Service:
         caller: Caller,
         name: String,
         plugin: DigestHex,
-        care: Care,
+        mode: UpgradeMode,
         deadline: Instant,
     ) -> Future<Checked<Upgraded>> {
-        match care {
-            Care::Probation(_) => not_served(),
-            care => self.upgrade(name, plugin, care == Care::Forced, deadline),
+        match mode {
+            UpgradeMode::Probation(_) => not_served(),
+            mode => self.upgrade(name, plugin, mode == UpgradeMode::Forced, deadline),
         }
     }
 

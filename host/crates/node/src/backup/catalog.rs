@@ -52,7 +52,7 @@ impl Contents {
 
     /// Whether the `--cluster` value `word` matches `owner`.
     pub fn is_named(owner: &Identity, word: Option<&str>) -> bool {
-        word.is_none_or(|it| it == owner.cluster || it == Self::label(owner))
+        word.is_none_or(|name| name == owner.cluster || name == Self::label(owner))
     }
 
     /// Selects a backup by id, or else the newest match. Without a scope, whole-cluster backups take precedence.
@@ -62,16 +62,19 @@ impl Contents {
             Some(id) => self
                 .catalog
                 .get(id)
-                .filter(|it| self.fits(it, wanted, wanted.scope.as_ref())),
+                .filter(|backup| self.fits(backup, wanted, wanted.scope.as_ref())),
             None => self.newest(wanted, |_| true)?,
         };
         // An unreadable manifest can only be dated by its id.
         let may_be_meant = |id: &String| match &wanted.id {
             Some(named) => named == id,
-            None => found.is_none_or(|it| *id > it.listing.id),
+            None => found.is_none_or(|backup| *id > backup.listing.id),
         };
-        if let Some(it) = unread.rev().find(|it| may_be_meant(&it.id)) {
-            let (id, reason) = (printable(&it.id).into_owned(), it.error.to_string());
+        if let Some(candidate) = unread.rev().find(|backup| may_be_meant(&backup.id)) {
+            let (id, reason) = (
+                printable(&candidate.id).into_owned(),
+                candidate.error.to_string(),
+            );
             return Err(match wanted.id {
                 Some(_) => BackupError::Unusable { id, reason },
                 None => BackupError::NewestUnread {
@@ -83,7 +86,7 @@ impl Contents {
         }
         found.ok_or_else(|| BackupError::NoBackup {
             location: self.repository.location().to_string(),
-            wanted: wanted.to_words(),
+            wanted: wanted.describe(),
         })
     }
 
@@ -102,12 +105,14 @@ impl Contents {
         target: &Inventory,
     ) -> Result<(), BackupError> {
         let lineage = target.lineage.as_ref().map(lineage_of);
-        let its = Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index);
+        let target_identity = Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index);
         // The target may have got its lineage since its last backup.
-        let was_first = lineage.is_none_or(|it| it.ancestors.is_empty());
+        let was_first = lineage.is_none_or(|lineage| lineage.ancestors.is_empty());
         let before = Catalog::identity_of(&target.cluster, None, target.index);
         let mut ancestors = self.catalog.ancestors(&chosen.owner).into_iter();
-        match ancestors.find(|(it, _)| *it == its || (was_first && *it == before)) {
+        match ancestors.find(|(ancestor, _)| {
+            *ancestor == target_identity || (was_first && *ancestor == before)
+        }) {
             Some((ancestor, _)) => {
                 let both = self.catalog.of(&ancestor).take(1).chain([chosen]);
                 Err(self.refuse(&DivergedBackups(both.collect())))
@@ -118,11 +123,13 @@ impl Contents {
 
     /// Returns a hint that suggests an alternative to an unusable backup.
     pub fn instead(&self, wanted: &Wanted) -> String {
-        let is_sound = |it: &Listing| it.soundness > VerificationStatus::Failed && it.is_complete;
+        let is_sound = |listing: &Listing| {
+            listing.soundness > VerificationStatus::Failed && listing.is_complete
+        };
         match self.newest(wanted, is_sound) {
-            Ok(Some(it)) => format!(
+            Ok(Some(candidate)) => format!(
                 "to use the newest complete backup that is not known to be damaged, pass --id {}",
-                printable(&it.listing.id)
+                printable(&candidate.listing.id)
             ),
             _ => "`coracle backup verify --all` shows which backups are intact".to_owned(),
         }
@@ -136,7 +143,7 @@ impl Contents {
         let newest = |scope| {
             let found = self
                 .catalog
-                .newest(|it| counts(&it.listing) && self.fits(it, wanted, scope));
+                .newest(|backup| counts(&backup.listing) && self.fits(backup, wanted, scope));
             found.map_err(|rivals| self.refuse(&rivals))
         };
         let found = newest(wanted.scope.as_ref())?;
@@ -150,16 +157,17 @@ impl Contents {
         let holds_it = |scope| {
             self.survey
                 .get(&backup.listing.id)
-                .is_some_and(|it| holds(&it.manifest, scope))
+                .is_some_and(|backup| holds(&backup.manifest, scope))
         };
         Self::is_named(&backup.owner, wanted.cluster.as_deref()) && scope.is_none_or(holds_it)
     }
 
     fn refuse(&self, DivergedBackups(newest): &DivergedBackups<'_>) -> BackupError {
-        let lines = newest.iter().map(|it| {
-            let ancestor = self.catalog.ancestors(&it.owner).into_iter().next();
-            let ancestor = ancestor.map(|it| format!(", restored from {}", Self::label(&it.0)));
-            let (cluster, id) = (Self::label(&it.owner), printable(&it.listing.id));
+        let lines = newest.iter().map(|backup| {
+            let ancestor = self.catalog.ancestors(&backup.owner).into_iter().next();
+            let ancestor =
+                ancestor.map(|ancestor| format!(", restored from {}", Self::label(&ancestor.0)));
+            let (cluster, id) = (Self::label(&backup.owner), printable(&backup.listing.id));
             format!(
                 "\n  {id} is the newest backup of {cluster}{}",
                 ancestor.unwrap_or_default()
@@ -170,11 +178,13 @@ impl Contents {
 }
 
 impl Wanted {
-    fn to_words(&self) -> String {
+    fn describe(&self) -> String {
         let words = [
             self.id.clone(),
-            self.scope.as_ref().map(|it| format!("of {it}")),
-            self.cluster.as_ref().map(|it| format!("from {it}")),
+            self.scope.as_ref().map(|scope| format!("of {scope}")),
+            self.cluster
+                .as_ref()
+                .map(|cluster| format!("from {cluster}")),
         ];
         match Vec::from_iter(words.into_iter().flatten()).join(" ") {
             words if words.is_empty() => "yet".to_owned(),
@@ -223,12 +233,12 @@ fn listing(backup: &Surveyed) -> Listing {
 }
 
 fn lineage_of(record: &LineageRecord) -> Lineage {
-    let parting = |it: &PartingRecord| Parting {
-        cluster: it.cluster.clone(),
-        born: it.born,
-        index: it.index,
-        time: it.time,
-        sequence: it.sequence,
+    let parting = |record: &PartingRecord| Parting {
+        cluster: record.cluster.clone(),
+        born: record.born,
+        index: record.index,
+        time: record.time,
+        sequence: record.sequence,
     };
     Lineage {
         index: record.index,
@@ -238,12 +248,12 @@ fn lineage_of(record: &LineageRecord) -> Lineage {
 }
 
 pub(crate) fn record_of(lineage: &Lineage) -> LineageRecord {
-    let parting = |it: &Parting| PartingRecord {
-        cluster: it.cluster.clone(),
-        born: it.born,
-        index: it.index,
-        time: it.time,
-        sequence: it.sequence,
+    let parting = |parting: &Parting| PartingRecord {
+        cluster: parting.cluster.clone(),
+        born: parting.born,
+        index: parting.index,
+        time: parting.time,
+        sequence: parting.sequence,
     };
     LineageRecord {
         index: lineage.index,

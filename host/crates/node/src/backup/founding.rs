@@ -44,7 +44,7 @@ impl<'a> Founding<'a> {
             saved,
             sizes,
         };
-        let nodes = Vec::from_iter(founders.iter().map(|it| it.node.0));
+        let nodes = Vec::from_iter(founders.iter().map(|founder| founder.node.0));
         new.apply(C::FoundCluster { cluster, founders })?;
         // A partial backup does not record which features were enabled.
         let needed = [
@@ -61,7 +61,7 @@ impl<'a> Founding<'a> {
         new.state.features = inventory.features.clone();
         new.state
             .features
-            .extend(needed.map(|it| it.name().to_owned()));
+            .extend(needed.map(|feature| feature.name().to_owned()));
         new.state.features.remove(Feature::Tokenless.name());
         new.state.lineage = Some(Lineage {
             index: new.index,
@@ -107,7 +107,9 @@ impl<'a> Founding<'a> {
     fn apply(&mut self, command: C) -> Result<(), BackupError> {
         self.index += 1;
         let applied = self.state.apply(self.index, 0, command);
-        applied.map(drop).map_err(|it| self.saved.unusable(it))
+        applied
+            .map(drop)
+            .map_err(|error| self.saved.unusable(error))
     }
 
     fn register(&mut self, id: Hash) -> Result<(), BackupError> {
@@ -136,7 +138,7 @@ impl<'a> Founding<'a> {
             self.apply(C::RegisterPlugin { digest, plugin })?;
         }
         // Untrusted signers may overflow the list. They have no effect, so ignore the error.
-        for signer in record.signers.iter().map(|it| Signer(it.0)) {
+        for signer in record.signers.iter().map(|key| Signer(key.0)) {
             let _full = self.apply(C::SignPlugin {
                 plugin: digest,
                 signer,
@@ -191,8 +193,8 @@ impl<'a> Founding<'a> {
     fn link_fsms(&mut self) -> Result<(), BackupError> {
         let saved = self.saved;
         for link in saved.open_links() {
-            let group = |name| self.state.fsm(name).map(|it| it.group);
-            let Some([Some(from), Some(to)]) = link.ends().map(|it| it.map(group)) else {
+            let group = |name| self.state.fsm(name).map(|fsm| fsm.group);
+            let Some([Some(from), Some(to)]) = link.ends().map(|ends| ends.map(group)) else {
                 continue;
             };
             let mut new = NewLink::new(from, &link.name, LinkTarget::Fsm(to));
@@ -259,7 +261,7 @@ impl<'a> Founding<'a> {
                 name: name.clone(),
                 quotas,
             })?;
-            let signers = BTreeSet::from_iter(tenant.signers.iter().map(|it| Signer(it.0)));
+            let signers = BTreeSet::from_iter(tenant.signers.iter().map(|key| Signer(key.0)));
             self.apply(C::SetSigners {
                 tenant: name.clone(),
                 signers,
@@ -278,12 +280,14 @@ fn token(record: &TokenRecord) -> Option<AccessToken> {
     };
     let mut names = record.principal.splitn(2, '/').chain(place);
     names
-        .all(|it| check_fsm_name(it).is_ok())
+        .all(|name| check_fsm_name(name).is_ok())
         .then_some(AccessToken {
             principal: record.principal.clone(),
-            role: Role::ALL.into_iter().find(|it| it.word() == record.role)?,
+            role: Role::ALL
+                .into_iter()
+                .find(|role| role.word() == record.role)?,
             scope,
             expires: record.expires,
-            parent: record.parent.map(|it| Digest(it.0)),
+            parent: record.parent.map(|hash| Digest(hash.0)),
         })
 }

@@ -31,7 +31,7 @@ use crate::server::{FIRST_START, SNAPSHOTS, fill_random};
 const PLUGINS: &str = "plugins";
 
 /// The staging directory in which each file is written once, next to the node directories.
-const WORKBENCH: &str = "workbench";
+const STAGING_DIR: &str = "workbench";
 
 /// The settings of a backup, as lines of a configuration file.
 pub fn settings(saved: &Saved) -> Result<String, BackupError> {
@@ -39,11 +39,11 @@ pub fn settings(saved: &Saved) -> Result<String, BackupError> {
     for (key, value) in &saved.inventory.settings {
         if let Some((section, name)) = key.split_once('.').filter(|_| is_carried(key)) {
             let value = toml::Value::try_from(value)
-                .map_err(|it| saved.unusable(format!("{key}: {it}")))?;
+                .map_err(|error| saved.unusable(format!("{key}: {error}")))?;
             sections.entry(section).or_default().insert(name, value);
         }
     }
-    let lines = toml::to_string(&sections).map_err(|it| saved.unusable(it))?;
+    let lines = toml::to_string(&sections).map_err(|error| saved.unusable(error))?;
     Ok(match lines.is_empty() {
         true => lines,
         false => format!("\n# Settings restored from the backup.\n{lines}"),
@@ -60,8 +60,8 @@ pub fn fill(
     let configs = cluster.nodes.iter().map(|node| Config::load(&node.config));
     let configs: Vec<_> = configs
         .collect::<Result<_, _>>()
-        .map_err(|it| saved.unusable(it))?;
-    let mut folders = Folders::begin(dir.join(WORKBENCH), &configs)?;
+        .map_err(|error| saved.unusable(error))?;
+    let mut folders = DataDirs::begin(dir.join(STAGING_DIR), &configs)?;
     let all = Vec::from_iter(folders.nodes.keys().copied());
     let mut sizes = BTreeMap::new();
     for digest in saved.inventory.plugins.keys() {
@@ -104,7 +104,7 @@ pub fn fill(
         let label = Label {
             fsm: name.clone(),
             cluster: cluster.cluster.clone(),
-            plugin: plugin.map(|it| (it.name.clone(), it.version.clone())),
+            plugin: plugin.map(|plugin| (plugin.name.clone(), plugin.version.clone())),
         };
         let snapshot = saved.read((name, saved_fsm), runtime, progress, |reader| {
             seed.of_fsm(reader, label, &folders.files)
@@ -119,15 +119,15 @@ pub fn fill(
     Ok(state)
 }
 
-/// The data folders, while they are written.
-struct Folders {
-    workbench: PathBuf,
+/// The data directories, while they are written.
+struct DataDirs {
+    staging_dir: PathBuf,
     files: SnapshotFiles,
     nodes: BTreeMap<NodeId, (PathBuf, Store)>,
 }
 
-impl Folders {
-    fn begin(workbench: PathBuf, configs: &[Config]) -> Result<Self, BackupError> {
+impl DataDirs {
+    fn begin(staging_dir: PathBuf, configs: &[Config]) -> Result<Self, BackupError> {
         let mut nodes = BTreeMap::new();
         for config in configs {
             let (node, data, mut name) = (NodeId(config.node), &config.data_dir, [0; 16]);
@@ -145,19 +145,22 @@ impl Folders {
             let first_start = config.path.with_file_name(FIRST_START);
             fs::remove_file(&first_start).map_err(failed(&first_start))?;
         }
-        let files = SnapshotFiles::open(disk(&workbench)?, Path::new(SNAPSHOTS));
-        let files = files.map_err(failed(&workbench))?;
+        let files = SnapshotFiles::open(disk(&staging_dir)?, Path::new(SNAPSHOTS));
+        let files = files.map_err(failed(&staging_dir))?;
         Ok(Self {
-            workbench,
+            staging_dir,
             files,
             nodes,
         })
     }
 
     fn add_plugin(&self, digest: Hash, file: &[u8], nodes: &[NodeId]) -> Result<(), BackupError> {
-        let path = self.workbench.join(PLUGINS).join(format!("{digest}.wasm"));
+        let path = self
+            .staging_dir
+            .join(PLUGINS)
+            .join(format!("{digest}.wasm"));
         write_private(&path, file).map_err(failed(&path))?;
-        self.hand_out(PLUGINS, nodes)
+        self.distribute(PLUGINS, nodes)
     }
 
     fn add_group(
@@ -166,7 +169,7 @@ impl Folders {
         snapshot: SnapshotRef,
         nodes: &[NodeId],
     ) -> Result<(), BackupError> {
-        self.hand_out(SNAPSHOTS, nodes)?;
+        self.distribute(SNAPSHOTS, nodes)?;
         let replica = Replacement {
             born: 0,
             hard_state: HardState {
@@ -179,7 +182,11 @@ impl Folders {
                 snapshot: Some(snapshot),
             },
         };
-        for (_, (data, store)) in self.nodes.iter_mut().filter(|it| nodes.contains(it.0)) {
+        for (_, (data, store)) in self
+            .nodes
+            .iter_mut()
+            .filter(|entry| nodes.contains(entry.0))
+        {
             store.replace(group, &replica).map_err(failed(data))?;
         }
         Ok(())
@@ -201,15 +208,19 @@ impl Folders {
                 entries: vec![entry],
             },
         }];
-        for (_, (data, store)) in self.nodes.iter_mut().filter(|it| nodes.contains(it.0)) {
+        for (_, (data, store)) in self
+            .nodes
+            .iter_mut()
+            .filter(|entry| nodes.contains(entry.0))
+        {
             store.commit(&writes).map_err(failed(data))?;
         }
         Ok(())
     }
 
     /// Moves the staged files in `folder` to `nodes`. The files are immutable, so the nodes can share hard links.
-    fn hand_out(&self, folder: &str, nodes: &[NodeId]) -> Result<(), BackupError> {
-        let made = self.workbench.join(folder);
+    fn distribute(&self, folder: &str, nodes: &[NodeId]) -> Result<(), BackupError> {
+        let made = self.staging_dir.join(folder);
         for file in fs::read_dir(&made).map_err(failed(&made))? {
             let file = file.map_err(failed(&made))?;
             for (data, _) in nodes.iter().filter_map(|node| self.nodes.get(node)) {
@@ -230,7 +241,7 @@ impl Folders {
                 sync(&data.join(folder))?;
             }
         }
-        fs::remove_dir_all(&self.workbench).map_err(failed(&self.workbench))
+        fs::remove_dir_all(&self.staging_dir).map_err(failed(&self.staging_dir))
     }
 }
 
@@ -243,7 +254,7 @@ fn disk(folder: &Path) -> Result<Arc<RealDisk>, BackupError> {
 
 pub fn sync(path: &Path) -> Result<(), BackupError> {
     File::open(path)
-        .and_then(|it| it.sync_all())
+        .and_then(|file| file.sync_all())
         .map_err(failed(path))
 }
 

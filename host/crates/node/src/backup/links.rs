@@ -1,4 +1,5 @@
-//! Which fsms a backup has to take together, and whether their states form a consistent cut (docs/operators/backups-links.md).
+//! Which fsms a backup has to take together, and whether their states form a consistent cut
+//! (docs/operators/backups-links.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,13 +43,13 @@ impl Ends {
         let Some(view) = read_links(file)? else {
             return Ok(None);
         };
-        let outgoing = view.links.all_outgoing().map(|(name, it)| {
+        let outgoing = view.links.all_outgoing().map(|(name, link)| {
             let queue = Queue {
-                backlog: it.backlog() as u64,
-                is_hook: it.is_hook,
-                is_held: matches!(it.state, LinkState::Held { .. }),
-                generation: it.generation,
-                window: it.window(),
+                backlog: link.backlog() as u64,
+                is_hook: link.is_hook,
+                is_held: matches!(link.state, LinkState::Held { .. }),
+                generation: link.generation,
+                window: link.window(),
             };
             (name.clone(), queue)
         });
@@ -57,7 +58,7 @@ impl Ends {
             highest_generation: view.links.highest_generation(),
             outgoing: outgoing.collect(),
             incoming: incoming
-                .map(|(sender, it)| (sender.clone(), it.clone()))
+                .map(|(sender, link)| (sender.clone(), link.clone()))
                 .collect(),
         }))
     }
@@ -65,7 +66,7 @@ impl Ends {
     /// The links whose ends at this fsm, `to`, are not held, each with its generation.
     pub(super) fn received(&self, to: &str) -> Vec<(LinkRecord, u64)> {
         let tenant = &to[..to.find('/').map_or(0, |at| at + 1)];
-        let unheld = self.incoming.iter().filter(|it| !it.1.is_held);
+        let unheld = self.incoming.iter().filter(|entry| !entry.1.is_held);
         let links = unheld.map(|(sender, end)| {
             let link = LinkRecord {
                 from: Some(format!("{tenant}{}", sender.fsm)),
@@ -95,24 +96,31 @@ pub(crate) fn continues(
     let Some([from, to]) = link.ends() else {
         return Ok(false);
     };
-    let fsm = from.split_once('/').map_or(from, |it| it.1).to_owned();
+    let fsm = from
+        .split_once('/')
+        .map_or(from, |parts| parts.1)
+        .to_owned();
     let sender = Sender {
         fsm,
         link: link.name.clone(),
     };
-    let queue = states.get(from).and_then(|it| it.outgoing.get(&link.name));
-    let end = states.get(to).and_then(|it| it.incoming.get(&sender));
+    let queue = states
+        .get(from)
+        .and_then(|ends| ends.outgoing.get(&link.name));
+    let end = states.get(to).and_then(|ends| ends.incoming.get(&sender));
     let (settled, applied) = (
-        queue.map_or(0, |it| it.window.first),
+        queue.map_or(0, |queue| queue.window.first),
         end.map_or(0, Incoming::applied),
     );
     match queue.zip(end) {
-        _ if queue.is_some_and(|it| it.is_held) || end.is_some_and(|it| it.is_held) => Ok(false),
+        _ if queue.is_some_and(|queue| queue.is_held) || end.is_some_and(|end| end.is_held) => {
+            Ok(false)
+        }
         Some((queue, end)) if end.continues(&queue.window) => Ok(true),
         None if (settled, applied) == (0, 0) => Ok(false),
         _ => Err(Inconsistent {
             link: link.to_string(),
-            sent: settled.saturating_add(queue.map_or(0, |it| it.backlog)),
+            sent: settled.saturating_add(queue.map_or(0, |queue| queue.backlog)),
             settled,
             applied,
         }),

@@ -12,10 +12,10 @@ use coracle_backup::MAX_CHUNK_BYTES;
 use coracle_driver::Section;
 use fastcdc::v2020::FastCDC;
 
-use super::whole::Whole;
+use super::whole::FlatSnapshot;
 
 /// The minimum, average and maximum size of a content-defined piece.
-const CUTS: (usize, usize, usize) = (64 << 10, 256 << 10, 1 << 20);
+const PIECE_SIZES: (usize, usize, usize) = (64 << 10, 256 << 10, 1 << 20);
 
 const HEAD_BYTES: usize = 5;
 
@@ -66,7 +66,7 @@ pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Un
         return Ok(None);
     };
     let length = u32::from_le_bytes(*length) as usize;
-    let kind = Kind::ALL.into_iter().find(|it| *it as u8 == number);
+    let kind = Kind::ALL.into_iter().find(|kind| *kind as u8 == number);
     let kind = kind
         .filter(|_| length <= MAX_CHUNK_BYTES)
         .ok_or(Unknown(number, length))?;
@@ -75,14 +75,14 @@ pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Un
 }
 
 /// A sink for pieces. Fails once the receiver is gone.
-type Give<'a> = &'a mut dyn FnMut(Bytes) -> anyhow::Result<()>;
+type PieceSink<'a> = &'a mut dyn FnMut(Bytes) -> anyhow::Result<()>;
 
-/// Splits a snapshot into pieces and passes them to `give`. Blocks.
-pub(crate) fn cut(mut snapshot: Whole, give: Give<'_>) -> anyhow::Result<()> {
+/// Splits a snapshot into pieces and passes them to `emit`. Blocks.
+pub(crate) fn cut(mut snapshot: FlatSnapshot, emit: PieceSink<'_>) -> anyhow::Result<()> {
     if let Some(image) = &mut snapshot.header.image {
         image.has_state = false;
     }
-    give(Kind::Header.encode(&snapshot.header.encode()))?;
+    emit(Kind::Header.encode(&snapshot.header.encode()))?;
     let (mut kind, mut window) = (Kind::Sessions, Vec::new());
     snapshot.sections(&mut |section, bytes| {
         let next = match section {
@@ -92,26 +92,31 @@ pub(crate) fn cut(mut snapshot: Whole, give: Give<'_>) -> anyhow::Result<()> {
             Section::Pages => Kind::Pages,
         };
         if next != kind {
-            cut_down(&mut window, 0, kind, give)?;
+            emit_pieces(&mut window, 0, kind, emit)?;
             kind = next;
         }
         if kind == Kind::Pages {
-            return give(kind.encode(bytes));
+            return emit(kind.encode(bytes));
         }
         window.extend_from_slice(bytes);
-        cut_down(&mut window, CUTS.2, kind, give)
+        emit_pieces(&mut window, PIECE_SIZES.2, kind, emit)
     })?;
-    cut_down(&mut window, 0, kind, give)?;
-    give(Kind::End.encode(&[]))
+    emit_pieces(&mut window, 0, kind, emit)?;
+    emit(Kind::End.encode(&[]))
 }
 
 /// Emits pieces until at most `left` bytes remain. Content-defined chunking keeps insertions from shifting later cuts.
-fn cut_down(window: &mut Vec<u8>, left: usize, kind: Kind, give: Give<'_>) -> anyhow::Result<()> {
-    let (least, usual, most) = CUTS;
+fn emit_pieces(
+    window: &mut Vec<u8>,
+    left: usize,
+    kind: Kind,
+    emit: PieceSink<'_>,
+) -> anyhow::Result<()> {
+    let (least, usual, most) = PIECE_SIZES;
     while window.len() > left {
         let first = FastCDC::new(window, least, usual, most).next();
-        let length = first.map_or(window.len(), |it| it.length);
-        give(kind.encode(window.drain(..length).as_slice()))?;
+        let length = first.map_or(window.len(), |chunk| chunk.length);
+        emit(kind.encode(window.drain(..length).as_slice()))?;
     }
     Ok(())
 }

@@ -101,13 +101,14 @@ impl Saved {
                 .uncut
                 .keys()
                 .take(1)
-                .map(|it| format!("a consistent cut of {it}"));
+                .map(|name| format!("a consistent cut of {name}"));
             let names = Vec::from_iter(manifest.missing.into_keys().chain(uncut)).join(", ");
             let names = printable(&names).into_owned();
             let instead = contents.instead(wanted);
             return Err(BackupError::Lacks { id, names, instead });
         }
-        let mut headers = repository.chunks(manifest.states.values().map(|it| it.header).collect());
+        let mut headers =
+            repository.chunks(manifest.states.values().map(|state| state.header).collect());
         let mut saved = Self {
             id,
             inventory: manifest.inventory,
@@ -130,7 +131,7 @@ impl Saved {
                 )));
             }
             let header = SnapshotHeader::decode(&header);
-            let header = header.map_err(|it| saved.unusable(format!("{name}: {it}")))?;
+            let header = header.map_err(|error| saved.unusable(format!("{name}: {error}")))?;
             if header.rows.is_some() == chunks.rows.is_empty() {
                 return Err(saved.unusable(format!("{name}: its rows are not those of its header")));
             }
@@ -145,20 +146,27 @@ impl Saved {
     /// plugins.
     fn check(&self) -> Result<(), BackupError> {
         let inventory = &self.inventory;
-        let owners = inventory.plugins.values().flat_map(|it| &it.owners);
-        let ruled = inventory.placement.iter().flat_map(|it| it.tenants.keys());
+        let owners = inventory.plugins.values().flat_map(|plugin| &plugin.owners);
+        let ruled = inventory
+            .placement
+            .iter()
+            .flat_map(|placement| placement.tenants.keys());
         let tenants = inventory.tenants.keys().chain(owners).chain(ruled);
         let others = tenants
             .clone()
             .chain(self.missing.keys())
             .chain(self.uncut.keys());
         for name in self.fsms.keys().chain(others) {
-            check_fsm_name(name).map_err(|it| self.unusable(it))?;
+            check_fsm_name(name).map_err(|error| self.unusable(error))?;
         }
-        if let Some(name) = tenants.clone().find(|it| it.contains('/')) {
+        if let Some(name) = tenants.clone().find(|name| name.contains('/')) {
             return Err(self.unusable(format!("{name} is no name of a tenant")));
         }
-        if let Some(link) = inventory.links.iter().find(|it| !is_link_name(&it.name)) {
+        if let Some(link) = inventory
+            .links
+            .iter()
+            .find(|link| !is_link_name(&link.name))
+        {
             return Err(self.unusable(format!("{link} has no valid name")));
         }
         if let Some(name) = inventory.features.difference(&Feature::names()).next() {
@@ -166,7 +174,7 @@ impl Saved {
             return Err(self.unusable(words));
         }
         let mut fsms = self.fsms.iter();
-        match fsms.find(|(_, it)| !inventory.plugins.contains_key(&it.plugin())) {
+        match fsms.find(|(_, fsm)| !inventory.plugins.contains_key(&fsm.plugin())) {
             Some((name, _)) => Err(self.unusable(format!("it lacks the plugin of {name}"))),
             None => Ok(()),
         }
@@ -175,13 +183,17 @@ impl Saved {
     /// Rejects invalid replica counts before a restore changes anything.
     fn check_replicas(&self) -> Result<(), BackupError> {
         let rules = self.inventory.placement.iter();
-        for rule in rules.flat_map(|it| it.tenants.values().chain([&it.cluster])) {
-            rule_of(*rule).check().map_err(|it| self.unusable(it))?;
+        for rule in
+            rules.flat_map(|placement| placement.tenants.values().chain([&placement.cluster]))
+        {
+            rule_of(*rule)
+                .check()
+                .map_err(|error| self.unusable(error))?;
         }
         for name in self.fsms.keys() {
             if let Some(count) = self.replicas(name) {
                 let checked = ReplicaRule::default().check_count(count);
-                checked.map_err(|it| self.unusable(format!("{name}: {it}")))?;
+                checked.map_err(|error| self.unusable(format!("{name}: {error}")))?;
             }
         }
         Ok(())
@@ -196,7 +208,7 @@ impl Saved {
 
     /// Returns the total size of the requested states.
     pub fn bytes(&self) -> u64 {
-        let each = self.fsms.values().map(|it| it.chunks.bytes);
+        let each = self.fsms.values().map(|fsm| fsm.chunks.bytes);
         each.fold(0, u64::saturating_add)
     }
 
@@ -228,7 +240,7 @@ impl Saved {
         let streams = all.map(|(section, ids)| {
             self.repository
                 .chunks(ids.clone())
-                .map_ok(move |it| (section, it))
+                .map_ok(move |chunk| (section, chunk))
         });
         futures_util::stream::iter(streams).flatten().boxed()
     }
@@ -252,17 +264,17 @@ impl Saved {
         let done = work(&mut reader);
         match reader.failed {
             Some(error) => Err(error.into()),
-            None => done.map_err(|it| self.unusable(format!("{name}: {it}"))),
+            None => done.map_err(|error| self.unusable(format!("{name}: {error}"))),
         }
     }
 
     /// The links that were open, and have both ends among the fsms that are wanted.
     pub fn open_links(&self) -> impl Iterator<Item = &LinkRecord> {
-        let is_wanted = |ends: [&str; 2]| ends.iter().all(|it| self.fsms.contains_key(*it));
+        let is_wanted = |ends: [&str; 2]| ends.iter().all(|name| self.fsms.contains_key(*name));
         self.inventory
             .links
             .iter()
-            .filter(move |it| it.is_open && it.ends().is_some_and(is_wanted))
+            .filter(move |link| link.is_open && link.ends().is_some_and(is_wanted))
     }
 
     /// The hooks of an fsm whose options differ from the defaults.
@@ -316,14 +328,19 @@ impl Saved {
         if before.iter().all(|node| nodes.contains(node)) {
             return Some(before.clone());
         }
-        let rank = |node| self.inventory.nodes.iter().position(|it| it == node);
+        let rank = |node| {
+            self.inventory
+                .nodes
+                .iter()
+                .position(|member| member == node)
+        };
         let ranked = before
             .iter()
             .filter_map(rank)
             .map(|at| nodes.get(at).copied());
         ranked
             .collect::<Option<Vec<_>>>()
-            .filter(|it| !it.is_empty())
+            .filter(|nodes| !nodes.is_empty())
     }
 
     /// The nodes that were named for an fsm.
@@ -391,8 +408,8 @@ impl SnapshotReader for Reader<'_> {
             }
             (self.progress)(self.held.1.len() as u64);
         }
-        let (its, bytes) = &mut self.held;
-        let length = if *its == section {
+        let (buffered_section, bytes) = &mut self.held;
+        let length = if *buffered_section == section {
             max.min(bytes.len())
         } else {
             0

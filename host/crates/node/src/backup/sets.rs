@@ -20,10 +20,11 @@ pub(super) struct Sets {
 }
 
 impl Sets {
-    pub(super) fn look(&mut self, inventory: &Inventory) {
+    pub(super) fn refresh(&mut self, inventory: &Inventory) {
         let ends = inventory.links.iter().filter_map(LinkRecord::ends);
-        let within = ends.filter(|ends| ends.iter().all(|it| inventory.fsms.contains_key(*it)));
-        self.joined.extend(within.map(|it| it.map(str::to_owned)));
+        let within = ends.filter(|ends| ends.iter().all(|name| inventory.fsms.contains_key(*name)));
+        self.joined
+            .extend(within.map(|ends| ends.map(str::to_owned)));
         if let Some(before) = &self.fsms {
             // The link may already be gone, so assume that it joined any of the tenant's fsms whose number also
             // changed.
@@ -35,7 +36,7 @@ impl Sets {
                 }
             }
         }
-        let numbered = |it: &String| (it.clone(), inventory.last_joined.get(it).copied());
+        let numbered = |name: &String| (name.clone(), inventory.last_joined.get(name).copied());
         self.fsms = Some(inventory.fsms.keys().map(numbered).collect());
     }
 
@@ -46,8 +47,8 @@ impl Sets {
         };
         linked_sets(self.joined.iter().map(|[from, to]| [&**from, &**to]))
             .into_iter()
-            .map(|it| Set::from_iter(it.into_iter().filter_map(existing)))
-            .filter(|it| !it.is_empty() && !self.saved.contains(it))
+            .map(|names| Set::from_iter(names.into_iter().filter_map(existing)))
+            .filter(|set| !set.is_empty() && !self.saved.contains(set))
             .collect()
     }
 
@@ -73,7 +74,7 @@ mod tests {
             inventory.fsms.insert(name.into(), record);
             inventory.last_joined.insert(name.into(), number);
         }
-        sets.look(&inventory);
+        sets.refresh(&inventory);
         let mut names = Vec::new();
         for set in sets.unsaved() {
             names.push(String::from_iter(set.keys().cloned()));

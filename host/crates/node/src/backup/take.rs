@@ -122,7 +122,7 @@ pub async fn take_after<S: Source>(
     let mut tries = 1;
     loop {
         let (writer, earlier) = Writer::surveying(repository, how).await?;
-        let taking = Taking {
+        let taking = BackupJob {
             source,
             repository,
             earlier,
@@ -143,7 +143,7 @@ pub async fn take_after<S: Source>(
     }
 }
 
-struct Taking<'a, S> {
+struct BackupJob<'a, S> {
     source: &'a S,
     repository: &'a Repository,
     earlier: Survey,
@@ -155,9 +155,9 @@ struct Taking<'a, S> {
     open: Vec<LinkRecord>,
 }
 
-impl<S: Source> Taking<'_, S> {
+impl<S: Source> BackupJob<'_, S> {
     async fn run(mut self) -> Result<Taken, TakeError<S::Error>> {
-        self.look().await?;
+        self.refresh().await?;
         let (cluster, began) = (
             &self.manifest.inventory.cluster,
             self.manifest.inventory.time,
@@ -165,7 +165,7 @@ impl<S: Source> Taking<'_, S> {
         self.manifest.sequence = catalog_of(&self.earlier).next_sequence(cluster, began);
         let names = Vec::from_iter(self.manifest.inventory.fsms.keys().cloned());
         let linked = BTreeSet::from_iter(self.sets.unsaved().into_iter().flat_map(Set::into_keys));
-        for name in names.iter().filter(|it| !linked.contains(*it)) {
+        for name in names.iter().filter(|name| !linked.contains(*name)) {
             self.save_fsm(name).await?;
         }
         self.save_sets().await?;
@@ -180,9 +180,16 @@ impl<S: Source> Taking<'_, S> {
         missing.retain(|name, _| inventory.fsms.contains_key(name));
         inventory.fsms.retain(|name, _| states.contains_key(name));
         uncut.retain(|name, _| states.contains_key(name));
-        let open = BTreeSet::from_iter(self.open.iter().map(|it| (&it.from, &it.name, &it.to)));
+        let open = BTreeSet::from_iter(
+            self.open
+                .iter()
+                .map(|link| (&link.from, &link.name, &link.to)),
+        );
         for link in &mut inventory.links {
-            let is_cut = link.from.as_ref().is_some_and(|it| !uncut.contains_key(it));
+            let is_cut = link
+                .from
+                .as_ref()
+                .is_some_and(|sender| !uncut.contains_key(sender));
             link.is_open = is_cut && open.contains(&(&link.from, &link.name, &link.to));
         }
         // The backup is only guaranteed to include what was acknowledged before it began.
@@ -198,7 +205,7 @@ impl<S: Source> Taking<'_, S> {
     }
 
     /// Refreshes the inventory and saves new plugins. Earlier plugins are kept, because a saved state may need them.
-    async fn look(&mut self) -> Result<(), TakeError<S::Error>> {
+    async fn refresh(&mut self) -> Result<(), TakeError<S::Error>> {
         let mut inventory = self.source.inventory().await.map_err(TakeError::Source)?;
         self.forget_removed_tenants(&inventory);
         for (digest, plugin) in &inventory.plugins {
@@ -221,7 +228,7 @@ impl<S: Source> Taking<'_, S> {
         for (digest, plugin) in std::mem::take(&mut self.manifest.inventory.plugins) {
             inventory.plugins.entry(digest).or_insert(plugin);
         }
-        self.sets.look(&inventory);
+        self.sets.refresh(&inventory);
         // A restore does not need this.
         inventory.last_joined.clear();
         self.manifest.inventory = inventory;
@@ -255,8 +262,9 @@ impl<S: Source> Taking<'_, S> {
             given => given.err().filter(|error| !S::is_lost(error)),
         };
         let earlier = self.earlier.backups.iter();
-        let ways =
-            BTreeSet::from_iter(earlier.filter_map(|it| it.manifest.plugins.get(&digest).cloned()));
+        let ways = BTreeSet::from_iter(
+            earlier.filter_map(|backup| backup.manifest.plugins.get(&digest).cloned()),
+        );
         for chunks in ways {
             if let Ok(Some(file)) = plugin_file(self.repository, digest, chunks).await {
                 self.source.found_plugin(digest, file.clone()).await;
@@ -275,7 +283,7 @@ impl<S: Source> Taking<'_, S> {
                 self.sets.mark_saved(set);
             }
             // Refresh, to exclude tokens revoked and fsms removed in the meantime.
-            self.look().await?;
+            self.refresh().await?;
             if self.sets.unsaved().is_empty() {
                 break;
             }
@@ -289,8 +297,11 @@ impl<S: Source> Taking<'_, S> {
     }
 
     async fn save_set(&mut self, set: &Set) -> Result<(), TakeError<S::Error>> {
-        self.open
-            .retain(|it| it.from.as_ref().is_none_or(|it| !set.contains_key(it)));
+        self.open.retain(|link| {
+            link.from
+                .as_ref()
+                .is_none_or(|sender| !set.contains_key(sender))
+        });
         let mut why = String::new();
         for _ in 0..MAX_TRIES {
             match self.save_cut(set).await {
@@ -299,7 +310,7 @@ impl<S: Source> Taking<'_, S> {
                 Err(TakeError::Repository(error)) => return Err(error.into()),
             }
             tokio::time::sleep(RETRY_PAUSE).await;
-            self.look().await?;
+            self.refresh().await?;
         }
         // Fall back to separate states, so that one stalled fsm does not leave its linked fsms without a backup.
         for name in set.keys() {
@@ -311,7 +322,7 @@ impl<S: Source> Taking<'_, S> {
     }
 
     async fn save_cut(&mut self, set: &Set) -> Result<(), TakeError<String>> {
-        let exists = |it: &&String| self.manifest.inventory.fsms.contains_key(*it);
+        let exists = |name: &&String| self.manifest.inventory.fsms.contains_key(*name);
         let names = Vec::from_iter(set.keys().filter(exists).cloned());
         let Some((first, linked)) = names.split_first() else {
             return Ok(());
@@ -347,7 +358,7 @@ impl<S: Source> Taking<'_, S> {
             };
             tokio::time::sleep(RETRY_PAUSE).await;
             // This also aborts the backup if the whole cluster is unreachable.
-            self.look().await?;
+            self.refresh().await?;
         }
         Ok(())
     }

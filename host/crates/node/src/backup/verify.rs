@@ -60,7 +60,7 @@ pub struct Verdict {
 
 /// Conditions that make a test restore inconclusive.
 #[derive(Debug, Default)]
-struct Doubts {
+struct InconclusiveReasons {
     lacks_memory: bool,
     /// Whether the failure is due to this machine.
     is_local: bool,
@@ -69,12 +69,12 @@ struct Doubts {
 impl Verifier<'_> {
     /// Verifies the backup `id`, or only its part in `scope`.
     pub fn verify(&mut self, id: &str, scope: Option<Scope>) -> Verdict {
-        let (contents, mut doubts) = (self.contents, Doubts::default());
+        let (contents, mut inconclusive) = (self.contents, InconclusiveReasons::default());
         let backup = contents.survey.get(id);
-        let is_whole = backup.is_some_and(|it| {
+        let is_whole = backup.is_some_and(|backup| {
             scope
                 .as_ref()
-                .is_none_or(|part| *part == it.manifest.inventory.scope)
+                .is_none_or(|part| *part == backup.manifest.inventory.scope)
         });
         let wanted = Wanted {
             id: Some(id.to_owned()),
@@ -82,7 +82,7 @@ impl Verifier<'_> {
             scope,
         };
         let saved = self.runtime.block_on(Saved::among(contents, &wanted));
-        let fsms = saved.and_then(|saved| self.restore(&saved, &mut doubts));
+        let fsms = saved.and_then(|saved| self.restore(&saved, &mut inconclusive));
         let Some(backup) = backup else {
             return Verdict {
                 fsms,
@@ -91,23 +91,24 @@ impl Verifier<'_> {
             };
         };
         // A newer release may be able to restore a backup with unknown features.
-        doubts.is_local |= !backup
+        inconclusive.is_local |= !backup
             .manifest
             .inventory
             .features
             .is_subset(&Feature::names());
         let trial = match &fsms {
             Ok(_) if !is_whole => None,
-            Ok(_) if doubts.lacks_memory => Some(Trial::Read),
+            Ok(_) if inconclusive.lacks_memory => Some(Trial::Read),
             Ok(_) => Some(Trial::Verified),
-            Err(BackupError::Unusable { reason, .. }) if !doubts.is_local => {
+            Err(BackupError::Unusable { reason, .. }) if !inconclusive.is_local => {
                 Some(Trial::Failed(reason.clone()))
             }
             Err(_) => None,
         };
         // A restore stops at the first corrupt file. The next backup needs to know all of them, and which were
         // repaired.
-        let has_damage = matches!(&fsms, Err(BackupError::Repository(it)) if it.is_of_a_file());
+        let has_damage =
+            matches!(&fsms, Err(BackupError::Repository(cause)) if cause.is_of_a_file());
         let repository = &contents.repository;
         let noted = self.runtime.block_on(async {
             if has_damage || backup.hurt.is_some() {
@@ -121,7 +122,7 @@ impl Verifier<'_> {
         });
         Verdict {
             fsms,
-            is_conclusive: !doubts.is_local,
+            is_conclusive: !inconclusive.is_local,
             unnoted: noted.err(),
         }
     }
@@ -129,14 +130,15 @@ impl Verifier<'_> {
     fn restore(
         &mut self,
         saved: &Saved,
-        doubts: &mut Doubts,
+        inconclusive: &mut InconclusiveReasons,
     ) -> Result<BTreeMap<String, Found>, BackupError> {
         let (mut found, mut sizes) = (BTreeMap::new(), BTreeMap::<Hash, u64>::new());
         for digest in saved.inventory.plugins.keys() {
             let file = self.runtime.block_on(saved.plugin(*digest))?;
-            sizes.extend(file.as_ref().map(|it| (*digest, it.len() as u64)));
-            for (name, fsm) in saved.fsms.iter().filter(|(_, it)| it.plugin() == *digest) {
-                let unverified = self.restore_fsm(saved, (name, fsm), file.as_ref(), doubts)?;
+            sizes.extend(file.as_ref().map(|file| (*digest, file.len() as u64)));
+            for (name, fsm) in saved.fsms.iter().filter(|(_, fsm)| fsm.plugin() == *digest) {
+                let unverified =
+                    self.restore_fsm(saved, (name, fsm), file.as_ref(), inconclusive)?;
                 let index = fsm.header.last.index;
                 found.insert(name.clone(), Found { index, unverified });
             }
@@ -161,9 +163,9 @@ impl Verifier<'_> {
     /// Repeats the check of each cut, from the states themselves.
     fn check_links(&self, saved: &Saved) -> Result<(), BackupError> {
         // Backups by an earlier CLI list no links, so also read them from the receivers. Only those have a generation.
-        let mut links = Vec::from_iter(saved.open_links().map(|it| (it.clone(), None::<u64>)));
-        let is_cut = |it: &str| saved.fsms.contains_key(it) && !saved.uncut.contains_key(it);
-        for name in saved.possibly_linked().filter(|it| is_cut(it)) {
+        let mut links = Vec::from_iter(saved.open_links().map(|link| (link.clone(), None::<u64>)));
+        let is_cut = |name: &str| saved.fsms.contains_key(name) && !saved.uncut.contains_key(name);
+        for name in saved.possibly_linked().filter(|name| is_cut(name)) {
             let ends = saved.ends(name, self.runtime)?.unwrap_or_default();
             for (link, generation) in ends.received(name) {
                 if link.from.as_deref().is_some_and(is_cut) {
@@ -171,7 +173,7 @@ impl Verifier<'_> {
                 }
             }
         }
-        for set in linked_sets(links.iter().filter_map(|it| it.0.ends())) {
+        for set in linked_sets(links.iter().filter_map(|entry| entry.0.ends())) {
             let mut states = BTreeMap::new();
             for name in &set {
                 states.insert(
@@ -180,13 +182,16 @@ impl Verifier<'_> {
                 );
             }
             for (link, generation) in &links {
-                let Some(sender) = link.from.as_ref().and_then(|it| states.get(it)) else {
+                let Some(sender) = link.from.as_ref().and_then(|name| states.get(name)) else {
                     continue;
                 };
-                if generation.is_some_and(|it| sender.may_have_closed(&link.name, it)) {
+                if generation
+                    .is_some_and(|generation| sender.may_have_closed(&link.name, generation))
+                {
                     continue;
                 }
-                if !continues(link, &states).map_err(|it| saved.unusable(it))? && link.is_open {
+                if !continues(link, &states).map_err(|error| saved.unusable(error))? && link.is_open
+                {
                     return Err(saved.unusable(format!("{link} is not open in its states")));
                 }
             }
@@ -200,26 +205,26 @@ impl Verifier<'_> {
         saved: &Saved,
         fsm: (&str, &SavedFsm),
         file: Option<&Bytes>,
-        doubts: &mut Doubts,
+        inconclusive: &mut InconclusiveReasons,
     ) -> Result<Option<String>, BackupError> {
         let machines = file
             .map(|file| self.scratch.machines(fsm, file))
             .transpose();
-        doubts.is_local = machines.is_err();
-        let why = match machines.map_err(|it| saved.unusable(format!("{}: {it}", fsm.0)))? {
+        inconclusive.is_local = machines.is_err();
+        let why = match machines.map_err(|error| saved.unusable(format!("{}: {error}", fsm.0)))? {
             Some(Some(machines)) => {
                 let compare = |reader: &mut dyn SnapshotReader| {
                     let compared = restore_and_compare(&*machines, reader);
-                    doubts.is_local = matches!(compared, Err(SoloError::Host(_)));
+                    inconclusive.is_local = matches!(compared, Err(SoloError::Host(_)));
                     // The comparison may end before the last chunk.
-                    read_through(reader).map_err(|it| SoloError::Host(it.to_string()))?;
+                    read_through(reader).map_err(|error| SoloError::Host(error.to_string()))?;
                     compared
                 };
                 let compared = saved.read(fsm, self.runtime, self.progress, compare)?;
                 return Ok(compared.map(|why| why.to_string()));
             }
             Some(None) => {
-                doubts.lacks_memory = true;
+                inconclusive.lacks_memory = true;
                 match fsm.1.header.rows {
                     Some(_) => {
                         "the data is intact, but there is not enough memory or disk space to start the fsm"

@@ -18,7 +18,7 @@ pub(crate) type Layers = Vec<Box<dyn SnapshotReader>>;
 
 /// A snapshot that is read once, in bounded memory. The same snapshot always gives the same bytes.
 #[derive(Debug)]
-pub(crate) struct Whole {
+pub(crate) struct FlatSnapshot {
     pub(crate) header: SnapshotHeader,
     /// The approximate size of the output file.
     pub(crate) bytes: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Whole {
     store: Option<Arc<dyn Store>>,
 }
 
-impl Whole {
+impl FlatSnapshot {
     /// Prepares to flatten `layers`. `store` opens linked table files.
     pub(crate) fn of(layers: Layers, store: Option<Arc<dyn Store>>) -> anyhow::Result<Self> {
         let top = layers.last().context("the snapshot has no layer")?;
@@ -36,7 +36,7 @@ impl Whole {
             image.layers = 1;
         }
         let linked = header.rows.iter().filter(|_| !top.files().is_empty());
-        let own = layers.iter().map(|it| unlinked_bytes(it.as_ref()));
+        let own = layers.iter().map(|layer| unlinked_bytes(layer.as_ref()));
         let bytes = own
             .chain(linked.map(plain_bytes))
             .fold(0, u64::saturating_add);
@@ -48,10 +48,10 @@ impl Whole {
         })
     }
 
-    /// Passes the snapshot's sections to `give` in order, with pages in whole extents. Blocks.
+    /// Passes the snapshot's sections to `emit` in order, with pages in whole extents. Blocks.
     pub(crate) fn sections(
         mut self,
-        give: &mut dyn FnMut(Section, &[u8]) -> anyhow::Result<()>,
+        emit: &mut dyn FnMut(Section, &[u8]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let top = self
             .layers
@@ -61,21 +61,21 @@ impl Whole {
         for section in [Section::Sessions, Section::Rows].into_iter().chain(state) {
             if section == Section::Rows && !top.files().is_empty() {
                 let rows = read_rows(self.store.clone(), top.as_mut())?;
-                for chunk in rows.iter().flat_map(|it| it.plain()) {
-                    give(section, &chunk?)?;
+                for chunk in rows.iter().flat_map(|rows| rows.plain()) {
+                    emit(section, &chunk?)?;
                 }
                 continue;
             }
             while let bytes = top.read(section, usize::MAX)?
                 && !bytes.is_empty()
             {
-                give(section, &bytes)?;
+                emit(section, &bytes)?;
             }
         }
         let mut extents = Extents::of(&mut self.layers)?;
         while let Some(extent) = extents.next_extent()? {
             if !extent.is_empty() {
-                give(Section::Pages, &extent)?;
+                emit(Section::Pages, &extent)?;
             }
         }
         // A layer verifies its digest only when read to the end.
@@ -102,14 +102,14 @@ impl Whole {
 
 /// The bytes of a snapshot without the files that it links.
 pub(crate) fn unlinked_bytes(file: &dyn SnapshotReader) -> u64 {
-    let linked = file.files().iter().map(|it| it.bytes);
+    let linked = file.files().iter().map(|file| file.bytes);
     linked.fold(file.file_len(), u64::saturating_sub)
 }
 
 /// The bytes of these rows when they are plain, without the names of their tables.
 pub(crate) fn plain_bytes(rows: &RowsSummary) -> u64 {
-    let counts = rows.tables.iter().flat_map(|it| it.versions.values());
-    let unwritten = counts.map(|it| it.saturating_mul(ROW_OVERHEAD - ROW_FRAME_BYTES));
+    let counts = rows.tables.iter().flat_map(|table| table.versions.values());
+    let unwritten = counts.map(|count| count.saturating_mul(ROW_OVERHEAD - ROW_FRAME_BYTES));
     unwritten.fold(rows.bytes(), u64::saturating_sub)
 }
 
@@ -148,8 +148,8 @@ mod tests {
             }));
             let mut rows = Rows::new(Some(Arc::clone(&store)));
             for key in 0..512_u64 {
-                let numbers =
-                    (key << 10..(key + 1) << 10).map(|it| it.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+                let numbers = (key << 10..(key + 1) << 10)
+                    .map(|number| number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
                 let row = Row::new(1, &Vec::from_iter(numbers.flat_map(u64::to_le_bytes)));
                 rows.put("t", &key.to_be_bytes(), row, u64::MAX).unwrap();
             }
@@ -162,7 +162,7 @@ mod tests {
             }
         }
 
-        fn linked(&self) -> Whole {
+        fn linked(&self) -> FlatSnapshot {
             let (group, files) = (GroupId(1), &self.files);
             let seed = Seed {
                 group,
@@ -185,10 +185,10 @@ mod tests {
                 &tree.unwrap().files,
             );
             let mut file = file.unwrap();
-            chunks.for_each(|it| file.write(Section::Rows, &it.unwrap()).unwrap());
+            chunks.for_each(|chunk| file.write(Section::Rows, &chunk.unwrap()).unwrap());
             file.write(Section::State, b"state").unwrap();
             let layers = files.layers(group, header.last, &file.finish().unwrap());
-            Whole::of(layers.unwrap(), Some(Arc::clone(&self.store))).unwrap()
+            FlatSnapshot::of(layers.unwrap(), Some(Arc::clone(&self.store))).unwrap()
         }
     }
 

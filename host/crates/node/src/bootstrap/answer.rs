@@ -1,4 +1,4 @@
-//! Answers the nodes whose folder is empty.
+//! Answers the nodes whose directory is empty.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::wire::{Answer, Channel, Question, Side, WireError};
-use super::{BootstrapError, ClusterSecret, asked_at};
+use super::{BootstrapError, ClusterSecret, bootstrap_address};
 use crate::address::{listen, listener_for};
 use crate::api::{ApiError, Service};
 
@@ -48,7 +48,7 @@ pub struct Answerer(watch::Sender<Standing>);
 impl Answerer {
     /// Starts the server for the node that announces `own`. It reports `Starting` until the node is known to be empty.
     pub async fn start(own: &Address, secret: ClusterSecret) -> Result<Self, BootstrapError> {
-        let address = listener_for(&asked_at(own));
+        let address = listener_for(&bootstrap_address(own));
         let listener = listen(&address, MAX_QUESTIONS).await;
         let listener = listener.map_err(|source| BootstrapError::Listen { address, source })?;
         let (sender, mut standing) = watch::channel(Standing::Starting);
@@ -91,11 +91,11 @@ async fn serve(
     secret: &ClusterSecret,
     standing: &watch::Receiver<Standing>,
 ) -> Result<(), WireError> {
-    let asked = timeout(GREETING_TIMEOUT, async {
-        let mut channel = Channel::open(stream, secret, Side::Answers).await?;
+    let exchange = timeout(GREETING_TIMEOUT, async {
+        let mut channel = Channel::open(stream, secret, Side::Server).await?;
         channel.question().await.map(|question| (channel, question))
     });
-    let (channel, question) = asked.await.map_err(io::Error::from)??;
+    let (channel, question) = exchange.await.map_err(io::Error::from)??;
     let standing = standing.borrow().clone();
     let answer = match standing {
         Standing::Empty(first) => Answer::Empty(first.to_string()),
@@ -112,7 +112,11 @@ async fn serve(
 async fn admit(service: Arc<dyn Service>, question: &Question) -> Result<Answer, ApiError> {
     let deadline = Instant::now() + DECISION_TIMEOUT;
     let list = Arc::clone(&service).members().await?;
-    match list.members.iter().find(|it| it.quic == question.quic) {
+    match list
+        .members
+        .iter()
+        .find(|member| member.quic == question.quic)
+    {
         None => {
             let wanted = CreateTicket {
                 role: MemberRole::Voter,

@@ -1,4 +1,4 @@
-//! A node with an empty folder finds out whether to join a cluster or to found one.
+//! A node with an empty directory finds out whether to join a cluster or to found one.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::answer::{DECISION_TIMEOUT, GREETING_TIMEOUT};
 use super::wire::{Answer, Channel, Question, Side, WireError};
-use super::{Answerer, BootstrapError, ClusterSecret, Standing, asked_at};
+use super::{Answerer, BootstrapError, ClusterSecret, Standing, bootstrap_address};
 use crate::address::{listener_for, to_bind};
 use crate::files::{HEARD_MEMBER, is_unused};
 use crate::init::{self, Addresses};
@@ -43,16 +43,16 @@ impl Newcomer<'_> {
         if !begun && !is_unused(self.folder) {
             return Err(BootstrapError::InUse(self.folder.into()));
         }
-        let mut said = Vec::new();
+        let mut logged_reasons = Vec::new();
         loop {
             let mut reasons = Vec::new();
             if let Some(node) = self.round(&mut reasons).await? {
                 let _absent = fs::remove_file(self.folder.join(HEARD_MEMBER));
                 return Ok(node);
             }
-            if reasons != said {
+            if reasons != logged_reasons {
                 waits(&printable(&reasons.join("; ")));
-                said = reasons;
+                logged_reasons = reasons;
             }
             sleep(ROUND_PAUSE).await;
         }
@@ -62,7 +62,7 @@ impl Newcomer<'_> {
     async fn round(&self, reasons: &mut Vec<String>) -> Result<Option<u64>, BootstrapError> {
         let first = self.peers.first().unwrap_or(self.own);
         for peer in self.peers.iter().filter(|peer| *peer != self.own) {
-            if let Some(node) = self.turn_to(peer, first, reasons).await? {
+            if let Some(node) = self.try_peer(peer, first, reasons).await? {
                 return Ok(Some(node));
             }
         }
@@ -78,9 +78,9 @@ impl Newcomer<'_> {
         }
         self.answerer.set(Standing::Empty(first.clone()));
         let file = self.folder.join(HEARD_MEMBER);
-        let heard = fs::read_to_string(&file).ok();
-        let caller = match heard.and_then(|it| it.trim().parse().ok()) {
-            Some(heard) => Some(heard),
+        let received = fs::read_to_string(&file).ok();
+        let caller = match received.and_then(|text| text.trim().parse().ok()) {
+            Some(received) => Some(received),
             None => self.caller().await?,
         };
         let Some(caller) = caller else {
@@ -91,7 +91,7 @@ impl Newcomer<'_> {
              cluster no longer exists, delete {})",
             file.display()
         ));
-        self.turn_to(&caller, first, reasons).await
+        self.try_peer(&caller, first, reasons).await
     }
 
     /// Listens for a node that dials this address. It may be unlisted, because the cluster may have grown.
@@ -99,16 +99,17 @@ impl Newcomer<'_> {
         let address = listener_for(self.own);
         let socket = async { UdpSocket::bind(to_bind(&address).await?).await }.await;
         let socket = socket.map_err(|source| BootstrapError::Listen { address, source })?;
-        let heard = timeout(LISTENING_TIME, socket.peek_sender()).await;
-        let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
-        Ok(heard
+        let received = timeout(LISTENING_TIME, socket.peek_sender()).await;
+        let canonical =
+            |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+        Ok(received
             .ok()
             .and_then(Result::ok)
-            .map(|it| canonical(it).into()))
+            .map(|address| canonical(address).into()))
     }
 
     /// Tries to join through `peer`, or adds a reason to wait. An empty peer that agrees on `first` adds none.
-    async fn turn_to(
+    async fn try_peer(
         &self,
         peer: &Address,
         first: &Address,
@@ -116,11 +117,11 @@ impl Newcomer<'_> {
     ) -> Result<Option<u64>, BootstrapError> {
         self.answerer.set(Standing::Empty(first.clone()));
         let reason = match self.ask(peer).await {
-            Ok(Answer::Empty(its)) if its == first.to_string() => return Ok(None),
+            Ok(Answer::Empty(their_first)) if their_first == first.to_string() => return Ok(None),
             // Both might found a cluster.
-            Ok(Answer::Empty(its)) => {
+            Ok(Answer::Empty(their_first)) => {
                 format!(
-                    "its list of peers begins with {its}, but this node's list begins with {first}"
+                    "its list of peers begins with {their_first}, but this node's list begins with {first}"
                 )
             }
             Ok(Answer::Ticket(ticket)) => match self.join(&ticket).await {
@@ -143,15 +144,15 @@ impl Newcomer<'_> {
             }
             Err(error) => error.to_string(),
         };
-        reasons.push(format!("{}: {reason}", asked_at(peer)));
+        reasons.push(format!("{}: {reason}", bootstrap_address(peer)));
         Ok(None)
     }
 
     async fn ask(&self, peer: &Address) -> Result<Answer, WireError> {
-        let stream = connect(&asked_at(peer)).await?;
+        let stream = connect(&bootstrap_address(peer)).await?;
         let quic = self.own.to_string();
-        let asked = timeout(2 * GREETING_TIMEOUT + DECISION_TIMEOUT, async {
-            let channel = Channel::open(stream, self.secret, Side::Asks).await?;
+        let exchange = timeout(2 * GREETING_TIMEOUT + DECISION_TIMEOUT, async {
+            let channel = Channel::open(stream, self.secret, Side::Client).await?;
             // Remember this authenticated peer: it may now remove this node's old id, after which no member dials here.
             if !self.peers.contains(peer) {
                 fs::create_dir_all(self.folder)?;
@@ -159,14 +160,14 @@ impl Newcomer<'_> {
             }
             channel.ask(&Question { quic }).await
         });
-        asked.await.map_err(io::Error::from)?
+        exchange.await.map_err(io::Error::from)?
     }
 
     async fn join(&self, ticket: &str) -> Result<u64, JoinFailure> {
         self.answerer.set(Standing::Starting);
         let ticket = ticket
             .parse::<Ticket>()
-            .map_err(|it| JoinFailure::Answer(it.to_string()))?;
+            .map_err(|error| JoinFailure::Answer(error.to_string()))?;
         let joiner = Joiner {
             folder: NodeFolder::open(self.folder, &ticket)?,
             ticket,

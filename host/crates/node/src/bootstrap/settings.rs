@@ -15,7 +15,7 @@ const EFFECTIVE: &str = "effective.toml";
 const IDENTITY: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];
 
 /// A minimal valid configuration.
-const LEAST: &str = r#"
+const MINIMAL_CONFIG: &str = r#"
 cluster = "c"
 node = 1
 data_dir = "data"
@@ -35,7 +35,7 @@ impl Settings {
         if let Some(key) = IDENTITY.iter().find(|key| settings.0.contains_key(**key)) {
             return Err(BootstrapError::Identity(key));
         }
-        settings.over(LEAST)?;
+        settings.over(MINIMAL_CONFIG)?;
         Ok(settings)
     }
 
@@ -88,7 +88,7 @@ mod tests {
     fn settings_join_their_section_and_can_be_taken_back() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("coracle.toml");
-        std::fs::write(&file, LEAST).unwrap();
+        std::fs::write(&file, MINIMAL_CONFIG).unwrap();
         let with =
             |text| Config::load(&Settings::new(text).unwrap().beside(&file).unwrap()).unwrap();
         assert_eq!(with("tls.names = ['db']").tls.names, ["db"]);

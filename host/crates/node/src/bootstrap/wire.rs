@@ -59,8 +59,8 @@ pub(super) enum WireError {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Side {
-    Asks,
-    Answers,
+    Client,
+    Server,
 }
 
 impl Side {
@@ -92,20 +92,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
             return Err(WireError::Version(other[0]));
         }
         let greetings = match side {
-            Side::Asks => [own, other],
-            Side::Answers => [other, own],
+            Side::Client => [own, other],
+            Side::Server => [other, own],
         };
         let key = secret.key(greetings.as_flattened());
         Ok(Self { stream, key })
     }
 
     pub(super) async fn ask(mut self, question: &Question) -> Result<Answer, WireError> {
-        self.write(&seal(&self.key, Side::Asks, question)).await?;
-        self.read(Side::Answers).await
+        self.write(&seal(&self.key, Side::Client, question)).await?;
+        self.read(Side::Server).await
     }
 
     pub(super) async fn question(&mut self) -> Result<Question, WireError> {
-        let question = self.read(Side::Asks).await;
+        let question = self.read(Side::Client).await;
         if matches!(question, Err(WireError::OtherSecret)) {
             // An empty message never decrypts, so the peer also detects the mismatch.
             self.write(&[]).await?;
@@ -114,7 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     }
 
     pub(super) async fn answer(mut self, answer: &Answer) -> Result<(), WireError> {
-        self.write(&seal(&self.key, Side::Answers, answer)).await
+        self.write(&seal(&self.key, Side::Server, answer)).await
     }
 
     async fn write(&mut self, sealed: &[u8]) -> Result<(), WireError> {
@@ -165,8 +165,8 @@ mod tests {
         coracle_golden::check(
             "../../golden/bootstrap-question.v1.hex",
             &[("question", Question { quic })],
-            |it| seal(&key(0, 0), Side::Asks, it),
-            |bytes| unseal(&key(0, 0), Side::Asks, bytes.to_vec()).unwrap(),
+            |question| seal(&key(0, 0), Side::Client, question),
+            |bytes| unseal(&key(0, 0), Side::Client, bytes.to_vec()).unwrap(),
         );
         coracle_golden::check(
             "../../golden/bootstrap-answer.v1.hex",
@@ -178,18 +178,18 @@ mod tests {
                 ("unavailable", Answer::Unavailable("no leader".into())),
                 ("ticket", Answer::Ticket("crc1".into())),
             ],
-            |it| seal(&key(0, 0), Side::Answers, it),
-            |bytes| unseal(&key(0, 0), Side::Answers, bytes.to_vec()).unwrap(),
+            |answer| seal(&key(0, 0), Side::Server, answer),
+            |bytes| unseal(&key(0, 0), Side::Server, bytes.to_vec()).unwrap(),
         );
     }
 
     #[test]
     fn a_message_counts_for_its_secret_its_connection_and_its_direction_only() {
-        let sealed = seal(&key(0, 0), Side::Answers, &Answer::Starting);
+        let sealed = seal(&key(0, 0), Side::Server, &Answer::Starting);
         let opens = |key, from| unseal::<Answer>(&key, from, sealed.clone()).is_ok();
-        assert!(opens(key(0, 0), Side::Answers));
-        assert!(!opens(key(1, 0), Side::Answers));
-        assert!(!opens(key(0, 1), Side::Answers));
-        assert!(!opens(key(0, 0), Side::Asks));
+        assert!(opens(key(0, 0), Side::Server));
+        assert!(!opens(key(1, 0), Side::Server));
+        assert!(!opens(key(0, 1), Side::Server));
+        assert!(!opens(key(0, 0), Side::Client));
     }
 }

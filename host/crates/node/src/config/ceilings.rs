@@ -42,12 +42,12 @@ const MAX_FUEL: u64 = 1_000_000_000_000;
 /// Returns the highest configurable ceiling for a limit.
 pub(crate) fn highest(name: &str) -> u64 {
     let found = HIGHEST.by_name().find(|(known, _)| *known == name);
-    found.map_or(0, |(_, most)| most)
+    found.map_or(0, |(_, max)| max)
 }
 
 /// Clamps `limits` to the default ceilings.
 pub fn within_ceilings(limits: Limits) -> Limits {
-    let lowered = above(&limits, &CEILINGS).map(|(name, _, most)| (name.to_owned(), most));
+    let lowered = above(&limits, &CEILINGS).map(|(name, _, max)| (name.to_owned(), max));
     limits.with(&lowered.collect()).unwrap_or(CEILINGS)
 }
 
@@ -82,7 +82,7 @@ impl super::Config {
         raised.extend(stored(&self.ceilings)?);
         let ceilings = CEILINGS.with(&raised).map_err(|error| error.to_string())?;
         match above(&ceilings, &HIGHEST).next() {
-            Some(excess) => Err(too_much(excess)),
+            Some(excess) => Err(describe_excess(excess)),
             None => Ok(ceilings),
         }
     }
@@ -123,27 +123,27 @@ fn may_have(limits: &Limits, had: Option<&Limits>, ceilings: &Limits) -> Result<
     match above(limits, ceilings).find(|(name, value, _)| is_new(name, *value)) {
         Some(excess) if excess.1 > highest(excess.0) => Err(format!(
             "{}; this ceiling cannot be raised above {}",
-            too_much(excess),
+            describe_excess(excess),
             highest(excess.0)
         )),
         Some(excess) => Err(format!(
             "{}; an operator can raise this ceiling in the nodes' configuration (`ceilings.{}`)",
-            too_much(excess),
+            describe_excess(excess),
             Limits::public_name(excess.0)
         )),
         None => Ok(()),
     }
 }
 
-fn too_much((name, value, most): (&str, u64, u64)) -> String {
-    format!("{}: {value} is more than {most}", Limits::public_name(name))
+fn describe_excess((name, value, max): (&str, u64, u64)) -> String {
+    format!("{}: {value} is more than {max}", Limits::public_name(name))
 }
 
-/// Yields `(name, value, maximum)` for each limit that exceeds `most`.
-fn above(limits: &Limits, most: &Limits) -> impl Iterator<Item = (&'static str, u64, u64)> {
-    let asked = limits.by_name().zip(most.by_name());
-    let asked = asked.map(|((name, value), (_, most))| (name, value, most));
-    asked.filter(|(_, value, most)| value > most)
+/// Yields `(name, value, maximum)` for each limit that exceeds `max`.
+fn above(limits: &Limits, max: &Limits) -> impl Iterator<Item = (&'static str, u64, u64)> {
+    let pairs = limits.by_name().zip(max.by_name());
+    let pairs = pairs.map(|((name, value), (_, max))| (name, value, max));
+    pairs.filter(|(_, value, max)| value > max)
 }
 
 #[cfg(test)]
@@ -218,8 +218,7 @@ mod tests {
     fn a_renamed_limit_is_read_by_either_name_but_not_by_both() {
         let (new, old) = ("batch_reply_bytes", "group_reply_bytes");
         for (default, ceiling) in [(new, old), (old, new)] {
-            let with =
-                |most: u64| kept(&format!("{default} = 7\n[ceilings]\n{ceiling} = {most}\n"));
+            let with = |max: u64| kept(&format!("{default} = 7\n[ceilings]\n{ceiling} = {max}\n"));
             let limits = with(7).unwrap().default_limits().unwrap();
             assert_eq!(limits.group_reply_bytes, 7);
             let refused = with(6).unwrap_err();

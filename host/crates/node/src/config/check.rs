@@ -38,25 +38,25 @@ const FLUSH_BYTES: RangeInclusive<u64> = 16 << 10..=1 << 30;
 
 /// One key and what is wrong with its value.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct InvalidSetting {
     pub(super) key: String,
     reason: String,
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for InvalidSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.key, self.reason)
     }
 }
 
-fn wrong(key: impl Into<String>, reason: impl Into<String>) -> Result<(), Wrong> {
-    Err(Wrong {
+fn invalid(key: impl Into<String>, reason: impl Into<String>) -> Result<(), InvalidSetting> {
+    Err(InvalidSetting {
         key: key.into(),
         reason: reason.into(),
     })
 }
 
-pub(super) fn check(config: &Config) -> Result<(), Wrong> {
+pub(super) fn check(config: &Config) -> Result<(), InvalidSetting> {
     identity(config)?;
     listen(config)?;
     peers(config)?;
@@ -68,9 +68,9 @@ pub(super) fn check(config: &Config) -> Result<(), Wrong> {
 }
 
 /// Checks that each origin has the form that browsers send: a scheme, a host and only a non-default port.
-fn origins(config: &Config) -> Result<(), Wrong> {
+fn origins(config: &Config) -> Result<(), InvalidSetting> {
     let is_origin = |text: &str| {
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._:[]".contains(it);
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
         let parts = text.trim_end_matches('/').split_once("://");
         parts.is_some_and(|(scheme, host)| {
             let usual = if scheme == "http" { ":80" } else { ":443" };
@@ -80,8 +80,12 @@ fn origins(config: &Config) -> Result<(), Wrong> {
                 && host.chars().all(is_plain)
         })
     };
-    match config.allowed_origins.iter().find(|it| !is_origin(it)) {
-        Some(origin) => wrong(
+    match config
+        .allowed_origins
+        .iter()
+        .find(|origin| !is_origin(origin))
+    {
+        Some(origin) => invalid(
             "allowed_origins",
             format!(
                 "{origin:?} is not an origin: expected a value like https://app.example or http://localhost:5173, \
@@ -92,56 +96,56 @@ fn origins(config: &Config) -> Result<(), Wrong> {
     }
 }
 
-fn fsm_limits(config: &Config) -> Result<(), Wrong> {
+fn fsm_limits(config: &Config) -> Result<(), InvalidSetting> {
     if let Err(reason) = config.ceilings() {
-        return wrong("ceilings", reason);
+        return invalid("ceilings", reason);
     }
     let limits = config.default_limits();
     match limits.and_then(|limits| config.check_defaults(&limits)) {
         Ok(()) => Ok(()),
-        Err(reason) => wrong("fsm", reason),
+        Err(reason) => invalid("fsm", reason),
     }
 }
 
-fn identity(config: &Config) -> Result<(), Wrong> {
+fn identity(config: &Config) -> Result<(), InvalidSetting> {
     if let Err(error) = coracle_transport::identity::ClusterName::new(&config.cluster) {
-        return wrong("cluster", error.to_string());
+        return invalid("cluster", error.to_string());
     }
     if config.node == 0 {
-        return wrong("node", "node ids must be at least 1");
+        return invalid("node", "node ids must be at least 1");
     }
     if config.log.level.trim().is_empty() {
-        return wrong(
+        return invalid(
             "log.level",
             "must not be empty; use `off` to disable logging",
         );
     }
     if config.data_dir.as_os_str().is_empty() {
-        return wrong("data_dir", "must not be empty");
+        return invalid("data_dir", "must not be empty");
     }
     Ok(())
 }
 
-fn listen(config: &Config) -> Result<(), Wrong> {
+fn listen(config: &Config) -> Result<(), InvalidSetting> {
     let Listen { quic, http } = &config.listen;
     for (key, address) in [("listen.http", http), ("listen.quic", quic)] {
         if address.port() == 0 {
-            return wrong(key, "peers and clients need a fixed port, not 0");
+            return invalid(key, "peers and clients need a fixed port, not 0");
         }
     }
     Ok(())
 }
 
-fn peers(config: &Config) -> Result<(), Wrong> {
+fn peers(config: &Config) -> Result<(), InvalidSetting> {
     let count = config.peers.len();
     if count > MAX_NODES {
-        return wrong("peers", format!("{count} nodes, the limit is {MAX_NODES}"));
+        return invalid("peers", format!("{count} nodes, the limit is {MAX_NODES}"));
     }
     let mut ids = BTreeSet::new();
     let mut addresses = BTreeSet::new();
     for (i, peer) in config.peers.iter().enumerate() {
         if peer.id == 0 || !ids.insert(peer.id) {
-            return wrong(
+            return invalid(
                 format!("peers.{i}.id"),
                 format!("{} is zero or used twice", peer.id),
             );
@@ -152,33 +156,33 @@ fn peers(config: &Config) -> Result<(), Wrong> {
                 "{quic} is not a connectable address, or is used twice; you can delete the entry of a node that \
                  has moved or was removed"
             );
-            return wrong(format!("peers.{i}.quic"), reason);
+            return invalid(format!("peers.{i}.quic"), reason);
         }
     }
     if !ids.contains(&config.node) {
         let reason = format!("this node, {}, is missing: list every node", config.node);
-        return wrong("peers", reason);
+        return invalid("peers", reason);
     }
     Ok(())
 }
 
-fn timing(config: &Config) -> Result<(), Wrong> {
+fn timing(config: &Config) -> Result<(), InvalidSetting> {
     let offset = config.clock.max_offset_ms;
     if !CLOCK_OFFSET_MS.contains(&offset) {
         let (least, most) = CLOCK_OFFSET_MS.into_inner();
         let reason = format!("{offset} ms is not between {least} and {most} ms");
-        return wrong("clock.max_offset_ms", reason);
+        return invalid("clock.max_offset_ms", reason);
     }
     let raft = &config.raft;
     if raft.heartbeat_ms == 0 {
-        return wrong("raft.heartbeat_ms", "must not be zero");
+        return invalid("raft.heartbeat_ms", "must not be zero");
     }
     if raft.election_timeout_ms > MAX_ELECTION_TIMEOUT_MS {
         let reason = format!(
             "{} ms is more than {MAX_ELECTION_TIMEOUT_MS} ms",
             raft.election_timeout_ms
         );
-        return wrong("raft.election_timeout_ms", reason);
+        return invalid("raft.election_timeout_ms", reason);
     }
     if raft.election_timeout_ms < raft.heartbeat_ms.saturating_mul(HEARTBEATS_PER_ELECTION) {
         let reason = format!(
@@ -186,7 +190,7 @@ fn timing(config: &Config) -> Result<(), Wrong> {
              trigger an election",
             raft.election_timeout_ms, raft.heartbeat_ms
         );
-        return wrong("raft.election_timeout_ms", reason);
+        return invalid("raft.election_timeout_ms", reason);
     }
     let flow = [
         ("raft.max_inflight_appends", raft.max_inflight_appends),
@@ -195,32 +199,32 @@ fn timing(config: &Config) -> Result<(), Wrong> {
     ];
     for (key, value) in flow {
         if value == 0 || value > MAX_FLOW {
-            return wrong(key, format!("{value} is not between 1 and {MAX_FLOW}"));
+            return invalid(key, format!("{value} is not between 1 and {MAX_FLOW}"));
         }
     }
     if raft.clock_drift_ms >= raft.election_timeout_ms {
         let reason =
             "must be less than the election timeout, or leader leases would never be valid";
-        return wrong("raft.clock_drift_ms", reason);
+        return invalid("raft.clock_drift_ms", reason);
     }
     Ok(())
 }
 
-fn zones(config: &Config) -> Result<(), Wrong> {
+fn zones(config: &Config) -> Result<(), InvalidSetting> {
     let needed = config.raft.commit_zones;
     if needed > MAX_NODES as u64 {
         let reason = format!("{needed} zones, but a cluster has at most {MAX_NODES} nodes");
-        return wrong("raft.commit_zones", reason);
+        return invalid("raft.commit_zones", reason);
     }
     match config.zone.as_deref().map(zone_name) {
-        Some(Err(reason)) => wrong("zone", reason),
+        Some(Err(reason)) => invalid("zone", reason),
         _ => Ok(()),
     }
 }
 
 /// Validates a zone name.
 pub fn zone_name(name: &str) -> Result<String, String> {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if (1..=MAX_ZONE_BYTES).contains(&name.len()) && name.chars().all(is_plain) {
         return Ok(name.to_owned());
     }
@@ -229,7 +233,7 @@ pub fn zone_name(name: &str) -> Result<String, String> {
     ))
 }
 
-fn limits(config: &Config) -> Result<(), Wrong> {
+fn limits(config: &Config) -> Result<(), InvalidSetting> {
     let l = &config.limits;
     let s = &config.snapshot;
     let ranges = [
@@ -248,33 +252,33 @@ fn limits(config: &Config) -> Result<(), Wrong> {
     ];
     for (key, value, max) in ranges {
         if value == 0 || value > max {
-            return wrong(key, format!("{value} is not between 1 and {max}"));
+            return invalid(key, format!("{value} is not between 1 and {max}"));
         }
     }
     if s.rate_bytes > 0 && s.rate_bytes < MIN_BULK_RATE {
         let rate = s.rate_bytes;
         let reason = format!("{rate} is neither 0 (no limit) nor at least {MIN_BULK_RATE}");
-        return wrong("snapshot.rate_bytes", reason);
+        return invalid("snapshot.rate_bytes", reason);
     }
     if s.freeze_bytes < MIN_FREEZE_BYTES {
         let reason = format!("{} is less than {MIN_FREEZE_BYTES}", s.freeze_bytes);
-        return wrong("snapshot.freeze_bytes", reason);
+        return invalid("snapshot.freeze_bytes", reason);
     }
     let flush = config.store.flush_bytes;
     if !FLUSH_BYTES.contains(&flush) {
         let (least, most) = FLUSH_BYTES.into_inner();
         let reason = format!("{flush} is not between {least} and {most}");
-        return wrong("store.flush_bytes", reason);
+        return invalid("store.flush_bytes", reason);
     }
     if config.storage.ballast_bytes > MAX_BALLAST_BYTES {
         let ballast = config.storage.ballast_bytes;
-        return wrong(
+        return invalid(
             "storage.ballast_bytes",
             format!("{ballast} is more than {MAX_BALLAST_BYTES}"),
         );
     }
     if l.queued_bytes < l.command_bytes {
-        return wrong(
+        return invalid(
             "limits.queued_bytes",
             "must not be less than limits.command_bytes",
         );

@@ -33,7 +33,7 @@ pub enum ConfigError {
         path: PathBuf,
     },
     /// The file's contents are invalid.
-    #[error("{}", Shown(path, *line, message, text))]
+    #[error("{}", ErrorLocation(path, *line, message, text))]
     Invalid {
         /// The file.
         path: PathBuf,
@@ -46,9 +46,9 @@ pub enum ConfigError {
     },
 }
 
-struct Shown<'a>(&'a Path, usize, &'a str, &'a str);
+struct ErrorLocation<'a>(&'a Path, usize, &'a str, &'a str);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for ErrorLocation<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(path, line, message, text) = self;
         if *line == 0 {

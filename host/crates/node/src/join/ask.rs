@@ -82,12 +82,12 @@ impl Joiner {
         let verifier = self.ticket.secret.verifier();
         let (mut attempts, mut outdated) = (Vec::new(), None);
         for address in &cluster {
-            let asked = join::dial(*address, self.ticket.pin, |exporter| {
+            let attempt = join::dial(*address, self.ticket.pin, |exporter| {
                 Request::prove(&fields, &verifier, &exporter)
                     .encode()
                     .into()
             });
-            let answer = match asked.await {
+            let answer = match attempt.await {
                 Ok(bytes) => decode_answer(&bytes).map_err(JoinFailure::Answer)?,
                 // The next node may already run the new release.
                 Err(error @ JoinError::Outdated { .. }) => {

@@ -1,4 +1,4 @@
-//! The folder of a node that joined: the same files as `coracle init` lays out.
+//! The directory of a node that joined: the same files as `coracle init` lays out.
 
 use std::fs;
 use std::io;
@@ -21,7 +21,7 @@ This file marks a node that has never started, and is deleted on the first start
 node treats an empty data directory as data loss and refuses to start.
 ";
 
-/// Errors of a folder for a new node.
+/// Errors of a directory for a new node.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     #[error(
@@ -40,12 +40,12 @@ pub enum FolderError {
     Disk { path: PathBuf, source: io::Error },
 }
 
-/// The folder of a node that joins.
+/// The directory of a node that joins.
 #[derive(Debug, Clone)]
 pub struct NodeFolder(PathBuf);
 
 impl NodeFolder {
-    /// Opens a folder that is empty, or was used for joining this cluster before.
+    /// Opens a directory that is empty, or was used for joining this cluster before.
     ///
     /// # Errors
     ///
@@ -71,7 +71,7 @@ impl NodeFolder {
         Ok(folder)
     }
 
-    /// Whether a node has joined in this folder already.
+    /// Whether a node has joined in this directory already.
     pub fn has_joined(&self) -> bool {
         self.config().exists()
     }

@@ -193,10 +193,10 @@ mod tests {
     /// What `--quic`, `--http`, `--announce` and `--announce-http` give on the machine 10.0.0.4; a dash leaves one out.
     fn placed(options: &str) -> Result<String, PlaceError> {
         let mut words = options.split(' ');
-        let mut next = || words.next().filter(|it| *it != "-").map(str::to_owned);
+        let mut next = || words.next().filter(|word| *word != "-").map(str::to_owned);
         let wanted = Wanted {
-            quic: next().map(|it| it.parse().expect("an address")),
-            http: next().map(|it| it.parse().expect("an address")),
+            quic: next().map(|text| text.parse().expect("an address")),
+            http: next().map(|text| text.parse().expect("an address")),
             announce: next(),
             announce_http: next(),
         };

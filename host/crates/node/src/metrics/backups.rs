@@ -47,17 +47,23 @@ impl Backups {
     }
 
     /// Updates the gauges. `now` is in seconds since the Unix epoch.
-    pub(crate) fn show(&self, directory: &DirectoryState, now: u64) {
+    pub(crate) fn update(&self, directory: &DirectoryState, now: u64) {
         self.needs_review
             .set(directory.needs_backup_review().into());
-        let (backups, its) = (directory.backups.as_ref(), Verification::of(directory));
-        let runs = backups.map(|it| [it.age(now), it.schedule.every_seconds, it.failures.into()]);
-        let verified = backups.filter(|_| directory.uses(Feature::VerifiedBackups));
-        let verified = verified.map(|it| {
+        let (backups, verification) = (directory.backups.as_ref(), Verification::of(directory));
+        let runs = backups.map(|backups| {
             [
-                its.age(directory, now),
-                its.interval(it),
-                its.found.hurt.into(),
+                backups.age(now),
+                backups.schedule.every_seconds,
+                backups.failures.into(),
+            ]
+        });
+        let verified = backups.filter(|_| directory.uses(Feature::VerifiedBackups));
+        let verified = verified.map(|backups| {
+            [
+                verification.age(directory, now),
+                verification.interval(backups),
+                verification.found.hurt.into(),
             ]
         });
         let values = runs

@@ -135,7 +135,7 @@ impl Catalogue {
 }
 
 /// Sets a counter that is counted elsewhere.
-pub(super) fn show<L: Labels + EncodeLabelSet>(
+pub(super) fn set_counter<L: Labels + EncodeLabelSet>(
     family: &Family<L, Counter>,
     labels: &L,
     count: u64,

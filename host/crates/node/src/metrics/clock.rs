@@ -37,7 +37,7 @@ impl Clock {
         }
     }
 
-    pub(crate) fn show(&self, standing: ClockStatus, offset_seconds: f64) {
+    pub(crate) fn update(&self, standing: ClockStatus, offset_seconds: f64) {
         self.wrong.set((standing == ClockStatus::Wrong).into());
         self.held.set((standing == ClockStatus::Held).into());
         self.offset.set(offset_seconds);

@@ -5,7 +5,7 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
-use super::Scene;
+use super::NodeSample;
 use super::catalogue::{Catalogue, set};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -46,8 +46,8 @@ impl Cluster {
         }
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
-        let counts = scene.availability.counts();
+    pub(super) fn update(&self, sample: &NodeSample) {
+        let counts = sample.availability.counts();
         self.availability.clear();
         for (availability, count) in [
             (Availability::Available, counts.available),
@@ -59,10 +59,10 @@ impl Cluster {
                 availability: availability.to_string(),
             };
             set(&self.fsms, &labels, count);
-            for fsm in scene
+            for fsm in sample
                 .named
                 .iter()
-                .filter_map(|(name, _)| scene.availability.get(name))
+                .filter_map(|(name, _)| sample.availability.get(name))
             {
                 let labels = ByFsm {
                     fsm: fsm.name.clone(),
@@ -75,7 +75,7 @@ impl Cluster {
                 );
             }
         }
-        for &(kind, count) in &scene.work_problems {
+        for &(kind, count) in &sample.work_problems {
             set(&self.work_problems, &ByKind { kind }, count as u64);
         }
     }

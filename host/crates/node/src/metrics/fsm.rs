@@ -10,10 +10,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 
-use super::catalogue::{Catalogue, Fraction, set, show};
+use super::catalogue::{Catalogue, Fraction, set, set_counter};
 use super::labels::{Fsm, FsmLimit, FsmPlugin, FsmResult, FsmState, Kind, Part, Tenant};
 use super::per_group::PerGroup;
-use super::{GroupScene, Scene};
+use super::{GroupSample, NodeSample};
 
 /// State machines and their plugins.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Fsms {
             "Save-and-restore checks, by result: verified, unverified or refused",
         );
         for kind in ["verified", "unverified", "refused"] {
-            show(&checks, &Kind { kind }, 0);
+            set_counter(&checks, &Kind { kind }, 0);
         }
         Self {
             commands: c.counters("fsm_apply", "Commands applied on this node, by result"),
@@ -149,7 +149,7 @@ impl Fsms {
         self.checks.get_or_create(&Kind { kind }).inc();
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
+    pub(super) fn update(&self, sample: &NodeSample) {
         for family in [
             &self.memory,
             &self.rows,
@@ -162,20 +162,20 @@ impl Fsms {
         ] {
             family.clear();
         }
-        let (used, limit) = scene.guest_memory;
+        let (used, limit) = sample.guest_memory;
         for (part, bytes) in [("used", used), ("limit", limit)] {
             set(&self.all_memory, &Part { part }, bytes);
         }
         for family in [&self.tenant_commands, &self.tenant_fuel, &self.throttled] {
             family.clear();
         }
-        for (tenant, totals) in &scene.tenants {
+        for (tenant, totals) in &sample.tenants {
             let tenant = Tenant {
                 tenant: tenant.clone(),
             };
-            show(&self.tenant_commands, &tenant, totals.commands);
-            show(&self.tenant_fuel, &tenant, totals.fuel);
-            show(&self.throttled, &tenant, totals.throttled);
+            set_counter(&self.tenant_commands, &tenant, totals.commands);
+            set_counter(&self.tenant_fuel, &tenant, totals.fuel);
+            set_counter(&self.throttled, &tenant, totals.throttled);
         }
         self.commands.clear();
         self.fuel.clear();
@@ -187,14 +187,14 @@ impl Fsms {
         self.state.clear();
         self.plugin.clear();
         let mut shown = BTreeMap::new();
-        for group in &scene.groups {
+        for group in &sample.groups {
             shown.insert(group.status.group, group.fsm.clone());
             if let Some(worker) = &group.worker {
-                self.show_one(group, worker);
+                self.update_fsm(group, worker);
             }
         }
-        self.apply.show(shown.clone());
-        self.query.show(shown);
+        self.apply.update(shown.clone());
+        self.query.update(shown);
     }
 
     /// Drops the series of a removed replica.
@@ -203,7 +203,7 @@ impl Fsms {
         self.query.forget(group);
     }
 
-    fn show_limits(&self, group: &GroupScene, worker: &WorkerStatus) {
+    fn update_limits(&self, group: &GroupSample, worker: &WorkerStatus) {
         let (fsm, ended) = (group.fsm.clone(), worker.totals.last_commands.at_limit());
         let share = f64::from(ended) / f64::from(LastCommands::COUNT);
         self.at_limit.get_or_create(&Fsm { fsm }).set(share);
@@ -225,18 +225,21 @@ impl Fsms {
         }
     }
 
-    fn show_rows(&self, fsm: &Fsm, worker: &WorkerStatus) {
-        let tables = worker.rows.iter().flat_map(|it| it.visible());
-        set(&self.rows, fsm, tables.map(|it| it.rows()).sum());
-        let bytes = worker.rows.as_ref().map_or(0, |it| it.bytes());
+    fn update_rows(&self, fsm: &Fsm, worker: &WorkerStatus) {
+        let tables = worker.rows.iter().flat_map(|rows| rows.visible());
+        set(&self.rows, fsm, tables.map(|table| table.rows()).sum());
+        let bytes = worker.rows.as_ref().map_or(0, |rows| rows.bytes());
         set(&self.store, fsm, bytes);
-        let limit = worker.spec.as_ref().map_or(0, |it| it.limits.store_bytes);
+        let limit = worker
+            .spec
+            .as_ref()
+            .map_or(0, |spec| spec.limits.store_bytes);
         self.store_used
             .get_or_create(fsm)
             .set(bytes as f64 / limit.max(1) as f64);
     }
 
-    fn show_one(&self, group: &GroupScene, worker: &WorkerStatus) {
+    fn update_fsm(&self, group: &GroupSample, worker: &WorkerStatus) {
         let fsm = Fsm {
             fsm: group.fsm.clone(),
         };
@@ -248,12 +251,12 @@ impl Fsms {
             ("replayed", totals.replayed),
         ] {
             let fsm = group.fsm.clone();
-            show(&self.commands, &FsmResult { fsm, result }, count);
+            set_counter(&self.commands, &FsmResult { fsm, result }, count);
         }
-        show(&self.fuel, &fsm, totals.fuel + totals.fuel_of_failed);
+        set_counter(&self.fuel, &fsm, totals.fuel + totals.fuel_of_failed);
         set(&self.memory, &fsm, worker.memory_bytes);
         set(&self.keys, &fsm, worker.sessions as u64);
-        show(&self.forgotten, &fsm, totals.forgotten);
+        set_counter(&self.forgotten, &fsm, totals.forgotten);
         set(
             &self.failures,
             &fsm,
@@ -261,9 +264,12 @@ impl Fsms {
         );
         set(&self.snapshot_index, &fsm, worker.snapshot_index);
         set(&self.unexportable, &fsm, group.is_unexportable.into());
-        self.show_limits(group, worker);
-        self.show_rows(&fsm, worker);
-        let dormant = worker.tables.as_ref().map_or(0, |it| it.timers.dormant);
+        self.update_limits(group, worker);
+        self.update_rows(&fsm, worker);
+        let dormant = worker
+            .tables
+            .as_ref()
+            .map_or(0, |tables| tables.timers.dormant);
         set(&self.dormant, &fsm, dormant);
         for (result, rollback) in [
             ("done", AutomaticRollback::Done),

@@ -22,37 +22,37 @@ const GAUGES: [(&str, &str, Fold); 7] = [
     (
         "link_backlog_messages",
         "Messages awaiting an outcome",
-        |sum, it| sum + it.backlog,
+        |sum, link| sum + link.backlog,
     ),
     (
         "link_backlog_bytes",
         "Queue space used by the backlog",
-        |sum, it| sum + it.backlog_bytes,
+        |sum, link| sum + link.backlog_bytes,
     ),
     (
         "link_backlog_age_seconds",
         "Age of the oldest message in the backlog",
-        |most, it| most.max(it.age_ms.unwrap_or(0) / 1000),
+        |most, link| most.max(link.age_ms.unwrap_or(0) / 1000),
     ),
     (
         "link_full",
         "1 while commands wait for space in the queue",
-        |any, it| any | u64::from(it.full),
+        |any, link| any | u64::from(link.full),
     ),
     (
         "link_held",
         "1 while the link is held (paused) at the sender",
-        |any, it| any | u64::from(it.state == LinkState::Held),
+        |any, link| any | u64::from(link.state == LinkState::Held),
     ),
     (
         "link_failing",
         "1 if the last delivery attempt failed",
-        |any, it| any | u64::from(it.last_error.is_some()),
+        |any, link| any | u64::from(link.last_error.is_some()),
     ),
     (
         "link_dormant_answers",
         "Answers whose callback has failed",
-        |sum, it| sum + it.dormant_answers,
+        |sum, link| sum + link.dormant_answers,
     ),
 ];
 
@@ -91,7 +91,7 @@ impl Links {
         }
     }
 
-    pub(super) fn show(&self, led: &[FsmLinks]) {
+    pub(super) fn update(&self, led: &[FsmLinks]) {
         self.gauges.iter().for_each(|(family, _)| family.clear());
         self.outcomes.clear();
         self.held_incoming.clear();
@@ -107,7 +107,7 @@ impl Links {
             let held = links
                 .incoming
                 .iter()
-                .filter(|it| it.state == LinkState::Held);
+                .filter(|link| link.state == LinkState::Held);
             let fsm = links.fsm.clone();
             set(&self.held_incoming, &Fsm { fsm }, held.count() as u64);
         }
@@ -136,7 +136,7 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{Metrics, Scene};
+    use crate::metrics::{Metrics, NodeSample};
 
     #[test]
     fn links_beyond_the_limit_share_a_series_and_none_outlives_its_link() {
@@ -149,9 +149,9 @@ mod tests {
             links.outgoing.push(link);
         }
         let metrics = Metrics::new();
-        let text = metrics.encode(&Scene {
+        let text = metrics.encode(&NodeSample {
             links: vec![links],
-            ..Scene::default()
+            ..NodeSample::default()
         });
         for line in [
             r#"coracle_link_backlog_messages{fsm="bank",link="l0"} 2"#,
@@ -159,12 +159,12 @@ mod tests {
             r#"coracle_link_backlog_age_seconds{fsm="bank",link="_other"} 7"#,
             r#"coracle_link_messages_total{fsm="bank",link="_other",outcome="ok"} 15"#,
         ] {
-            assert!(text.lines().any(|it| it == line), "{line}");
+            assert!(text.lines().any(|actual| actual == line), "{line}");
         }
         assert_eq!(
             text.matches("coracle_link_full{").count(),
             MAX_LABELLED_LINKS + 1
         );
-        assert!(!metrics.encode(&Scene::default()).contains("bank"));
+        assert!(!metrics.encode(&NodeSample::default()).contains("bank"));
     }
 }

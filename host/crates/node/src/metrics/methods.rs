@@ -12,7 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Scene;
+use super::NodeSample;
 use super::catalogue::Catalogue;
 
 /// The maximum number of methods counted separately per fsm. The rest count as [`OTHER`].
@@ -45,7 +45,7 @@ impl Calls {
         let seconds = took.as_secs_f64();
         self.count += count;
         self.seconds += seconds * count as f64;
-        self.buckets[BOUNDS_MS.partition_point(|it| *it < seconds * 1e3)] += count;
+        self.buckets[BOUNDS_MS.partition_point(|bound| *bound < seconds * 1e3)] += count;
         match problem {
             None => {}
             Some(Code::Refused) => self.refused += count,
@@ -95,7 +95,7 @@ impl ByMethod {
         let found = self
             .0
             .iter()
-            .position(|it| it.kind == kind && it.method == method);
+            .position(|calls| calls.kind == kind && calls.method == method);
         if found.is_none() && self.0.len() >= MAX_COUNTED_METHODS && method != OTHER {
             return self.of(OTHER, kind);
         }
@@ -114,17 +114,17 @@ impl ByMethod {
 #[derive(Debug)]
 pub(crate) struct Methods {
     groups: Mutex<BTreeMap<GroupId, ByMethod>>,
-    shown: Shown,
+    shown: ScrapeCopy,
     /// The number of commands above the slow command threshold.
     pub(crate) slow: Counter,
 }
 
 /// A copy for the current scrape, so that encoding does not block commands.
-type Shown = Arc<Mutex<Vec<(String, ByMethod)>>>;
+type ScrapeCopy = Arc<Mutex<Vec<(String, ByMethod)>>>;
 
 impl Methods {
     pub(super) fn new(c: &mut Catalogue) -> Self {
-        let shown = Shown::default();
+        let shown = ScrapeCopy::default();
         let series = |kind| Series(Arc::clone(&shown), kind);
         c.add(
             "counter",
@@ -152,25 +152,25 @@ impl Methods {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
+    pub(super) fn update(&self, sample: &NodeSample) {
         let copy = |(fsm, group): &(String, GroupId)| {
             Some((fsm.clone(), self.groups().get(group)?.clone()))
         };
         *self.shown.lock().unwrap_or_else(PoisonError::into_inner) =
-            scene.named.iter().filter_map(copy).collect();
+            sample.named.iter().filter_map(copy).collect();
     }
 }
 
 /// The calls as counters, or as histograms.
 #[derive(Debug, Clone)]
-struct Series(Shown, MetricType);
+struct Series(ScrapeCopy, MetricType);
 
 impl EncodeMetric for Series {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
         let shown = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let rows = shown
             .iter()
-            .flat_map(|(fsm, all)| all.0.iter().map(move |it| (fsm, it)));
+            .flat_map(|(fsm, all)| all.0.iter().map(move |calls| (fsm, calls)));
         for (
             fsm,
             MethodCalls {
@@ -186,7 +186,10 @@ impl EncodeMetric for Series {
             };
             let (fsm, method) = (("fsm", fsm.as_str()), ("method", method.as_str()));
             if matches!(self.1, MetricType::Histogram) {
-                let bounds = BOUNDS_MS.iter().map(|it| it / 1e3).chain([f64::INFINITY]);
+                let bounds = BOUNDS_MS
+                    .iter()
+                    .map(|bound| bound / 1e3)
+                    .chain([f64::INFINITY]);
                 let buckets: Vec<_> = bounds.zip(calls.buckets).collect();
                 encoder
                     .encode_family(&[fsm, method, kind])?
@@ -225,7 +228,7 @@ mod tests {
         }
         assert_eq!(all.0.len(), MAX_COUNTED_METHODS + 1);
         assert_eq!(
-            ["m0", OTHER].map(|it| all.of(it, CallKind::Command).count),
+            ["m0", OTHER].map(|method| all.of(method, CallKind::Command).count),
             [2, 5]
         );
     }

@@ -7,9 +7,9 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
-use super::catalogue::{Catalogue, Fraction, set, show};
+use super::catalogue::{Catalogue, Fraction, set, set_counter};
 use super::labels::{Cert, Dir, Direction, Join, Joined, Peer, PeerDir, PeerReason};
-use super::{PeerScene, Scene};
+use super::{NodeSample, PeerSample};
 
 /// Connections to peers.
 #[derive(Debug)]
@@ -74,15 +74,15 @@ impl Net {
         net
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
+    pub(super) fn update(&self, sample: &NodeSample) {
         self.forget_peers();
-        for peer in &scene.peers {
-            self.show_peer(peer);
+        for peer in &sample.peers {
+            self.update_peer(peer);
         }
-        for (cert, ends) in &scene.certificates {
+        for (cert, ends) in &sample.certificates {
             self.expiry.get_or_create(&Cert { cert }).set(*ends);
         }
-        let stats = &scene.transport;
+        let stats = &sample.transport;
         for (dir, bulk, messages) in [
             (Direction::Sent, stats.bulk_bytes_sent, stats.envelopes_sent),
             (
@@ -91,8 +91,8 @@ impl Net {
                 stats.envelopes_received,
             ),
         ] {
-            show(&self.bulk_bytes, &Dir { dir }, bulk);
-            show(&self.messages, &Dir { dir }, messages);
+            set_counter(&self.bulk_bytes, &Dir { dir }, bulk);
+            set_counter(&self.messages, &Dir { dir }, messages);
         }
         for (counter, count) in [
             (&self.dropped, stats.envelopes_dropped),
@@ -115,10 +115,10 @@ impl Net {
         self.connections_lost.clear();
     }
 
-    fn show_peer(&self, scene: &PeerScene) {
-        let peer = scene.node;
-        let stats = &scene.stats;
-        set(&self.connected, &Peer { peer }, u64::from(scene.connected));
+    fn update_peer(&self, sample: &PeerSample) {
+        let peer = sample.node;
+        let stats = &sample.stats;
+        set(&self.connected, &Peer { peer }, u64::from(sample.connected));
         if let Some(rtt) = stats.rtt {
             let gauge = self.rtt.get_or_create(&Peer { peer });
             gauge.set(rtt.as_secs_f64());
@@ -127,9 +127,9 @@ impl Net {
             (Direction::Sent, stats.bytes_sent),
             (Direction::Received, stats.bytes_received),
         ] {
-            show(&self.bytes, &PeerDir { peer, dir }, bytes);
+            set_counter(&self.bytes, &PeerDir { peer, dir }, bytes);
         }
-        show(&self.lost_packets, &Peer { peer }, stats.packets_lost);
+        set_counter(&self.lost_packets, &Peer { peer }, stats.packets_lost);
         for (family, counts) in [
             (&self.connect_failures, &stats.handshake_failures),
             (&self.connections_lost, &stats.connections_lost),
@@ -137,7 +137,7 @@ impl Net {
             for kind in FailureKind::ALL {
                 let reason = kind.as_str();
                 let count = counts.get(&kind).copied().unwrap_or(0);
-                show(family, &PeerReason { peer, reason }, count);
+                set_counter(family, &PeerReason { peer, reason }, count);
             }
         }
     }
@@ -159,8 +159,8 @@ mod tests {
 
     use super::*;
 
-    fn peer(node: u64) -> PeerScene {
-        PeerScene {
+    fn peer(node: u64) -> PeerSample {
+        PeerSample {
             node,
             connected: true,
             stats: PeerStats {
@@ -179,13 +179,13 @@ mod tests {
     #[test]
     fn a_node_that_has_left_leaves_no_series_and_the_counts_of_the_others_stay() {
         let metrics = Metrics::new();
-        let both = Scene {
+        let both = NodeSample {
             peers: vec![peer(2), peer(3)],
-            ..Scene::default()
+            ..NodeSample::default()
         };
-        let one = Scene {
+        let one = NodeSample {
             peers: vec![peer(3)],
-            ..Scene::default()
+            ..NodeSample::default()
         };
 
         let before = metrics.encode(&both);

@@ -29,7 +29,7 @@ impl PerGroup {
     }
 
     /// Sets the exported groups and their names.
-    pub(super) fn show(&self, shown: BTreeMap<GroupId, String>) {
+    pub(super) fn update(&self, shown: BTreeMap<GroupId, String>) {
         self.groups().shown = shown;
     }
 
@@ -74,9 +74,9 @@ mod tests {
         for (group, _) in &names {
             times.of(*group).observe(1.0);
         }
-        times.show(BTreeMap::new());
+        times.update(BTreeMap::new());
         times.forget(GroupId(2));
-        times.show(names.into());
+        times.update(names.into());
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
         assert!(text.contains("times_count{fsm=\"stays\"} 1"), "{text}");

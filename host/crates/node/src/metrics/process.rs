@@ -8,7 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::Scene;
+use super::NodeSample;
 use super::catalogue::{Catalogue, Fraction, set};
 use super::labels::Build;
 
@@ -55,7 +55,7 @@ impl Process {
         }
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
+    pub(super) fn update(&self, sample: &NodeSample) {
         let version = env!("CARGO_PKG_VERSION");
         set(&self.build, &Build { version }, 1);
         let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
@@ -73,6 +73,6 @@ impl Process {
         self.started.set(started.as_secs_f64());
         self.uptime.set(uptime.as_secs_f64());
         self.waiting
-            .set(i64::try_from(scene.waiting).unwrap_or(i64::MAX));
+            .set(i64::try_from(sample.waiting).unwrap_or(i64::MAX));
     }
 }

@@ -14,7 +14,7 @@ use prometheus_client::metrics::histogram::Histogram;
 
 use super::catalogue::{Catalogue, Fraction, Histograms, set};
 use super::labels::{Dir, Direction, Ended, Fsm, FsmPeer, FsmRole, Result, Thread};
-use super::{GroupScene, Scene};
+use super::{GroupSample, NodeSample};
 
 /// The minimum window over which a thread's load is measured.
 const LOAD_WINDOW: Duration = Duration::from_secs(1);
@@ -189,17 +189,17 @@ impl Raft {
         }
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
+    pub(super) fn update(&self, sample: &NodeSample) {
         self.clear();
-        for group in &scene.groups {
-            self.show_group(group);
+        for group in &sample.groups {
+            self.update_group(group);
         }
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        self.groups.set(count(scene.hosted));
-        self.quiet.set(count(scene.quiet));
+        self.groups.set(count(sample.hosted));
+        self.quiet.set(count(sample.quiet));
         self.omitted
-            .set(count(scene.hosted.saturating_sub(scene.groups.len())));
-        self.show_load();
+            .set(count(sample.hosted.saturating_sub(sample.groups.len())));
+        self.update_load();
     }
 
     fn clear(&self) {
@@ -222,7 +222,7 @@ impl Raft {
         self.inflight.clear();
     }
 
-    fn show_group(&self, group: &GroupScene) {
+    fn update_group(&self, group: &GroupSample) {
         let fsm = Fsm {
             fsm: group.fsm.clone(),
         };
@@ -248,11 +248,11 @@ impl Raft {
             set(&self.role, &labels, u64::from(role == raft.role));
         }
         if raft.role == Role::Leader {
-            self.show_followers(group, &fsm);
+            self.update_followers(group, &fsm);
         }
     }
 
-    fn show_followers(&self, group: &GroupScene, fsm: &Fsm) {
+    fn update_followers(&self, group: &GroupSample, fsm: &Fsm) {
         let raft = &group.status.raft;
         let mut peers = BTreeMap::new();
         for peer in &raft.peers {
@@ -272,7 +272,7 @@ impl Raft {
         set(&self.tolerance, fsm, group.tolerance);
     }
 
-    fn show_load(&self) {
+    fn update_load(&self) {
         let mut measured = self.measured.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, before) = *measured;
         let elapsed = since.elapsed();

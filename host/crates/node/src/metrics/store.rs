@@ -5,7 +5,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 
-use super::Scene;
+use super::NodeSample;
 use super::catalogue::{Catalogue, Fraction, set};
 use super::labels::{Fsm, Kind, Part};
 
@@ -63,15 +63,15 @@ impl Store {
         }
     }
 
-    pub(super) fn show(&self, scene: &Scene) {
+    pub(super) fn update(&self, sample: &NodeSample) {
         self.entries.clear();
-        for group in &scene.groups {
+        for group in &sample.groups {
             let fsm = group.fsm.clone();
             let status = &group.status;
             let entries = status.raft.last.index.saturating_sub(status.floor.index);
             set(&self.entries, &Fsm { fsm }, entries);
         }
-        let store = &scene.store;
+        let store = &sample.store;
         for (part, bytes) in [
             ("log", store.log),
             ("rows", store.rows),
@@ -86,7 +86,7 @@ impl Store {
         }
         for (kind, raised) in [
             ("disk_full", self.low.get() != 0),
-            ("node_failed", scene.failed),
+            ("node_failed", sample.failed),
         ] {
             set(&self.alarms, &Kind { kind }, u64::from(raised));
         }

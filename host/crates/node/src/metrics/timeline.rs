@@ -18,12 +18,12 @@ const MAX_DONE: usize = 16_384;
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     /// Each group's in-flight entries, in index order.
-    open: Mutex<BTreeMap<GroupId, VecDeque<Open>>>,
-    done: Mutex<VecDeque<Timed>>,
+    open: Mutex<BTreeMap<GroupId, VecDeque<PendingEntry>>>,
+    done: Mutex<VecDeque<EntryTimings>>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct PendingEntry {
     index: Index,
     appended: Instant,
     stored: Option<Instant>,
@@ -40,7 +40,7 @@ pub(crate) struct Cost {
 
 /// The timings of an applied entry.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Timed {
+pub(crate) struct EntryTimings {
     pub(crate) at: (GroupId, Index),
     pub(crate) log: Duration,
     pub(crate) quorum: Duration,
@@ -59,9 +59,9 @@ impl Timeline {
                 Task::Expect { position, .. } => {
                     let (entries, index) = (open.entry(*group).or_default(), position.index);
                     // Entries at or above this index were overwritten by another leader.
-                    entries.truncate(entries.partition_point(|it| it.index < index));
+                    entries.truncate(entries.partition_point(|entry| entry.index < index));
                     if entries.len() < MAX_OPEN {
-                        entries.push_back(Open {
+                        entries.push_back(PendingEntry {
                             index,
                             appended: now,
                             stored: None,
@@ -69,9 +69,9 @@ impl Timeline {
                         });
                     }
                 }
-                Task::Apply { through } => {
-                    stamp(open.get_mut(group), *through, now, |it| &mut it.committed)
-                }
+                Task::Apply { through } => stamp(open.get_mut(group), *through, now, |entry| {
+                    &mut entry.committed
+                }),
                 _ => {}
             }
         }
@@ -84,8 +84,8 @@ impl Timeline {
             if let WriteKind::Append { entries, .. } = &write.kind
                 && let Some(last) = entries.last()
             {
-                stamp(open.get_mut(&write.group), last.index, now, |it| {
-                    &mut it.stored
+                stamp(open.get_mut(&write.group), last.index, now, |entry| {
+                    &mut entry.stored
                 });
             }
         }
@@ -98,8 +98,10 @@ impl Timeline {
 
     /// Records that the worker has applied the entries up to `index`.
     pub(crate) fn applied(&self, group: GroupId, index: Index, guest: Cost) {
-        let entry = self.close(group, index).filter(|it| it.index == index);
-        let Some(Open {
+        let entry = self
+            .close(group, index)
+            .filter(|entry| entry.index == index);
+        let Some(PendingEntry {
             appended,
             stored: Some(stored),
             committed: Some(committed),
@@ -112,7 +114,7 @@ impl Timeline {
         if done.len() == MAX_DONE {
             done.pop_front();
         }
-        done.push_back(Timed {
+        done.push_back(EntryTimings {
             at: (group, index),
             log: stored - appended,
             quorum: committed - stored,
@@ -126,17 +128,17 @@ impl Timeline {
     }
 
     /// Returns the retained timings of the `wanted` entries.
-    pub(crate) fn find(&self, wanted: &BTreeSet<(GroupId, Index)>) -> Vec<Timed> {
+    pub(crate) fn find(&self, wanted: &BTreeSet<(GroupId, Index)>) -> Vec<EntryTimings> {
         let done = lock(&self.done);
-        let found = done.iter().rev().filter(|it| wanted.contains(&it.at));
+        let found = done.iter().rev().filter(|entry| wanted.contains(&entry.at));
         found.take(wanted.len()).copied().collect()
     }
 
     /// Stops tracking the entries up to `through`, and returns the last one.
-    fn close(&self, group: GroupId, through: Index) -> Option<Open> {
+    fn close(&self, group: GroupId, through: Index) -> Option<PendingEntry> {
         let mut open = lock(&self.open);
         let entries = open.get_mut(&group)?;
-        let count = entries.partition_point(|it| it.index <= through);
+        let count = entries.partition_point(|entry| entry.index <= through);
         let last = entries.drain(..count).next_back();
         if entries.is_empty() {
             open.remove(&group);
@@ -147,17 +149,17 @@ impl Timeline {
 
 /// Sets a missing timestamp on the entries up to `through`.
 fn stamp(
-    entries: Option<&mut VecDeque<Open>>,
+    entries: Option<&mut VecDeque<PendingEntry>>,
     through: Index,
     now: Instant,
-    time: fn(&mut Open) -> &mut Option<Instant>,
+    time: fn(&mut PendingEntry) -> &mut Option<Instant>,
 ) {
     let Some(entries) = entries else { return };
-    let count = entries.partition_point(|it| it.index <= through);
+    let count = entries.partition_point(|entry| entry.index <= through);
     let times = entries.range_mut(..count).rev().map(time);
     times
-        .take_while(|it| it.is_none())
-        .for_each(|it| *it = Some(now));
+        .take_while(|time| time.is_none())
+        .for_each(|time| *time = Some(now));
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -104,7 +104,12 @@ impl OldDirectory {
                 self.without_fsms(index, time, command)
             }
             C::CompleteStaging { node, .. } => {
-                let staged = self.state.members.nodes.get(&node).and_then(|it| it.staged);
+                let staged = self
+                    .state
+                    .members
+                    .nodes
+                    .get(&node)
+                    .and_then(|member| member.staged);
                 let accepted = self.without_fsms(index, time, command);
                 // The staged role applies even if the replaced node's role has changed since.
                 if let (Some(role), Some(node)) = (staged, self.state.members.nodes.get_mut(&node))

@@ -2,7 +2,7 @@
 //!
 //! | step | what it does | after a crash in it |
 //! |---|---|---|
-//! | [`prepare`] | writes the new files and the copy into folders of their own | the old files are intact; the migration restarts |
+//! | [`prepare`] | writes the new files and the copy into directories of their own | the old files are intact; the migration restarts |
 //! | [`commit`] | renames the new `log.redb` over the old one | either the old or the new log is in place |
 //! | [`finish`] | moves the other new files in, the anchor last | the step resumes; until then table and anchor do not match, so no earlier release starts |
 //!
@@ -71,7 +71,7 @@ pub(super) fn prepare(
         return Err(no_room());
     }
     let write = || {
-        let root = Arc::new(Below(Arc::clone(disk), NEW_ROOT.into()));
+        let root = Arc::new(SubdirectoryDisk(Arc::clone(disk), NEW_ROOT.into()));
         let migrated = old.rewrite(root, (disk, Path::new(NEW_SNAPSHOTS)), options)?;
         if with_copy {
             copy(&**disk, &kept)?;
@@ -98,7 +98,7 @@ pub(super) fn commit(disk: &dyn Disk) -> io::Result<()> {
 
 /// Whether [`finish`] has something left to do, given that the table is new.
 pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
-    Ok(waits(disk, ANCHOR)? && !waits(disk, LOG)?)
+    Ok(is_staged(disk, ANCHOR)? && !is_staged(disk, LOG)?)
 }
 
 /// Moves the remaining new files into place. Can be rerun after a crash, and needs no free space.
@@ -107,9 +107,9 @@ pub(super) fn finish(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir(Path::new("log"))?;
     let snapshots = Path::new(SNAPSHOTS);
     // While the journal is staged, all snapshots here are old. Images are kept, because entries refer to their digests.
-    if waits(disk, JOURNAL)? {
+    if is_staged(disk, JOURNAL)? {
         for file in disk.list(snapshots)? {
-            if ends_in(&file, "snapshot") || ends_in(&file, "partial") {
+            if has_extension(&file, "snapshot") || has_extension(&file, "partial") {
                 disk.remove(&file)?;
             }
         }
@@ -128,20 +128,20 @@ pub(super) fn finish(disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// Removes the migration's empty directories.
-pub(super) fn tidy(path: &Path) {
+pub(super) fn remove_empty_dirs(path: &Path) {
     let (root, copy) = (Path::new(NEW_ROOT), Path::new(COPY));
     let new = [NEW_LOG, NEW_SNAPSHOTS].map(PathBuf::from).into_iter();
     let copies = KEPT_FOLDERS.into_iter().chain(["log"]);
     let is_copied = path.join(COPY).join(LOG).exists();
-    let copies = copies.filter(|_| !is_copied).map(|it| copy.join(it));
+    let copies = copies.filter(|_| !is_copied).map(|path| copy.join(path));
     for folder in new.chain(copies).chain([root.into(), copy.into()]) {
         // A failure means that the directory is missing or not empty.
         let _ = std::fs::remove_dir(path.join(folder));
     }
 }
 
-pub(super) fn ends_in(file: &Path, extension: &str) -> bool {
-    file.extension().is_some_and(|it| it == extension)
+pub(super) fn has_extension(file: &Path, extension: &str) -> bool {
+    file.extension().is_some_and(|actual| actual == extension)
 }
 
 fn has(disk: &dyn Disk, file: &Path) -> io::Result<bool> {
@@ -153,7 +153,7 @@ fn has(disk: &dyn Disk, file: &Path) -> io::Result<bool> {
 }
 
 /// Whether the new version of a log file is still staged.
-fn waits(disk: &dyn Disk, file: &str) -> io::Result<bool> {
+fn is_staged(disk: &dyn Disk, file: &str) -> io::Result<bool> {
     has(disk, &Path::new(NEW_ROOT).join(file))
 }
 
@@ -167,7 +167,7 @@ fn move_in(disk: &dyn Disk, file: &str) -> io::Result<()> {
 fn clear(disk: &dyn Disk) -> io::Result<()> {
     // The copy's log is deleted first and written last, so that a partial copy never looks like a data directory.
     let copies = ["log", ""].into_iter().chain(KEPT_FOLDERS);
-    let copies = copies.map(|it| Path::new(COPY).join(it));
+    let copies = copies.map(|path| Path::new(COPY).join(path));
     for folder in copies.chain([NEW_LOG, NEW_SNAPSHOTS].map(PathBuf::from)) {
         for file in disk.list(&folder)? {
             disk.remove(&file)?;
@@ -185,7 +185,7 @@ fn kept_files(disk: &dyn Disk) -> io::Result<Vec<PathBuf>> {
     for folder in KEPT_FOLDERS {
         files.extend(disk.list(Path::new(folder))?);
     }
-    files.retain(|file| !ends_in(file, "tmp") && !ends_in(file, "partial"));
+    files.retain(|file| !has_extension(file, "tmp") && !has_extension(file, "partial"));
     for file in KEPT_FILES.into_iter().rev().map(PathBuf::from) {
         if has(disk, &file)? {
             files.push(file);
@@ -199,7 +199,7 @@ fn needed_bytes(disk: &dyn Disk, kept: &[PathBuf]) -> io::Result<u64> {
     kept.iter().try_fold(SPARE_BYTES, |sum, file| {
         let times = match file {
             _ if file == Path::new(LOG) => 3,
-            _ if ends_in(file, "snapshot") => 2,
+            _ if has_extension(file, "snapshot") => 2,
             _ => 1,
         };
         let bytes = disk.open(file, false)?.len()?;
@@ -209,8 +209,8 @@ fn needed_bytes(disk: &dyn Disk, kept: &[PathBuf]) -> io::Result<u64> {
 
 fn copy(disk: &dyn Disk, files: &[PathBuf]) -> io::Result<()> {
     let folders = KEPT_FOLDERS.into_iter().chain(["log", ""]);
-    let folders: Vec<_> = folders.map(|it| Path::new(COPY).join(it)).collect();
-    folders.iter().try_for_each(|it| disk.create_dir(it))?;
+    let folders: Vec<_> = folders.map(|path| Path::new(COPY).join(path)).collect();
+    folders.iter().try_for_each(|path| disk.create_dir(path))?;
     for file in files {
         let from = disk.open(file, false)?;
         let to = disk.open(&Path::new(COPY).join(file), true)?;
@@ -222,7 +222,7 @@ fn copy(disk: &dyn Disk, files: &[PathBuf]) -> io::Result<()> {
         }
         to.sync()?;
     }
-    folders.iter().try_for_each(|it| disk.sync_dir(it))
+    folders.iter().try_for_each(|path| disk.sync_dir(path))
 }
 
 fn is_full(error: &MigrationError) -> bool {
@@ -239,9 +239,9 @@ fn is_full(error: &MigrationError) -> bool {
 
 /// A `Disk` rooted at a subdirectory of another.
 #[derive(Debug)]
-struct Below(Arc<dyn Disk>, PathBuf);
+struct SubdirectoryDisk(Arc<dyn Disk>, PathBuf);
 
-impl Disk for Below {
+impl Disk for SubdirectoryDisk {
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>> {
         self.0.open(&self.1.join(path), create)
     }

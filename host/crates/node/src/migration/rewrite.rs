@@ -29,7 +29,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// The maximum number of writes per commit.
 const BATCH_WRITES: usize = 16_384;
 
-/// A folder of 461fb13, open to be read.
+/// A directory of 461fb13, open to be read.
 #[derive(Debug)]
 pub(super) struct OldLog {
     store: Store,
@@ -76,7 +76,7 @@ impl OldLog {
         })
     }
 
-    /// Writes a log into the empty data folder `root`, and the snapshots into a folder of a disk.
+    /// Writes a log into the empty data directory `root`, and the snapshots into a directory of a disk.
     pub(super) fn rewrite(
         &self,
         root: Arc<dyn Disk>,
@@ -123,7 +123,7 @@ impl OldLog {
             match self.snapshot(group, file.last, &file.digest, &new.files) {
                 Ok(written) => {
                     let named = floor.snapshot.as_mut();
-                    if let Some(named) = named.filter(|it| it.digest == file.digest) {
+                    if let Some(named) = named.filter(|snapshot| snapshot.digest == file.digest) {
                         (named.digest, named.plugin) = (written.digest, written.plugin);
                     }
                 }
@@ -275,13 +275,19 @@ impl System {
         match old.body {
             Body::Create(spec) if self.spec.is_none() => self.spec = Some(spec),
             Body::Commands(batch) => {
-                let most = self.spec.as_ref().map_or(0, |it| it.limits.command_bytes);
+                let max_bytes = self
+                    .spec
+                    .as_ref()
+                    .map_or(0, |spec| spec.limits.command_bytes);
                 let bodies = (0..batch.len()).map(|ordinal| batch.body(ordinal));
-                let bodies = bodies.filter(|body| body.len() as u64 <= most);
+                let bodies = bodies.filter(|body| body.len() as u64 <= max_bytes);
                 for command in bodies.filter_map(encoding::command) {
                     commands.extend(self.directory.apply(entry.index, self.time, command));
                 }
-                let mut bodies: Vec<_> = commands.iter().map(|it| it.encode().into()).collect();
+                let mut bodies: Vec<_> = commands
+                    .iter()
+                    .map(|command| command.encode().into())
+                    .collect();
                 // An entry needs at least one command, so pad with an empty one, which the directory refuses.
                 bodies.resize(bodies.len().max(1), Bytes::new());
                 let command = |body| Command {
@@ -300,7 +306,7 @@ impl System {
     /// Builds a snapshot header for this state, or returns `None` before the directory's creation.
     fn header(&self, found: &RecoveredGroup) -> Option<SnapshotHeader> {
         let mut configurations = found.initial.configurations.iter();
-        let configuration = configurations.rfind(|it| it.index <= self.last.index)?;
+        let configuration = configurations.rfind(|entry| entry.index <= self.last.index)?;
         encoding::bare_header(self.last, configuration, self.time, self.spec.as_ref()?)
     }
 }

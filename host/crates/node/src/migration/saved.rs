@@ -118,7 +118,7 @@ impl Translated {
         let length = self.sessions(4)?;
         let claimed = length
             .first_chunk()
-            .map(|it| u32::from_le_bytes(*it) as usize);
+            .map(|bytes| u32::from_le_bytes(*bytes) as usize);
         let Some(claimed) = claimed.filter(|claimed| *claimed <= MAX_RECORD_BYTES) else {
             return Ok(length);
         };

@@ -18,7 +18,7 @@ use super::*;
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-/// The data folder of a node, as 461fb13 has left it.
+/// The data directory of a node, as 461fb13 has left it.
 fn kept(node: u64) -> Files {
     let archive = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -82,11 +82,11 @@ fn log(disk: &MemoryDisk, node: u64) -> (Recovered, BTreeMap<(GroupId, Index), E
         let read = reader.entries(*group, first, last, usize::MAX);
         let read = read.unwrap_or_default().into_iter();
         entries.extend(read.map(|entry| ((*group, entry.index), entry)));
-        if let Some(it) = &found.floor.snapshot
-            && let Ok(file) = snapshots.open(*group, it.last, &it.digest)
+        if let Some(saved_snapshot) = &found.floor.snapshot
+            && let Ok(file) = snapshots.open(*group, saved_snapshot.last, &saved_snapshot.digest)
         {
             let header = SnapshotHeader::decode(file.header()).unwrap();
-            assert_eq!(header.reference(it.digest), *it);
+            assert_eq!(header.reference(saved_snapshot.digest), *saved_snapshot);
         }
     }
     (recovered, entries)
@@ -119,20 +119,23 @@ fn votes_entries_and_removed_groups_stay_and_the_old_folder_is_copied() {
     let essence = |recovered: &Recovered| -> Vec<_> {
         let groups = recovered.groups.iter();
         groups
-            .map(|(group, it)| {
+            .map(|(group, state)| {
                 (
                     *group,
-                    it.born,
-                    it.applied,
-                    it.initial.hard_state,
-                    it.initial.last,
+                    state.born,
+                    state.applied,
+                    state.initial.hard_state,
+                    state.initial.last,
                 )
             })
             .collect()
     };
     assert_eq!(essence(&after), essence(&before));
     let now = files(&disk);
-    for (path, bytes) in old.iter().filter(|it| !folder::ends_in(it.0, "tmp")) {
+    for (path, bytes) in old
+        .iter()
+        .filter(|file| !folder::has_extension(file.0, "tmp"))
+    {
         assert!(
             now[&Path::new(folder::COPY).join(path)] == *bytes,
             "{path:?}"
@@ -163,7 +166,7 @@ fn an_entry_becomes_the_same_on_every_node() {
 
 /// Has the fault happen at each operation in turn, and then runs the migration again.
 fn interrupt_every_step(fault: Fault, end: impl Fn(&MemoryDisk, u64)) {
-    // It is the smallest folder with snapshots.
+    // It is the smallest directory with snapshots.
     let (node, old) = (3, kept(3));
     let whole = disk_with(&old);
     let before = whole.operations();
@@ -183,7 +186,10 @@ fn interrupt_every_step(fault: Fault, end: impl Fn(&MemoryDisk, u64)) {
         end(&disk, step);
 
         let left = files(&disk);
-        if old.iter().all(|(path, it)| left.get(path) == Some(it)) {
+        if old
+            .iter()
+            .all(|(path, bytes)| left.get(path) == Some(bytes))
+        {
             assert!(!left.contains_key(Path::new("migrated-from")), "{step}");
             untouched += 1;
         } else {
@@ -297,13 +303,17 @@ fn the_folder_of_another_node_and_one_that_has_lost_data_are_left_as_they_are() 
 fn a_lost_snapshot_is_left_to_be_fetched_unless_it_is_the_directorys() {
     let without = |lost: fn(&str) -> bool| {
         let mut old = kept(1);
-        old.retain(|path, _| !(folder::ends_in(path, "snapshot") && lost(path.to_str().unwrap())));
+        old.retain(|path, _| {
+            !(folder::has_extension(path, "snapshot") && lost(path.to_str().unwrap()))
+        });
         disk_with(&old)
     };
     let disk = without(|name| !name.starts_with("snapshots/g0-"));
     run(&disk, 1).unwrap();
     let groups = log(&disk, 1).0.groups;
-    let named = groups.values().filter(|it| it.floor.snapshot.is_some());
+    let named = groups
+        .values()
+        .filter(|group| group.floor.snapshot.is_some());
     assert!(named.count() > 3);
 
     let refused = run(&without(|name| name.starts_with("snapshots/g0-")), 1).unwrap_err();
@@ -367,7 +377,9 @@ fn a_node_that_repeats_commands_forgets_the_same_plugins_as_one_that_has_them_in
         let fsms = repeated.fsms.iter();
         let from_snapshot = OldDirectory::of(OldState {
             plugins: plugins.iter().take(index as usize).cloned().collect(),
-            fsms: fsms.map(|(name, it)| (name.clone(), it.clone())).collect(),
+            fsms: fsms
+                .map(|(name, fsm)| (name.clone(), fsm.clone()))
+                .collect(),
             ..OldState::default()
         });
         assert_eq!(repeated, *from_snapshot.state(), "after {index}");
@@ -457,7 +469,10 @@ fn only_an_entry_of_the_first_epoch_reads_an_old_image() {
     let read = |mut file: Box<dyn SnapshotReader>| {
         let header = SnapshotHeader::decode(file.header()).ok()?;
         let pieces = std::iter::repeat_with(|| file.read(Section::Sessions, 7).unwrap());
-        let keys: Vec<u8> = pieces.take_while(|it| !it.is_empty()).flatten().collect();
+        let keys: Vec<u8> = pieces
+            .take_while(|piece| !piece.is_empty())
+            .flatten()
+            .collect();
         Some((header, keys))
     };
 

@@ -21,7 +21,7 @@ pub struct Lines {
     pub format: LogFormat,
     stream: Mutex<Stream>,
     /// The writer thread's queue, or `None` if callers write directly.
-    waiting: Option<Mutex<Waiting>>,
+    waiting: Option<Mutex<LineQueue>>,
     changed: Condvar,
     dropped: AtomicU64,
 }
@@ -29,13 +29,13 @@ pub struct Lines {
 struct Stream {
     to: Box<dyn Write + Send>,
     /// The number of dropped lines already reported on the stream.
-    told: u64,
+    reported: u64,
     /// Whether the last write ended in the middle of a line.
     is_torn: bool,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct LineQueue {
     lines: Vec<Vec<u8>>,
     /// The bytes that are queued or being written.
     bytes: usize,
@@ -62,12 +62,16 @@ impl Lines {
     fn new(
         to: Box<dyn Write + Send>,
         format: LogFormat,
-        waiting: Option<Mutex<Waiting>>,
+        waiting: Option<Mutex<LineQueue>>,
     ) -> Arc<Self> {
-        let (told, is_torn) = (0, false);
+        let (reported, is_torn) = (0, false);
         Arc::new(Self {
             format,
-            stream: Mutex::new(Stream { to, told, is_torn }),
+            stream: Mutex::new(Stream {
+                to,
+                reported,
+                is_torn,
+            }),
             waiting,
             changed: Condvar::new(),
             dropped: AtomicU64::new(0),
@@ -88,7 +92,7 @@ impl Lines {
         if let Some(waiting) = &self.waiting {
             drop(
                 self.changed
-                    .wait_timeout_while(lock(waiting), timeout, |it| it.bytes > 0),
+                    .wait_timeout_while(lock(waiting), timeout, |queue| queue.bytes > 0),
             );
         }
     }
@@ -117,7 +121,7 @@ impl Lines {
         while let Some(waiting) = &self.waiting {
             let some = self
                 .changed
-                .wait_while(lock(waiting), |it| it.lines.is_empty());
+                .wait_while(lock(waiting), |queue| queue.lines.is_empty());
             let lines = std::mem::take(&mut some.unwrap_or_else(PoisonError::into_inner).lines);
             for line in lines {
                 self.write_now(&line);
@@ -130,11 +134,11 @@ impl Lines {
     fn write_now(&self, line: &[u8]) {
         let mut stream = lock(&self.stream);
         let dropped = self.dropped();
-        if dropped > stream.told {
-            let count = dropped - stream.told;
+        if dropped > stream.reported {
+            let count = dropped - stream.reported;
             let text = format!("{count} log lines were dropped: stderr was blocked or failed");
             if stream.put(self.line(Level::WARN, &text).as_bytes()) {
-                stream.told = dropped;
+                stream.reported = dropped;
             }
         }
         if !stream.put(line) {
@@ -208,8 +212,8 @@ mod tests {
         let mut accounted = 0;
         while accounted < LINES {
             let line = read.next().unwrap();
-            let told = line.split_once(" log lines were dropped");
-            accounted += told.map_or(1, |(count, _)| count.parse().unwrap());
+            let reported = line.split_once(" log lines were dropped");
+            accounted += reported.map_or(1, |(count, _)| count.parse().unwrap());
         }
         assert_eq!(accounted, LINES);
     }

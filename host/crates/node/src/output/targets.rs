@@ -24,9 +24,9 @@ pub(super) fn shown(target: &str) -> String {
 pub fn filter_of(directives: &str) -> String {
     let modules = directives
         .split(',')
-        .filter_map(|it| it.trim().strip_prefix(SHOWN));
-    modules.fold(directives.to_owned(), |all, it| {
-        format!("{all},{COMPILED}{it}")
+        .filter_map(|directive| directive.trim().strip_prefix(SHOWN));
+    modules.fold(directives.to_owned(), |all, module| {
+        format!("{all},{COMPILED}{module}")
     })
 }
 

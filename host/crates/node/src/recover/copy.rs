@@ -1,4 +1,4 @@
-//! Copies of folders, made before anything is changed.
+//! Copies of data directories, made before anything is changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::error::{RecoverError, io_error};
-use super::folder::Locked;
+use super::folder::LockedDir;
 use super::plan::Plan;
 use crate::files::{create_private_folder, is_of_the_file_system};
 use crate::server::SNAPSHOTS;
@@ -24,12 +24,12 @@ pub(super) const CHANGED: [&str; 3] = ["log", SNAPSHOTS, "plugins"];
 /// A file's device and inode. Table files are hard-linked into each snapshot, but copied only once.
 type Inode = (u64, u64);
 
-/// Copies the folders of all survivors, and returns the copies.
+/// Copies the data directories of all survivors, and returns the copies.
 pub(super) fn copy_survivors(
-    locked: &[Locked],
+    locked: &[LockedDir],
     plan: &Plan,
     to: Option<&Path>,
-    said: &dyn Fn(&str),
+    progress: &dyn Fn(&str),
 ) -> Result<Vec<PathBuf>, RecoverError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.map_or(0, |now| now.as_secs());
@@ -45,7 +45,7 @@ pub(super) fn copy_survivors(
             Some(to) => to.join(format!("{node}-before-recovery-{now}")),
             None => beside(&full, now),
         };
-        said(&format!("copying {} to {}", path.display(), copy.display()));
+        progress(&format!("copying {} to {}", path.display(), copy.display()));
         copy_folder(&full, &copy)?;
         copies.push(copy);
     }
@@ -57,7 +57,7 @@ fn beside(folder: &Path, now: u64) -> PathBuf {
     folder.with_file_name(format!("{name}-before-recovery-{now}"))
 }
 
-/// Copies a folder with everything in it, durably.
+/// Copies a data directory with everything in it, durably.
 fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
     if to.exists() {
         return Err(RecoverError::CopyExists { path: to.into() });
@@ -88,7 +88,7 @@ fn entries(folder: &Path) -> Result<Vec<(PathBuf, bool)>, RecoverError> {
         let mut kind = entry.file_type().map_err(failed())?;
         if kind.is_symlink()
             && let Ok(target) = fs::metadata(entry.path())
-            && (target.is_file() || CHANGED.iter().any(|it| entry.file_name() == *it))
+            && (target.is_file() || CHANGED.iter().any(|name| entry.file_name() == *name))
         {
             kind = target.file_type();
         }
@@ -128,10 +128,10 @@ fn copy_tree(
             let file =
                 fs::metadata(&path).map_err(io_error("cannot read the metadata of", &path))?;
             let earlier = copied.insert((file.dev(), file.ino()), target.clone());
-            if earlier.is_none_or(|it| fs::hard_link(it, &target).is_err()) {
+            if earlier.is_none_or(|source| fs::hard_link(source, &target).is_err()) {
                 fs::copy(&path, &target).map_err(failed())?;
             }
-            own_like(&target, &file);
+            copy_owner(&target, &file);
             let file = File::open(&target).map_err(failed())?;
             file.sync_all().map_err(failed())?;
         } else if depth > 0 {
@@ -140,13 +140,13 @@ fn copy_tree(
         }
     }
     let original = fs::metadata(from).map_err(io_error("cannot read the metadata of", from))?;
-    own_like(to, &original);
+    copy_owner(to, &original);
     sync_folder(to)
 }
 
 /// Gives a copy its original's owner, so that a node can start from a copy made by root. Errors are ignored, because
 /// only root can do this and some file systems have no owners.
-fn own_like(copy: &Path, original: &fs::Metadata) {
+fn copy_owner(copy: &Path, original: &fs::Metadata) {
     let _as_it_is = lchown(copy, Some(original.uid()), Some(original.gid()));
 }
 
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn a_copy_holds_a_log_that_is_on_another_disk() {
         let folder = tempfile::tempdir().unwrap();
-        let [from, fast, to] = ["data", "fast", "copy"].map(|it| folder.path().join(it));
+        let [from, fast, to] = ["data", "fast", "copy"].map(|name| folder.path().join(name));
         fs::create_dir(&from).unwrap();
         fs::create_dir(&fast).unwrap();
         fs::write(fast.join("a"), b"before").unwrap();

@@ -16,34 +16,34 @@ use coracle_driver::recovery::{OperationEvidence, RecoveryStep, unused_index};
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, NodeId};
 
-use super::folder::Folder;
+use super::folder::DataDir;
 use super::hosts::Hosts;
-use super::links::Remembered;
+use super::links::KnownLinks;
 
 /// Number of entries that are applied at once.
 const BUDGET: usize = 1024;
 
 /// Replays the best log of group 0 to its end. Returns `None` if no data directory yields a cluster directory.
-pub(super) fn best(folders: &[Folder]) -> Option<DirectoryState> {
-    let mut folders: Vec<&Folder> = folders.iter().collect();
+pub(super) fn best(folders: &[DataDir]) -> Option<DirectoryState> {
+    let mut folders: Vec<&DataDir> = folders.iter().collect();
     folders.sort_by_key(|folder| std::cmp::Reverse(last(folder)));
     folders.into_iter().find_map(read)
 }
 
-/// Last entry of a folder's group 0.
-fn last(folder: &Folder) -> Option<(u64, u64)> {
+/// Last entry of a data directory's group 0.
+fn last(folder: &DataDir) -> Option<(u64, u64)> {
     let found = folder.recovered.groups.get(&GroupId::SYSTEM)?;
     let last = super::plan::last(found);
     Some((last.term, last.index))
 }
 
-fn read(folder: &Folder) -> Option<DirectoryState> {
+fn read(folder: &DataDir) -> Option<DirectoryState> {
     let found = folder.recovered.groups.get(&GroupId::SYSTEM)?;
     let handle = DirectoryHandle::default();
     let context = WorkerContext {
         log: Arc::new(folder.reader.clone()),
         snapshots: Arc::new(folder.snapshots.clone()),
-        machines: Arc::new(NativeMachines::new(handle.clone(), Arc::new(NoOthers))),
+        machines: Arc::new(NativeMachines::new(handle.clone(), Arc::new(NoPlugins))),
         directory: handle.clone(),
         options: WorkerOptions::default(),
     };
@@ -93,7 +93,7 @@ pub(super) fn removals(
     survivors: &BTreeSet<NodeId>,
     left: &BTreeSet<NodeId>,
     lost: &BTreeMap<GroupId, String>,
-    links: &Remembered,
+    links: &KnownLinks,
     now_micros: u64,
 ) -> Vec<Vec<DirectoryCommand>> {
     let mut commands = promotions(state, survivors);
@@ -114,7 +114,7 @@ pub(super) fn removals(
     let kept = state
         .fsms
         .iter()
-        .filter(|it| !lost.contains_key(&it.1.group));
+        .filter(|entry| !lost.contains_key(&entry.1.group));
     commands.extend(kept.filter_map(|(name, fsm)| vacated(name, fsm, survivors, &mut hosts)));
     let known = left
         .iter()
@@ -129,7 +129,7 @@ pub(super) fn removals(
         let known = state
             .base_of(fsm.group)
             .max(state.highest_index_of(fsm.group));
-        Some(created_again(
+        Some(recreation_commands(
             state,
             (name.as_str(), fsm),
             survivors,
@@ -148,7 +148,7 @@ pub(super) fn removals(
 fn promotions(state: &DirectoryState, survivors: &BTreeSet<NodeId>) -> Vec<DirectoryCommand> {
     let votes = |node: &NodeId| {
         let named = state.members.nodes.get(node);
-        named.is_none_or(|it| it.role == NodeRole::Voter && it.staged.is_none())
+        named.is_none_or(|member| member.role == NodeRole::Voter && member.staged.is_none())
     };
     let others = survivors.iter().copied().filter(|node| !votes(node));
     let promoted = others.flat_map(|node| {
@@ -194,7 +194,7 @@ fn vacated(
     })
 }
 
-fn created_again(
+fn recreation_commands(
     state: &DirectoryState,
     (name, fsm): (&str, &Fsm),
     survivors: &BTreeSet<NodeId>,
@@ -225,9 +225,9 @@ fn created_again(
 
 /// A runtime without plugins, because group 0 runs only the directory.
 #[derive(Debug)]
-struct NoOthers;
+struct NoPlugins;
 
-impl Machines for NoOthers {
+impl Machines for NoPlugins {
     fn has(&self, _: &Digest) -> bool {
         false
     }

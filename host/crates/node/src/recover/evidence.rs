@@ -7,23 +7,23 @@ use coracle_driver::recovery::OperationEvidence;
 use coracle_driver::{LogReader as _, SnapshotStore as _};
 use coracle_proto::{EntryKind, GroupId};
 
-use super::folder::Folder;
-use super::links::Remembered;
+use super::folder::DataDir;
+use super::links::KnownLinks;
 
 /// The batch size for reading a log.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// What the snapshots and logs of all folders contain. The plan reports the files that cannot be read.
+/// What the snapshots and logs of all data directories contain. The plan reports the files that cannot be read.
 #[derive(Debug)]
 pub(super) struct Evidence {
-    pub(super) links: Remembered,
+    pub(super) links: KnownLinks,
     pub(super) operations: OperationEvidence,
 }
 
 impl Evidence {
-    pub(super) fn read(folders: &[Folder], directory: Option<&DirectoryState>) -> Self {
+    pub(super) fn read(folders: &[DataDir], directory: Option<&DirectoryState>) -> Self {
         let mut evidence = Self {
-            links: directory.map(Remembered::of).unwrap_or_default(),
+            links: directory.map(KnownLinks::of).unwrap_or_default(),
             operations: OperationEvidence::default(),
         };
         for folder in folders {
@@ -40,7 +40,7 @@ impl Evidence {
         evidence
     }
 
-    fn read_snapshot(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
+    fn read_snapshot(&mut self, folder: &DataDir, group: GroupId) -> Option<()> {
         let snapshot = folder
             .recovered
             .groups
@@ -62,7 +62,7 @@ impl Evidence {
         Some(())
     }
 
-    fn read_log(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
+    fn read_log(&mut self, folder: &DataDir, group: GroupId) -> Option<()> {
         let log = &folder.recovered.groups.get(&group)?.initial;
         let mut after = log.floor.index;
         while after < log.last {

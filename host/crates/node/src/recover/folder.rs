@@ -1,4 +1,4 @@
-//! Data folders of stopped nodes.
+//! Data directories of stopped nodes.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -20,17 +20,17 @@ use crate::server::{Quarantines, SNAPSHOTS, fill_random};
 /// Bytes of a log that are searched for its first payload.
 const SEARCHED_BYTES: usize = 1 << 20;
 
-/// A data folder that is locked, so that no node can start with it.
+/// A data directory that is locked, so that no node can start with it.
 #[derive(Debug)]
-pub(super) struct Locked {
+pub(super) struct LockedDir {
     pub(super) path: PathBuf,
     disk: Arc<dyn Disk>,
     owner: Option<Owner>,
 }
 
-/// The contents of a data folder.
+/// The contents of a data directory.
 #[derive(Debug)]
-pub(super) struct Folder {
+pub(super) struct DataDir {
     pub(super) path: PathBuf,
     pub(super) node: NodeId,
     pub(super) store: Store,
@@ -47,7 +47,7 @@ pub(super) struct Folder {
     pub(super) is_migrated: bool,
 }
 
-impl Locked {
+impl LockedDir {
     pub(super) fn open(path: &Path) -> Result<Self, RecoverError> {
         // Check first, because opening the disk would create a missing directory.
         if !path.join("log").is_dir() {
@@ -56,7 +56,7 @@ impl Locked {
         let disk = RealDisk::open(path).map_err(io_error("cannot use", path))?;
         let disk: Arc<dyn Disk> = Arc::new(disk);
         let owner = Owner::of(path);
-        owner.map_or(Ok(()), |it| it.give_lock(path))?;
+        owner.map_or(Ok(()), |owner| owner.chown_lock(path))?;
         migration::check(&disk).map_err(migration_error(path))?;
         if !Store::has_state(&*disk).map_err(io_error("cannot read", path))? {
             return Err(RecoverError::NoLog { path: path.into() });
@@ -69,18 +69,19 @@ impl Locked {
     }
 
     /// Transfers the files that root has written to the node's user.
-    pub(super) fn give_to_owner(&self) -> Result<(), RecoverError> {
-        self.owner.map_or(Ok(()), |it| it.give_all(&self.path))
+    pub(super) fn restore_ownership(&self) -> Result<(), RecoverError> {
+        self.owner
+            .map_or(Ok(()), |owner| owner.chown_all(&self.path))
     }
 
-    /// The node that the folder belongs to.
+    /// The node that the data directory belongs to.
     pub(super) fn node(&self) -> Result<NodeId, RecoverError> {
         let overlay = Overlay::new(Arc::clone(&self.disk));
         Store::owner(&overlay).map_err(log_error(&self.path))
     }
 
     /// Opens the contents to read. Repairs that the log needs stay in memory.
-    pub(super) fn look(&self) -> Result<Folder, RecoverError> {
+    pub(super) fn inspect(&self) -> Result<DataDir, RecoverError> {
         let overlay: Arc<dyn Disk> = Arc::new(Overlay::new(Arc::clone(&self.disk)));
         let options = self.options()?;
         let migrated = migration::look(&overlay, &options).map_err(migration_error(&self.path))?;
@@ -88,7 +89,7 @@ impl Locked {
     }
 
     /// Opens the contents to write.
-    pub(super) fn write(&self) -> Result<Folder, RecoverError> {
+    pub(super) fn write(&self) -> Result<DataDir, RecoverError> {
         let options = self.options()?;
         let migrated = migration::open(&self.disk, &self.path, &options);
         let migrated = migrated.map_err(migration_error(&self.path))?;
@@ -114,7 +115,7 @@ impl Locked {
         disk: Arc<dyn Disk>,
         options: Options,
         migrated: Option<Migrated>,
-    ) -> Result<Folder, RecoverError> {
+    ) -> Result<DataDir, RecoverError> {
         let node = options.node;
         let (store, reader, recovered) =
             Store::open(Arc::clone(&disk), options).map_err(log_error(&self.path))?;
@@ -129,12 +130,12 @@ impl Locked {
                 }
             }
         }
-        Ok(Folder {
+        Ok(DataDir {
             path: self.path.clone(),
             node,
             is_migrated: migrated.is_some(),
             loss: migrated
-                .and_then(|it| it.loss)
+                .and_then(|migrated| migrated.loss)
                 .or(store.loss().map(str::to_owned)),
             store,
             reader,
@@ -146,21 +147,25 @@ impl Locked {
     }
 }
 
-impl Folder {
+impl DataDir {
     /// Warns about quarantined replicas, because the best log does not imply a correct state.
-    pub(super) fn warn_of_quarantines(&self, said: &dyn Fn(&str)) {
+    pub(super) fn warn_of_quarantines(&self, progress: &dyn Fn(&str)) {
         let groups = &self.recovered.groups;
         let quarantines = match Quarantines::open(&self.path, groups.keys().copied()) {
             Ok(quarantines) => quarantines,
-            Err(error) => return said(&format!("warning: {error:#}")),
+            Err(error) => return progress(&format!("warning: {error:#}")),
         };
         for (group, found) in groups {
-            let snapshot = found.floor.snapshot.as_ref().map_or(0, |it| it.last.index);
+            let snapshot = found
+                .floor
+                .snapshot
+                .as_ref()
+                .map_or(0, |snapshot| snapshot.last.index);
             if quarantines
                 .take(*group)
-                .is_some_and(|it| it.through >= snapshot)
+                .is_some_and(|quarantine| quarantine.through >= snapshot)
             {
-                said(&format!(
+                progress(&format!(
                     "warning: {group} is quarantined on {}, and its state there may be wrong",
                     self.node
                 ));
@@ -168,7 +173,7 @@ impl Folder {
         }
     }
 
-    /// Returns true if continuing from this folder would create the fsm again, with an empty state.
+    /// Returns true if continuing from this data directory would create the fsm again, with an empty state.
     pub(super) fn would_start_empty(
         &self,
         group: GroupId,
@@ -208,8 +213,10 @@ fn has_data(
         ReplicaKind::Unknown => {
             let (first, last) = (found.initial.floor.index + 1, found.initial.last);
             let entries = reader.entries(group, first, last, SEARCHED_BYTES)?;
-            let mut normal = entries.iter().filter(|it| it.kind == EntryKind::Normal);
-            normal.any(|it| !it.payload.is_empty())
+            let mut normal = entries
+                .iter()
+                .filter(|entry| entry.kind == EntryKind::Normal);
+            normal.any(|entry| !entry.payload.is_empty())
         }
     })
 }
@@ -229,8 +236,8 @@ fn is_created(
     )
 }
 
-/// Refuses two folders of the same node, one of which must be an older copy.
-pub(super) fn check_distinct(folders: &[Folder]) -> Result<(), RecoverError> {
+/// Refuses two data directories of the same node, one of which must be an older copy.
+pub(super) fn check_distinct(folders: &[DataDir]) -> Result<(), RecoverError> {
     for (at, second) in folders.iter().enumerate() {
         let same = folders[..at].iter().find(|first| first.node == second.node);
         if let Some(first) = same {

@@ -24,10 +24,10 @@ impl Hosts {
         }
         let able = survivors
             .iter()
-            .filter(|it| promoted.members.runs_fsms(**it));
-        let mut loads = BTreeMap::from_iter(able.map(|it| (*it, 0)));
+            .filter(|node| promoted.members.runs_fsms(**node));
+        let mut loads = BTreeMap::from_iter(able.map(|node| (*node, 0)));
         let sets = state.fsms.values().filter_map(Fsm::replica_set);
-        for node in sets.flat_map(|it| &it.nodes) {
+        for node in sets.flat_map(|set| &set.nodes) {
             loads.entry(*node).and_modify(|load| *load += 1);
         }
         Self(loads)
@@ -36,8 +36,8 @@ impl Hosts {
     /// Extends `nodes` to `count` with the least loaded survivors, as far as possible.
     pub(super) fn complete(&mut self, mut nodes: Vec<NodeId>, count: u8) -> Vec<NodeId> {
         while nodes.len() < usize::from(count) {
-            let others = self.0.iter_mut().filter(|it| !nodes.contains(it.0));
-            let Some((node, load)) = others.min_by_key(|it| *it.1) else {
+            let others = self.0.iter_mut().filter(|entry| !nodes.contains(entry.0));
+            let Some((node, load)) = others.min_by_key(|entry| *entry.1) else {
                 break;
             };
             *load += 1;

@@ -10,13 +10,13 @@ use coracle_proto::GroupId;
 
 /// What the fsms know of links. The directory may have lost some of it.
 #[derive(Debug, Default)]
-pub(super) struct Remembered {
+pub(super) struct KnownLinks {
     linked: BTreeSet<GroupId>,
     /// The highest generation, or 0 if there has never been a link.
     generation: u64,
 }
 
-impl Remembered {
+impl KnownLinks {
     pub(super) fn of(directory: &DirectoryState) -> Self {
         Self {
             linked: directory.linked_groups().collect(),
@@ -49,7 +49,7 @@ impl Remembered {
 
 /// Returns the forced entries that hold an fsm's links, if any. Delivery resumes only in a later term, after them.
 pub(super) fn holds(
-    remembered: &Remembered,
+    remembered: &KnownLinks,
     directory: Option<&DirectoryState>,
     group: GroupId,
 ) -> Vec<Body> {
@@ -61,7 +61,7 @@ pub(super) fn holds(
 
 /// Returns the commands that stop existing routes from ending a hold. A route may have seen an index that its sender's
 /// recovered log has not reached.
-pub(super) fn fences(directory: &DirectoryState, remembered: &Remembered) -> Vec<DirectoryCommand> {
+pub(super) fn fences(directory: &DirectoryState, remembered: &KnownLinks) -> Vec<DirectoryCommand> {
     if remembered.generation == 0 {
         return Vec::new();
     }
@@ -70,11 +70,11 @@ pub(super) fn fences(directory: &DirectoryState, remembered: &Remembered) -> Vec
         through,
     })];
     for group in directory.linked_groups() {
-        for (link, it) in directory.links_of(group) {
-            let target = match it.route.receiver {
+        for (link, record) in directory.links_of(group) {
+            let target = match record.route.receiver {
                 Receiver::Fsm(to) => LinkTarget::Fsm(to),
                 // A restored hook without an address has a route that ends no hold.
-                Receiver::Hook { .. } if it.hook.is_none() => continue,
+                Receiver::Hook { .. } if record.hook.is_none() => continue,
                 Receiver::Hook { .. } => LinkTarget::Hook {
                     url: None,
                     secret: None,
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_directory_skips_the_generations_that_it_has_lost() {
-        let (mut directory, mut remembered) = (DirectoryState::default(), Remembered::default());
+        let (mut directory, mut remembered) = (DirectoryState::default(), KnownLinks::default());
         assert!(fences(&directory, &remembered).is_empty());
         remembered.generation = 900;
         for command in fences(&directory, &remembered) {

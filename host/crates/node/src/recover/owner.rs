@@ -15,7 +15,7 @@ const ROOT: u32 = 0;
 const LOCK: &str = "lock";
 
 /// The additional entries that a migration creates.
-const OF_MIGRATION: [&str; 3] = ["migrated-from", "migrated-from.tmp", "copy-of-461fb13"];
+const MIGRATION_FILES: [&str; 3] = ["migrated-from", "migrated-from.tmp", "copy-of-461fb13"];
 
 /// The user of a node.
 #[derive(Debug, Clone, Copy)]
@@ -29,36 +29,38 @@ impl Owner {
     /// volumes, the log's owner is used.
     pub(super) fn of(folder: &Path) -> Option<Self> {
         let places = [folder.to_owned(), folder.join("log")];
-        let mut found = places.iter().filter_map(|it| fs::metadata(it).ok());
-        let owned = found.find(|it| it.uid() != ROOT)?;
+        let mut found = places.iter().filter_map(|path| fs::metadata(path).ok());
+        let owned = found.find(|metadata| metadata.uid() != ROOT)?;
         rustix::process::geteuid().is_root().then_some(Self {
             user: owned.uid(),
             group: owned.gid(),
         })
     }
 
-    pub(super) fn give_lock(self, folder: &Path) -> Result<(), RecoverError> {
-        self.give_entry(folder, LOCK)
+    pub(super) fn chown_lock(self, folder: &Path) -> Result<(), RecoverError> {
+        self.chown_entry(folder, LOCK)
     }
 
     /// Transfers everything that a recovery, even an interrupted one, may have created. Other files, such as keys, keep
     /// their owner.
-    pub(super) fn give_all(self, folder: &Path) -> Result<(), RecoverError> {
-        let mut names = CHANGED.into_iter().chain(OF_MIGRATION).chain([MARKER]);
-        names.try_for_each(|name| self.give_entry(folder, name))
+    pub(super) fn chown_all(self, folder: &Path) -> Result<(), RecoverError> {
+        let mut names = CHANGED.into_iter().chain(MIGRATION_FILES).chain([MARKER]);
+        names.try_for_each(|name| self.chown_entry(folder, name))
     }
 
-    fn give_entry(self, folder: &Path, name: &str) -> Result<(), RecoverError> {
+    fn chown_entry(self, folder: &Path, name: &str) -> Result<(), RecoverError> {
         let mut path = folder.join(name);
         // The user may have created a symbolic link, so follow it only to a directory that the user owns.
-        if fs::metadata(&path).is_ok_and(|it| it.is_dir() && it.uid() == self.user) {
+        if fs::metadata(&path)
+            .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == self.user)
+        {
             path = fs::canonicalize(&path).map_err(io_error("cannot find", &path))?;
         }
-        self.give(&path, MAX_DEPTH)
+        self.chown_tree(&path, MAX_DEPTH)
             .map_err(io_error("cannot make the node's user the owner of", &path))
     }
 
-    fn give(self, path: &Path, depth: u32) -> io::Result<()> {
+    fn chown_tree(self, path: &Path, depth: u32) -> io::Result<()> {
         let found = match fs::symlink_metadata(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             found => found?,
@@ -67,7 +69,7 @@ impl Owner {
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
                 if !crate::files::is_of_the_file_system(&entry) {
-                    self.give(&entry.path(), depth - 1)?;
+                    self.chown_tree(&entry.path(), depth - 1)?;
                 }
             }
         }

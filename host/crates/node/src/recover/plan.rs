@@ -20,13 +20,13 @@ use coracle_proto::{
 
 use super::error::{RecoverError, io_error};
 use super::evidence::Evidence;
-use super::folder::Folder;
+use super::folder::DataDir;
 
 /// The maximum number of data directories: one per node.
 pub(super) const MAX_FOLDERS: usize = MAX_CLUSTER_NODES;
 
 /// Why a log that is better than the source's is not used.
-const WITNESSED: &str = "a witness stores no data";
+const WITNESS_REASON: &str = "a witness stores no data";
 
 /// A source of random bytes.
 const RANDOM: &str = "/dev/urandom";
@@ -41,7 +41,7 @@ pub(super) struct Plan {
     /// The term of the forced entries.
     pub(super) term: Term,
     pub(super) groups: BTreeMap<GroupId, GroupPlan>,
-    /// Groups of which no folder has any data, with the names of their fsms, which then wait for a restore.
+    /// Groups of which no data directory has any data, with the names of their fsms, which then wait for a restore.
     pub(super) lost: BTreeMap<GroupId, String>,
     /// Groups whose links are held.
     pub(super) held: BTreeSet<GroupId>,
@@ -66,7 +66,7 @@ pub(super) struct GroupPlan {
     pub(super) unusable: BTreeMap<NodeId, String>,
 }
 
-/// A replica of a group in one folder.
+/// A replica of a group in one data directory.
 #[derive(Debug, Clone, Copy)]
 struct Candidate<'a> {
     node: NodeId,
@@ -75,7 +75,7 @@ struct Candidate<'a> {
 
 impl Plan {
     pub(super) fn make(
-        folders: &[Folder],
+        folders: &[DataDir],
         survivors: Option<&BTreeSet<NodeId>>,
         directory: Option<&DirectoryState>,
     ) -> Result<Self, RecoverError> {
@@ -130,7 +130,7 @@ impl Plan {
 
     fn group(
         &mut self,
-        folders: &[Folder],
+        folders: &[DataDir],
         known: (Option<&DirectoryState>, &Evidence),
         group: GroupId,
     ) -> Result<GroupPlan, RecoverError> {
@@ -154,7 +154,7 @@ impl Plan {
         let mut unusable = BTreeMap::new();
         for source in candidates.iter().copied() {
             let snapshot = source.found.floor.snapshot.as_ref();
-            if let Err(reason) = sound_snapshot(folders, group, snapshot) {
+            if let Err(reason) = has_intact_snapshot(folders, group, snapshot) {
                 unusable.insert(source.node, reason);
                 continue;
             }
@@ -165,17 +165,19 @@ impl Plan {
                 }
             }
             // A witness that is ahead shows that entries were lost.
-            let ahead = bare.iter().filter(|it| last(it.found) > last(source.found));
-            unusable.extend(ahead.map(|it| (it.node, WITNESSED.to_owned())));
-            return self.going_on_from(folders, known, group, source, unusable);
+            let ahead = bare
+                .iter()
+                .filter(|witness| last(witness.found) > last(source.found));
+            unusable.extend(ahead.map(|witness| (witness.node, WITNESS_REASON.to_owned())));
+            return self.plan_from_source(folders, known, group, source, unusable);
         }
         let reason = unusable.into_values().next().unwrap_or_default();
         Err(RecoverError::NoSource { group, reason })
     }
 
-    fn going_on_from(
+    fn plan_from_source(
         &mut self,
-        folders: &[Folder],
+        folders: &[DataDir],
         (directory, evidence): (Option<&DirectoryState>, &Evidence),
         group: GroupId,
         source: Candidate<'_>,
@@ -238,7 +240,7 @@ impl Plan {
     /// recovery keeps its source.
     fn recovery(
         &self,
-        folders: &[Folder],
+        folders: &[DataDir],
         directory: Option<&DirectoryState>,
         group: GroupId,
         best: NodeId,
@@ -268,7 +270,7 @@ impl Plan {
     /// See [`GroupPlan::replicas`]. `index` is that of the forced configuration.
     fn replicas(
         &self,
-        folders: &[Folder],
+        folders: &[DataDir],
         directory: Option<&DirectoryState>,
         group: GroupId,
         source: Candidate<'_>,
@@ -276,11 +278,11 @@ impl Plan {
     ) -> BTreeMap<NodeId, (Index, bool)> {
         let last = last(source.found);
         let latest = source.found.initial.configurations.last();
-        let fsm = directory.and_then(|it| it.fsm_of(group));
+        let fsm = directory.and_then(|directory| directory.fsm_of(group));
         let reported = fsm.and_then(|(_, fsm)| fsm.members.as_ref());
         let mut replicas = BTreeMap::new();
         for node in &self.survivors {
-            let member = latest.and_then(|it| lasting_replica(*node, it, reported));
+            let member = latest.and_then(|latest| retained_replica(*node, latest, reported));
             let born = member.map_or(index, |member| member.born);
             let own = folders
                 .iter()
@@ -289,7 +291,7 @@ impl Plan {
             let same = own.is_some_and(|own| {
                 own.born == born
                     && self::last(own) == last
-                    && sound_here(folders, *node, group, own.floor.snapshot.as_ref())
+                    && is_intact_on(folders, *node, group, own.floor.snapshot.as_ref())
             });
             replicas.insert(*node, (born, !same));
         }
@@ -396,7 +398,7 @@ impl GroupPlan {
     /// Nodes delete replicas that the directory does not list, and these may be the last ones.
     fn members_in_place_of(&self, reported: &GroupMembers) -> Option<GroupMembers> {
         let mut forced = self.forced.iter();
-        let configuration = forced.find(|it| it.kind == EntryKind::Configuration)?;
+        let configuration = forced.find(|entry| entry.kind == EntryKind::Configuration)?;
         (configuration.index <= reported.index).then(|| GroupMembers {
             index: reported.index,
             voters: self.members().collect(),
@@ -430,21 +432,22 @@ pub(super) fn last(found: &RecoveredGroup) -> LogId {
 ///
 /// A witness cannot become a full replica. A node also deletes a replica that is missing from the `reported` members,
 /// even if it is the last one.
-fn lasting_replica(
+fn retained_replica(
     node: NodeId,
     latest: &Configuration,
     reported: Option<&GroupMembers>,
 ) -> Option<ReplicaId> {
     let members = latest.members().into_iter();
-    let replica = members.filter(|it| it.node == node).max()?;
-    let has_left =
-        reported.is_some_and(|it| it.index >= replica.born && it.all().all(|id| id != replica));
+    let replica = members.filter(|member| member.node == node).max()?;
+    let has_left = reported.is_some_and(|members| {
+        members.index >= replica.born && members.all().all(|id| id != replica)
+    });
     (!has_left && !latest.witnesses.contains(&replica)).then_some(replica)
 }
 
 fn given(
     survivors: &BTreeSet<NodeId>,
-    folders: &[Folder],
+    folders: &[DataDir],
 ) -> Result<BTreeSet<NodeId>, RecoverError> {
     let nodes: BTreeSet<NodeId> = folders.iter().map(|folder| folder.node).collect();
     match survivors.difference(&nodes).next() {
@@ -458,8 +461,8 @@ fn given(
 
 /// The node with the best log of group 0, and among equals the one with the most entries in all
 /// groups. A witness comes last, since its machine may be too small for the data.
-fn best_folder(folders: &[Folder], directory: Option<&DirectoryState>) -> NodeId {
-    let rank = |folder: &Folder| {
+fn best_folder(folders: &[DataDir], directory: Option<&DirectoryState>) -> NodeId {
+    let rank = |folder: &DataDir| {
         let groups = &folder.recovered.groups;
         let system = groups.get(&GroupId::SYSTEM).map(last);
         let all: u128 = groups
@@ -467,15 +470,15 @@ fn best_folder(folders: &[Folder], directory: Option<&DirectoryState>) -> NodeId
             .filter(|(group, _)| folder.with_data.contains(*group))
             .map(|(_, found)| u128::from(found.initial.last))
             .sum();
-        let named = directory.and_then(|it| it.members.nodes.get(&folder.node));
-        let is_witness = named.is_some_and(|it| it.role == NodeRole::Witness);
+        let named = directory.and_then(|directory| directory.members.nodes.get(&folder.node));
+        let is_witness = named.is_some_and(|member| member.role == NodeRole::Witness);
         (!is_witness, system, all, std::cmp::Reverse(folder.node))
     };
     let best = folders.iter().max_by_key(|folder| rank(folder));
     best.map_or(NodeId(0), |folder| folder.node)
 }
 
-fn highest_term(folders: &[Folder]) -> Term {
+fn highest_term(folders: &[DataDir]) -> Term {
     let groups = folders
         .iter()
         .flat_map(|folder| folder.recovered.groups.values());
@@ -483,7 +486,7 @@ fn highest_term(folders: &[Folder]) -> Term {
     terms.max().unwrap_or(0)
 }
 
-fn members(folders: &[Folder], directory: Option<&DirectoryState>) -> BTreeSet<NodeId> {
+fn members(folders: &[DataDir], directory: Option<&DirectoryState>) -> BTreeSet<NodeId> {
     let groups = folders
         .iter()
         .flat_map(|folder| folder.recovered.groups.values());
@@ -496,9 +499,9 @@ fn members(folders: &[Folder], directory: Option<&DirectoryState>) -> BTreeSet<N
     nodes
 }
 
-/// Whether any folder has the file of a snapshot undamaged.
-fn sound_snapshot(
-    folders: &[Folder],
+/// Whether any data directory has the file of a snapshot undamaged.
+fn has_intact_snapshot(
+    folders: &[DataDir],
     group: GroupId,
     snapshot: Option<&SnapshotRef>,
 ) -> Result<(), String> {
@@ -515,14 +518,15 @@ fn sound_snapshot(
     Err(reason)
 }
 
-fn sound_here(
-    folders: &[Folder],
+fn is_intact_on(
+    folders: &[DataDir],
     node: NodeId,
     group: GroupId,
     snapshot: Option<&SnapshotRef>,
 ) -> bool {
     let folder = folders.iter().find(|folder| folder.node == node);
-    snapshot.is_none_or(|snapshot| folder.is_some_and(|it| it.check(group, snapshot).is_ok()))
+    snapshot
+        .is_none_or(|snapshot| folder.is_some_and(|folder| folder.check(group, snapshot).is_ok()))
 }
 
 /// The nodes as text: `n1, n2`.
@@ -541,7 +545,7 @@ mod tests {
     use coracle_log::{Options, RealDisk, Store};
 
     use super::*;
-    use crate::recover::folder::Locked;
+    use crate::recover::folder::LockedDir;
 
     #[test]
     fn only_a_log_with_the_creation_of_its_fsm_is_a_source() {
@@ -602,7 +606,7 @@ mod tests {
         store.close().unwrap();
         drop(store);
 
-        let folders = [Locked::open(folder.path()).unwrap().look().unwrap()];
+        let folders = [LockedDir::open(folder.path()).unwrap().inspect().unwrap()];
         let plan = Plan::make(&folders, None, None).unwrap();
 
         assert_eq!(Vec::from_iter(plan.groups.into_keys()), [GroupId(3)]);
@@ -653,8 +657,8 @@ mod tests {
             ..GroupMembers::default()
         };
         let lasting =
-            [1, 2, 3, 4, 5].map(|it| lasting_replica(NodeId(it), &latest, Some(&reported)));
+            [1, 2, 3, 4, 5].map(|node| retained_replica(NodeId(node), &latest, Some(&reported)));
         assert_eq!(lasting, [Some(founder), None, None, Some(newcomer), None]);
-        assert_eq!(lasting_replica(NodeId(2), &latest, None), Some(gone));
+        assert_eq!(retained_replica(NodeId(2), &latest, None), Some(gone));
     }
 }

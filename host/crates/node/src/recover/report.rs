@@ -10,10 +10,10 @@ use coracle_driver::features::Feature;
 use coracle_proto::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::folder::Folder;
+use super::folder::DataDir;
 use super::plan::{GroupPlan, Plan, last};
 
-/// Name of the marker file in a data folder that was recovered.
+/// Name of the marker file in a data directory that was recovered.
 pub(super) const MARKER: &str = "recovered";
 
 /// The findings and actions of a recovery.
@@ -27,9 +27,9 @@ pub struct Report {
     pub removed: Vec<u64>,
     /// The term of the forced entries.
     pub term: u64,
-    /// The folders that were given.
+    /// The data directories that were given.
     pub folders: Vec<FolderReport>,
-    /// Groups that no folder has.
+    /// Groups that no data directory has.
     pub lost: Vec<LostGroup>,
     /// The fsms whose links are held, each with the names of its outgoing links.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -40,7 +40,7 @@ pub struct Report {
     /// The schedule of backups, if the cluster had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<ScheduleReport>,
-    /// The copies of the folders.
+    /// The copies of the data directories.
     pub copies: Vec<PathBuf>,
 }
 
@@ -52,7 +52,7 @@ pub struct ScheduleReport {
     pub ends: bool,
 }
 
-/// A data folder.
+/// A data directory.
 #[derive(Debug, Clone, Serialize)]
 pub struct FolderReport {
     pub path: PathBuf,
@@ -120,7 +120,7 @@ pub struct LostGroup {
     pub fsm: String,
 }
 
-/// The marker in a folder that was recovered.
+/// The marker in a data directory that was recovered.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Marker {
     /// The time, in seconds since the Unix epoch.
@@ -160,7 +160,7 @@ impl From<Marker> for RecoveredInfo {
 }
 
 pub(super) fn report(
-    folders: &[Folder],
+    folders: &[DataDir],
     plan: &Plan,
     directory: Option<&DirectoryState>,
 ) -> Report {
@@ -170,11 +170,13 @@ pub(super) fn report(
         .map(|(name, fsm)| (fsm.group, name.as_str()))
         .collect();
     let held = plan.held.iter().map(|group| {
-        let links = directory.into_iter().flat_map(|it| it.links_of(*group));
+        let links = directory
+            .into_iter()
+            .flat_map(|directory| directory.links_of(*group));
         let name = names
             .get(group)
-            .map_or_else(|| group.to_string(), |it| (*it).to_owned());
-        (name, links.map(|it| it.0.clone()).collect())
+            .map_or_else(|| group.to_string(), |name| (*name).to_owned());
+        (name, links.map(|link| link.0.clone()).collect())
     });
     let histories = directory
         .into_iter()
@@ -207,9 +209,9 @@ pub(super) fn report(
 }
 
 fn schedule_report(directory: &DirectoryState) -> Option<ScheduleReport> {
-    let its = &directory.backups.as_ref()?.schedule;
-    let mut schedule = BackupSchedule::new(&its.to, its.every_seconds, its.keep.get());
-    schedule.key_file.clone_from(&its.key_file);
+    let stored = &directory.backups.as_ref()?.schedule;
+    let mut schedule = BackupSchedule::new(&stored.to, stored.every_seconds, stored.keep.get());
+    schedule.key_file.clone_from(&stored.key_file);
     if directory.uses(Feature::VerifiedBackups) {
         schedule.verify_every_seconds = Some(Verification::of(directory).every_seconds);
     }
@@ -219,7 +221,7 @@ fn schedule_report(directory: &DirectoryState) -> Option<ScheduleReport> {
     })
 }
 
-fn folder_report(folder: &Folder, plan: &Plan, names: &BTreeMap<GroupId, &str>) -> FolderReport {
+fn folder_report(folder: &DataDir, plan: &Plan, names: &BTreeMap<GroupId, &str>) -> FolderReport {
     let groups = folder.recovered.groups.iter();
     let groups = groups.filter_map(|(group, found)| {
         let plan = plan.groups.get(group)?;
@@ -236,7 +238,7 @@ fn folder_report(folder: &Folder, plan: &Plan, names: &BTreeMap<GroupId, &str>) 
 }
 
 fn group_report(
-    folder: &Folder,
+    folder: &DataDir,
     group: GroupId,
     found: &RecoveredGroup,
     plan: &GroupPlan,
@@ -252,7 +254,9 @@ fn group_report(
         vote: hard_state.vote.map(|vote| vote.to_string()),
         last: (last.term, last.index),
         floor: found.floor.last.index,
-        applied: found.applied.max(snapshot.map_or(0, |it| it.last.index)),
+        applied: found
+            .applied
+            .max(snapshot.map_or(0, |snapshot| snapshot.last.index)),
         snapshot: snapshot.map(|snapshot| SnapshotReport {
             index: snapshot.last.index,
             damage: folder.check(group, snapshot).err(),

@@ -1,4 +1,4 @@
-//! The check that all folders belong to one cluster.
+//! The check that all data directories belong to one cluster.
 //!
 //! Their names are compared, and their logs: where two logs of a cluster have an entry of the same
 //! index and term, it is the same entry (Log Matching). Logs of different clusters differ from the
@@ -8,7 +8,7 @@ use coracle_driver::LogReader as _;
 use coracle_proto::{Entry, GroupId, Index};
 
 use super::error::{RecoverError, log_error};
-use super::folder::Folder;
+use super::folder::DataDir;
 use crate::server::CLUSTER;
 
 /// Number of entries that are compared at each end of the common range.
@@ -17,15 +17,15 @@ const COMPARED: Index = 64;
 /// The maximum number of bytes per read.
 const READ_BYTES: usize = 16 << 20;
 
-/// Compares every folder with the first.
-pub(super) fn check_one_cluster(folders: &[Folder]) -> Result<(), RecoverError> {
+/// Compares every data directory with the first.
+pub(super) fn check_one_cluster(folders: &[DataDir]) -> Result<(), RecoverError> {
     let Some((first, others)) = folders.split_first() else {
         return Ok(());
     };
     others.iter().try_for_each(|other| compare(first, other))
 }
 
-fn compare(first: &Folder, second: &Folder) -> Result<(), RecoverError> {
+fn compare(first: &DataDir, second: &DataDir) -> Result<(), RecoverError> {
     if let (Some(cluster), Some(other)) = (name(first), name(second))
         && cluster != other
     {
@@ -38,7 +38,7 @@ fn compare(first: &Folder, second: &Folder) -> Result<(), RecoverError> {
     }
     // A witness has the entries without their payloads.
     for group in first.with_data.intersection(&second.with_data) {
-        let found = [first, second].map(|it| it.recovered.groups.get(group));
+        let found = [first, second].map(|folder| folder.recovered.groups.get(group));
         let [Some(here), Some(there)] = found else {
             continue;
         };
@@ -63,8 +63,8 @@ fn compare(first: &Folder, second: &Folder) -> Result<(), RecoverError> {
     Ok(())
 }
 
-/// The name of the cluster in a folder, if it has one.
-fn name(folder: &Folder) -> Option<String> {
+/// The name of the cluster in a data directory, if it has one.
+fn name(folder: &DataDir) -> Option<String> {
     std::fs::read_to_string(folder.path.join(CLUSTER)).ok()
 }
 
@@ -80,7 +80,7 @@ fn ends(low: Index, high: Index) -> Vec<(Index, Index)> {
 }
 
 fn entries(
-    folder: &Folder,
+    folder: &DataDir,
     group: GroupId,
     from: Index,
     through: Index,

@@ -1,5 +1,5 @@
 //! Carries out a plan: first files, then replicas that are replaced, and at last the forced entries
-//! of all groups in one commit for each folder. So a folder is either as before or recovered.
+//! of all groups in one commit for each data directory. So a data directory is either as before or recovered.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use coracle_proto::{GroupId, HardState, Index, NodeId};
 
 use super::copy::sync_folder;
 use super::error::{RecoverError, io_error, log_error, snapshot_error};
-use super::folder::{Folder, Locked};
+use super::folder::{DataDir, LockedDir};
 use super::plan::{GroupPlan, Plan};
 use super::report::{MARKER, Marker, MemberReport, Report};
 use crate::files::{create_private_folder, write_private};
@@ -20,28 +20,28 @@ use crate::files::{create_private_folder, write_private};
 /// The chunk size for copying.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// Name of the folder with plugins.
+/// Name of the plugin subdirectory.
 const PLUGINS: &str = "plugins";
 
-type Folders = BTreeMap<NodeId, Folder>;
+type DataDirs = BTreeMap<NodeId, DataDir>;
 
 pub(super) fn write(
-    locked: &[Locked],
+    locked: &[LockedDir],
     plan: &Plan,
     report: &Report,
-    said: &dyn Fn(&str),
+    progress: &dyn Fn(&str),
 ) -> Result<(), RecoverError> {
-    let mut folders = Folders::new();
+    let mut folders = DataDirs::new();
     for folder in locked {
         let opened = match plan.survivors.contains(&folder.node()?) {
             true => folder.write()?,
-            false => folder.look()?,
+            false => folder.inspect()?,
         };
         folders.insert(opened.node, opened);
     }
     for node in &plan.survivors {
-        said(&format!("writing the data directory of {node}"));
-        bring_plugins(&folders, *node)?;
+        progress(&format!("writing the data directory of {node}"));
+        copy_plugins(&folders, *node)?;
         for (group, group_plan) in &plan.groups {
             if let Some((born, true)) = group_plan.replicas.get(node) {
                 let plan = (group_plan, plan.hard_state());
@@ -59,7 +59,7 @@ pub(super) fn write(
 }
 
 /// Copies plugins that a survivor may lack for replicas that are replaced.
-fn bring_plugins(folders: &Folders, node: NodeId) -> Result<(), RecoverError> {
+fn copy_plugins(folders: &DataDirs, node: NodeId) -> Result<(), RecoverError> {
     let Some(target) = folders.get(&node).map(|folder| folder.path.join(PLUGINS)) else {
         return Ok(());
     };
@@ -73,7 +73,9 @@ fn bring_plugins(folders: &Folders, node: NodeId) -> Result<(), RecoverError> {
             let file = file.map_err(io_error("cannot read", &source))?;
             let name = file.file_name();
             let to = target.join(&name);
-            let finished = Path::new(&name).extension().is_some_and(|it| it == "wasm");
+            let finished = Path::new(&name)
+                .extension()
+                .is_some_and(|extension| extension == "wasm");
             if finished && !to.exists() {
                 // The node verifies the plugin's digest before using it.
                 let failed = || io_error("cannot copy to", &to);
@@ -86,9 +88,9 @@ fn bring_plugins(folders: &Folders, node: NodeId) -> Result<(), RecoverError> {
     sync_folder(&target)
 }
 
-/// Replaces a survivor's replica by that of another folder.
+/// Replaces a survivor's replica by that of another data directory.
 fn replace(
-    folders: &mut Folders,
+    folders: &mut DataDirs,
     node: NodeId,
     group: GroupId,
     born: Index,
@@ -103,8 +105,8 @@ fn replace(
 }
 
 fn replace_from(
-    folders: &Folders,
-    target: &mut Folder,
+    folders: &DataDirs,
+    target: &mut DataDir,
     group: GroupId,
     born: Index,
     (plan, hard_state): (&GroupPlan, HardState),
@@ -116,7 +118,7 @@ fn replace_from(
         return Ok(());
     };
     if let Some(snapshot) = &found.floor.snapshot {
-        bring_snapshot(folders, target, group, snapshot)?;
+        copy_snapshot(folders, target, group, snapshot)?;
     }
     // The log is already correct, and only the snapshot needed repair.
     if own && found.born == born {
@@ -163,9 +165,9 @@ fn replace_from(
 }
 
 /// Copies the file of a snapshot to the target, unless it is there undamaged.
-fn bring_snapshot(
-    folders: &Folders,
-    target: &Folder,
+fn copy_snapshot(
+    folders: &DataDirs,
+    target: &DataDir,
     group: GroupId,
     snapshot: &SnapshotRef,
 ) -> Result<(), RecoverError> {
@@ -196,7 +198,7 @@ fn bring_snapshot(
 }
 
 /// Commits the forced entries of all groups.
-fn force(folder: &mut Folder, plan: &Plan) -> Result<(), RecoverError> {
+fn force(folder: &mut DataDir, plan: &Plan) -> Result<(), RecoverError> {
     let writes: Vec<Write> = plan
         .groups
         .iter()
@@ -228,7 +230,9 @@ fn mark(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
         removed: report.removed.clone(),
         groups: groups.collect(),
         release: Some(crate::build::Build::current().release.to_owned()),
-        forced_until: system.and_then(|it| it.forced.last()).map(|it| it.index),
+        forced_until: system
+            .and_then(|group| group.forced.last())
+            .map(|entry| entry.index),
     };
     let file = path.join(MARKER);
     let text = serde_json::to_vec(&marker).expect("invariant: the value is serializable");

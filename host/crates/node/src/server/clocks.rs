@@ -132,7 +132,7 @@ impl Clocks {
         let detail = is_wrong.then(|| reading.to_string());
         self.eligibility.set(Unfit::Clock, detail);
         let metrics = &self.metrics.clock;
-        metrics.show(reading.standing, reading.offset_seconds());
+        metrics.update(reading.standing, reading.offset_seconds());
         match (logged_state.standing, reading.standing) {
             (before, now) if before == now => return,
             (_, ClockStatus::Held) => warn!("ignoring a jump of the system clock: {reading}"),

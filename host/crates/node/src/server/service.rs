@@ -1,5 +1,8 @@
 //! Implements [`Service`] by delegating each method to the responsible component.
 
+// The service traits have failing defaults for compatibility. A method omitted here would fail only at run time.
+#![deny(clippy::missing_trait_methods)]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,7 +37,7 @@ use coracle_runtime::CONTRACTS;
 use futures_util::stream::BoxStream;
 use tokio::time::Instant;
 
-use crate::api::Care;
+use crate::api::UpgradeMode;
 use crate::api::access::AccessList;
 use crate::api::backups::BackupService;
 use crate::api::inspection::Inspection;
@@ -43,6 +46,7 @@ use crate::api::observe::{
 };
 use crate::api::operations::OperationService;
 use crate::api::placement::PlacementService;
+use crate::api::service::not_served;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
     LinkService, MemberService, Message, MethodService, OpenSnapshot, Queried, Service,
@@ -102,7 +106,7 @@ impl Service for Services {
             = lifecycle.list(caller, deadline);
         fn get_fsm(name: String, deadline: Instant) -> FsmInfo = lifecycle.get(name, deadline);
         fn upgrade_by(
-            caller: Caller, name: String, plugin: DigestHex, care: Care, deadline: Instant
+            caller: Caller, name: String, plugin: DigestHex, care: UpgradeMode, deadline: Instant
         ) -> Checked<Upgraded> = upgrades.upgrade(caller.author(), name, plugin, care, deadline);
         fn upgrade_status(caller: Caller, name: String, deadline: Instant) -> UpgradeStatus
             = upgrade_tracker.show(&caller, name, deadline);
@@ -140,6 +144,17 @@ impl Service for Services {
             = leaderships.leaders(fsm, deadline);
         fn lead(fsm: Option<String>, action: LeaderAction, deadline: Instant) -> Leadership
             = leaderships.lead(fsm, action, deadline);
+    }
+
+    /// Fails, because the fsm's history must record a caller. The routes use `upgrade_by`.
+    fn upgrade(
+        self: Arc<Self>,
+        _: String,
+        _: DigestHex,
+        _: bool,
+        _: Instant,
+    ) -> Future<Checked<Upgraded>> {
+        not_served()
     }
 
     fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
@@ -361,6 +376,11 @@ impl SnapshotService for Services {
             = verifier.verify_file(&fsm, index, deadline);
         fn entries(fsm: String, from: u64, deadline: Instant) -> Bytes
             = snapshots.recorded(&fsm, from, deadline);
+    }
+
+    /// Fails, because the fsm's history must record a caller. The routes use `restore_by`.
+    fn restore(self: Arc<Self>, _: String, _: Restore, _: Instant) -> Future<Restored> {
+        not_served()
     }
 }
 

@@ -89,7 +89,7 @@ where
     let beside = tokio::spawn(beside(node.service()));
     let failed = tokio::select! {
         () = reload_at(hangup, &node.services.configurator) => None,
-        () = systemd::attend(node.service()) => None,
+        () = systemd::run_watchdog(node.service()) => None,
         _ = terminate.recv() => None,
         _ = tokio::signal::ctrl_c() => None,
         reason = alarm.raised() => reason,

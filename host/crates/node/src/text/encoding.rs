@@ -135,7 +135,7 @@ impl Decoder {
 
     /// Returns the decoder for a text that starts with `head`, and the length of its byte order mark.
     fn of(head: &[u8]) -> (Self, usize) {
-        if let Some((_, name)) = COMPRESSED.iter().find(|(it, _)| head.starts_with(it)) {
+        if let Some((_, name)) = COMPRESSED.iter().find(|(magic, _)| head.starts_with(magic)) {
             return (Self::Compressed(name), 0);
         }
         if let Some(wide) = WIDE.into_iter().find(|wide| head.starts_with(wide.mark)) {

@@ -158,12 +158,12 @@ impl Lines {
 
     /// Detects the line terminator. A CR may be data, so it is chosen only if no LF occurs within the line limit.
     fn choose_end(&mut self, number: u64) -> Option<End> {
-        let most = self.limit.saturating_add(b"\r\n".len());
-        let first = &self.text[..self.text.len().min(most)];
+        let max_bytes = self.limit.saturating_add(b"\r\n".len());
+        let first = &self.text[..self.text.len().min(max_bytes)];
         let is_all = self.has_ended && self.decoder.check(number).is_ok();
         self.end = match first[self.searched..].contains(&b'\n') {
             true => Some(End::Lf),
-            false => (is_all || first.len() == most).then_some(End::Cr),
+            false => (is_all || first.len() == max_bytes).then_some(End::Cr),
         };
         self.searched = if self.end.is_some() { 0 } else { first.len() };
         self.end

@@ -11,23 +11,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::applied;
-use super::connection::Heard;
-use super::links::Pending;
+use super::connection::ResponseResult;
+use super::connections::Pending;
 use super::queue::{Job, Queue};
 use crate::client::Inner;
-use crate::client::tries::{Failed, Tries};
+use crate::client::retry::{Failed, RetryState};
 use crate::wire::{Answer, Answers, Ask, MAX_BATCH, Response, Run};
 use crate::{Applied, ClientError, Code, Problem, SessionId, SessionOptions};
 
 /// The maximum number of runs in flight per lane.
 const MAX_RUNS: usize = 16;
-/// The initial limit on in-flight commands of an ordered session. The limit doubles after a response within [`QUICK`]
-/// and halves otherwise, so that a slow fsm does not receive more than it can apply before the timeout.
-const FIRST_WINDOW: usize = 4;
-const QUICK: Duration = Duration::from_secs(1);
+/// The initial limit on in-flight commands of an ordered session. The limit doubles after a response within
+/// [`TARGET_LATENCY`] and halves otherwise, so that a slow fsm does not receive more than it can apply before the
+/// timeout.
+const INITIAL_WINDOW: usize = 4;
+const TARGET_LATENCY: Duration = Duration::from_secs(1);
 
 /// The reason for abandoning a run. `None` means that the run was not applied, and its commands must fall back to HTTP.
-type GivenUp = Option<ClientError>;
+type AbortReason = Option<ClientError>;
 
 pub(in crate::client) struct Commands {
     client: Arc<Inner>,
@@ -40,7 +41,7 @@ pub(in crate::client) struct Commands {
     strict: bool,
     /// Whether a run's deadline was extended for a waiting call. The queue is then closed, so later commands use a new
     /// lane.
-    is_prolonged: bool,
+    is_extended: bool,
     /// Whether the session was resumed, and the next commands may already have been applied.
     resumed: bool,
     /// The sequence number of the next command. `answered` is that of the first command without a response.
@@ -48,7 +49,7 @@ pub(in crate::client) struct Commands {
     answered: u64,
     /// Commands below this sequence number were processed before the session was resumed, and need not be sent.
     forgotten: u64,
-    out: VecDeque<(Vec<Job<Applied>>, Pending)>,
+    in_flight: VecDeque<(Vec<Job<Applied>>, Pending)>,
     window: usize,
     leader: Option<u64>,
     /// The index of the leader's endpoint, while pipelining is possible. Runs cannot be pipelined through a follower,
@@ -77,12 +78,12 @@ impl Commands {
             session: None,
             ordered: false,
             strict: false,
-            is_prolonged: false,
+            is_extended: false,
             resumed: false,
             next: 0,
             answered: 0,
             forgotten: 0,
-            out: VecDeque::new(),
+            in_flight: VecDeque::new(),
             window: MAX_BATCH * MAX_RUNS,
             leader: None,
             direct: None,
@@ -96,20 +97,27 @@ impl Commands {
             ordered: true,
             strict: options.strict,
             resumed: options.resume.is_some(),
-            window: FIRST_WINDOW,
+            window: INITIAL_WINDOW,
             ..self
         }
     }
 
     pub(in crate::client) async fn run(mut self) {
         while self.session.is_some() || !self.ordered {
-            let (is_busy, most) = (!self.out.is_empty(), self.window.min(MAX_BATCH));
-            let has_room = self.direct.is_some() && self.out.len() < self.window / MAX_BATCH;
-            let oldest = async { Some(self.client.links.hear(&mut self.out.front_mut()?.1).await) };
+            let (is_busy, max_jobs) = (!self.in_flight.is_empty(), self.window.min(MAX_BATCH));
+            let has_room = self.direct.is_some() && self.in_flight.len() < self.window / MAX_BATCH;
+            let oldest = async {
+                Some(
+                    self.client
+                        .connections
+                        .receive(&mut self.in_flight.front_mut()?.1)
+                        .await,
+                )
+            };
             tokio::select! {
                 biased;
-                Some(heard) = oldest => self.conclude(heard).await,
-                Some(jobs) = self.queue.next(most, is_busy), if has_room || !is_busy => self.begin(jobs).await,
+                Some(received) = oldest => self.finish_oldest_run(received).await,
+                Some(jobs) = self.queue.next(max_jobs, is_busy), if has_room || !is_busy => self.begin(jobs).await,
                 else => return,
             }
         }
@@ -123,22 +131,24 @@ impl Commands {
         }
         let (first, deadline) = (self.next, self.deadline(&jobs));
         if Instant::now() >= deadline {
-            return tell(jobs, &overtaken());
+            return complete(jobs, &queue_timeout());
         }
         let session = match self.session {
             Some(session) => session,
             None => match open(&self.client, &self.fsm, deadline).await {
                 Ok(Some(session)) => *self.session.insert(session),
-                other => return tell(jobs, &other.err()),
+                other => return complete(jobs, &other.err()),
             },
         };
         self.next += jobs.len() as u64;
-        if self.out.is_empty() {
+        if self.in_flight.is_empty() {
             if self.next <= self.forgotten {
                 self.answered = self.next;
-                return tell(jobs, &Some(ClientError::Forgotten));
+                return complete(jobs, &Some(ClientError::Forgotten));
             }
-            self.direct = self.leader.and_then(|node| self.client.links.find(node));
+            self.direct = self
+                .leader
+                .and_then(|node| self.client.connections.find(node));
         }
         let usual = || self.client.route(Some(&self.fsm));
         let at = self.direct.unwrap_or_else(usual);
@@ -146,9 +156,9 @@ impl Commands {
             at,
             (session, first),
             &jobs,
-            &Tries::new(&self.client, deadline),
+            &RetryState::new(&self.client, deadline),
         );
-        self.out.push_back((jobs, pending));
+        self.in_flight.push_back((jobs, pending));
     }
 
     fn send(
@@ -156,7 +166,7 @@ impl Commands {
         at: usize,
         (session, first): (SessionId, u64),
         jobs: &[Job<Applied>],
-        tries: &Tries<'_>,
+        retry: &RetryState<'_>,
     ) -> Pending {
         let run = Run {
             session,
@@ -166,30 +176,32 @@ impl Commands {
             bodies: jobs.iter().map(|job| job.body.clone()).collect(),
         };
         self.client
-            .links
-            .send(at, &self.fsm, Ask::Apply(run), tries.limit())
+            .connections
+            .send(at, &self.fsm, Ask::Apply(run), retry.limit())
     }
 
     /// Returns a run's deadline. Queueing time is excluded for ordered and extended lanes, which time out only if they
     /// stop making progress.
     fn deadline(&self, jobs: &[Job<Applied>]) -> Instant {
-        let first = jobs.first().filter(|_| !self.ordered && !self.is_prolonged);
-        first.map_or_else(Instant::now, |job| job.came) + self.client.timeout
+        let first = jobs.first().filter(|_| !self.ordered && !self.is_extended);
+        first.map_or_else(Instant::now, |job| job.queued_at) + self.client.timeout
     }
 
     /// Completes the oldest run, given the result of its first attempt. Retries if necessary.
-    async fn conclude(&mut self, heard: Heard) {
-        let (Some((mut jobs, pending)), Some(session)) = (self.out.pop_front(), self.session)
+    async fn finish_oldest_run(&mut self, received: ResponseResult) {
+        let (Some((mut jobs, pending)), Some(session)) = (self.in_flight.pop_front(), self.session)
         else {
             return;
         };
-        if let Err(why) = self.repeat(session, &mut jobs, pending.at, heard).await {
+        if let Err(why) = self.repeat(session, &mut jobs, pending.at, received).await {
             // Later runs share this outcome: they cannot have been applied unless this run was.
-            tell(jobs, &why);
-            self.out.drain(..).for_each(|(jobs, _)| tell(jobs, &why));
+            complete(jobs, &why);
+            self.in_flight
+                .drain(..)
+                .for_each(|(jobs, _)| complete(jobs, &why));
             (self.session, self.next, self.answered, self.forgotten) = (None, 0, 0, 0);
         } else if self.ordered {
-            self.window = match pending.sent.elapsed() < QUICK {
+            self.window = match pending.sent.elapsed() < TARGET_LATENCY {
                 true => (self.window * 2).min(MAX_BATCH * MAX_RUNS),
                 false => self.window.div_ceil(2),
             };
@@ -201,34 +213,34 @@ impl Commands {
         session: SessionId,
         jobs: &mut Vec<Job<Applied>>,
         mut at: usize,
-        mut heard: Heard,
-    ) -> Result<(), GivenUp> {
+        mut received: ResponseResult,
+    ) -> Result<(), AbortReason> {
         let client = Arc::clone(&self.client);
-        let mut tries = Tries::new(&client, self.deadline(jobs));
-        tries.in_doubt = self.resumed;
-        let (mut most, mut is_first) = (jobs.len(), true);
+        let mut retry = RetryState::new(&client, self.deadline(jobs));
+        retry.outcome_unknown = self.resumed;
+        let (mut max_jobs, mut is_first) = (jobs.len(), true);
         loop {
-            match heard {
+            match received {
                 Ok(Some(Response::Answers(answers))) => {
                     // A partial response means that replies are large, so send only as many commands as were answered.
-                    most = answers.each.len();
-                    tries.in_doubt |= answers.withheld;
+                    max_jobs = answers.each.len();
+                    retry.outcome_unknown |= answers.withheld;
                     self.deliver(jobs, answers);
                     if jobs.is_empty() {
                         return Ok(());
                     }
-                    tries.go_on_until(self.deadline(jobs));
+                    retry.extend_deadline(self.deadline(jobs));
                 }
                 Ok(_) if self.ordered => {
-                    let attempt = client.links.attempt(
+                    let attempt = client.connections.attempt(
                         at,
                         "the endpoint supports only HTTP, but sessions require \
                          the native protocol",
                     );
                     self.leader = None;
-                    tries.again(at, Failed::NotSent(attempt)).await?;
+                    retry.wait_to_retry(at, Failed::NotSent(attempt)).await?;
                 }
-                Ok(_) => return Err(tries.in_doubt.then(|| tries.give_up(None))),
+                Ok(_) => return Err(retry.outcome_unknown.then(|| retry.give_up(None))),
                 Err(Failed::Problem(problem)) if is_first && problem.code == Code::OutOfOrder => {}
                 Err(mut failed) => {
                     if let Failed::Problem(problem) = &mut failed {
@@ -238,26 +250,26 @@ impl Commands {
                     self.leader = None;
                     // Extend the deadline only for an unknown outcome. Callers can resubmit commands that were not
                     // applied.
-                    let in_doubt = tries.in_doubt || failed.leaves_doubt();
-                    tries.waits_until = self.waits_until(jobs).filter(|_| in_doubt);
-                    let again = tries.again(at, failed).await;
-                    again.map_err(|error| self.given_up(error, &tries))?;
-                    if tries.is_prolonged {
-                        self.is_prolonged = true;
-                        tell(self.queue.close(), &overtaken());
+                    let outcome_unknown = retry.outcome_unknown || failed.may_have_applied();
+                    retry.waits_until = self.waits_until(jobs).filter(|_| outcome_unknown);
+                    let retried = retry.wait_to_retry(at, failed).await;
+                    retried.map_err(|error| self.abort_reason(error, &retry))?;
+                    if retry.is_extended {
+                        self.is_extended = true;
+                        complete(self.queue.close(), &queue_timeout());
                     }
                 }
             }
             (self.direct, is_first) = (None, false);
-            let leader = self.leader.and_then(|node| client.links.find(node));
+            let leader = self.leader.and_then(|node| client.connections.find(node));
             at = leader.unwrap_or_else(|| client.current());
             let mut pending = self.send(
                 at,
                 (session, self.answered),
-                &jobs[..most.min(jobs.len())],
-                &tries,
+                &jobs[..max_jobs.min(jobs.len())],
+                &retry,
             );
-            heard = client.links.hear(&mut pending).await;
+            received = client.connections.receive(&mut pending).await;
         }
     }
 
@@ -265,9 +277,9 @@ impl Commands {
     fn waits_until(&self, jobs: &[Job<Applied>]) -> Option<Instant> {
         let all = jobs
             .iter()
-            .chain(self.out.iter().flat_map(|(jobs, _)| jobs));
-        all.filter(|it| it.is_wanted())
-            .filter_map(|it| it.waits_until)
+            .chain(self.in_flight.iter().flat_map(|(jobs, _)| jobs));
+        all.filter(|job| job.is_wanted())
+            .filter_map(|job| job.waits_until)
             .max()
     }
 
@@ -282,14 +294,16 @@ impl Commands {
                 (self.forgotten, self.direct) = (below, None);
             }
             self.resumed &= !matches!(answer, Answer::Ok(..));
-            job.tell(Some(applied(answer)));
+            job.complete(Some(applied(answer)));
         }
     }
 
-    fn given_up(&self, error: ClientError, tries: &Tries<'_>) -> GivenUp {
+    fn abort_reason(&self, error: ClientError, retry: &RetryState<'_>) -> AbortReason {
         match error.code() {
             // The rejection of this attempt does not reveal whether an earlier attempt was applied.
-            Some(Code::TooLarge | Code::NotFound) if tries.in_doubt => Some(tries.give_up(None)),
+            Some(Code::TooLarge | Code::NotFound) if retry.outcome_unknown => {
+                Some(retry.give_up(None))
+            }
             // These errors concern the session or a single command, so retry each command separately over HTTP.
             Some(Code::SessionEnded | Code::OutOfOrder | Code::TooLarge) if !self.ordered => None,
             _ => Some(error),
@@ -297,12 +311,12 @@ impl Commands {
     }
 }
 
-fn tell(jobs: Vec<Job<Applied>>, why: &GivenUp) {
+fn complete(jobs: Vec<Job<Applied>>, why: &AbortReason) {
     jobs.into_iter()
-        .for_each(|job| job.tell(why.clone().map(Err)));
+        .for_each(|job| job.complete(why.clone().map(Err)));
 }
 
-fn overtaken() -> GivenUp {
+fn queue_timeout() -> AbortReason {
     let problem = Problem::new(
         Code::Busy,
         "the command timed out in the client's queue, behind earlier commands",

@@ -14,25 +14,25 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::links::Target;
+use super::connections::Target;
 use crate::client::IDLE_TIMEOUT;
 use crate::client::https::CONNECT_TIMEOUT;
+use crate::client::retry::Failed;
 use crate::client::send::MAX_REPLY_BYTES;
-use crate::client::tries::Failed;
 use crate::wire::{ALPN, Ask, Head, PREFACE, Request, Response};
 
 /// The minimum buffer space reserved for a read.
 const READ_BYTES: usize = 16 << 10;
-const WRITTEN_AT_ONCE: usize = 16;
+const MAX_WRITE_BATCH: usize = 16;
 
 /// The time after which a blocked write fails the connection.
-const STUCK: Duration = Duration::from_secs(120);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of a request. `Ok(None)` means that the endpoint supports only HTTP.
-pub(super) type Heard = Result<Option<Response>, Failed>;
+pub(super) type ResponseResult = Result<Option<Response>, Failed>;
 
 /// A request and the channel for its result. Each lane limits its requests in flight, which bounds the queue.
-pub(super) type Asked = (Request, oneshot::Sender<Heard>);
+pub(super) type QueuedRequest = (Request, oneshot::Sender<ResponseResult>);
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
@@ -40,26 +40,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 /// Connects and serves requests until the connection fails, becomes idle, or all senders are dropped.
 pub(super) async fn run(
     target: Arc<Target>,
-    patience: Duration,
-    mut asked: mpsc::UnboundedReceiver<Asked>,
+    handshake_timeout: Duration,
+    mut requests: mpsc::UnboundedReceiver<QueuedRequest>,
 ) {
     let not_sent = |error: io::Error| Err(Failed::NotSent(target.attempt(error)));
-    let rest = match timeout(patience, enter(&target, patience)).await {
+    let rest = match timeout(handshake_timeout, handshake(&target, handshake_timeout)).await {
         Ok(Ok(Some((stream, Response::Welcome(node))))) => {
-            target.has_welcomed.store(true, Ordering::Relaxed);
+            target
+                .has_completed_handshake
+                .store(true, Ordering::Relaxed);
             target.node.store(node, Ordering::Relaxed);
-            not_sent(converse(&target, stream, &mut asked).await)
+            not_sent(exchange_frames(&target, stream, &mut requests).await)
         }
         Ok(Ok(Some((_, Response::Problem(problem))))) => Err(Failed::Problem(problem)),
         Ok(Ok(_)) => {
-            target.speaks_only_http();
+            target.mark_http_only();
             Ok(None)
         }
         Ok(Err(error)) => not_sent(error),
         Err(elapsed) => not_sent(elapsed.into()),
     };
-    asked.close();
-    while let Some((_, caller)) = asked.recv().await {
+    requests.close();
+    while let Some((_, caller)) = requests.recv().await {
         // The caller may have stopped waiting.
         let _ = caller.send(rest.clone());
     }
@@ -67,9 +69,9 @@ pub(super) async fn run(
 
 /// Connects and sends the hello frame. Returns the stream and the response, or `None` if the endpoint does not support
 /// the native protocol.
-async fn enter(
+async fn handshake(
     target: &Target,
-    patience: Duration,
+    handshake_timeout: Duration,
 ) -> io::Result<Option<(Box<dyn Stream>, Response)>> {
     let (host, port) = target.endpoint.address();
     let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await??;
@@ -88,7 +90,7 @@ async fn enter(
     };
     let hello = Request {
         // Leave time for the node's error to arrive before the client times out.
-        timeout: Some(patience * 3 / 4),
+        timeout: Some(handshake_timeout * 3 / 4),
         subject: target
             .token
             .as_ref()
@@ -104,7 +106,10 @@ async fn enter(
         Ok((_, response)) => Ok(response.map(|response| (stream, response))),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
         // Some proxies close the connection when they receive anything other than HTTP.
-        Err(_) if !target.endpoint.is_https() && !target.has_welcomed.load(Ordering::Relaxed) => {
+        Err(_)
+            if !target.endpoint.is_https()
+                && !target.has_completed_handshake.load(Ordering::Relaxed) =>
+        {
             Ok(None)
         }
         Err(error) => Err(error),
@@ -112,18 +117,23 @@ async fn enter(
 }
 
 /// Exchanges frames until the connection ends, and returns the reason.
-async fn converse(
+async fn exchange_frames(
     target: &Target,
     stream: Box<dyn Stream>,
-    asked: &mut mpsc::UnboundedReceiver<Asked>,
+    requests: &mut mpsc::UnboundedReceiver<QueuedRequest>,
 ) -> io::Error {
     let (mut from, mut to) = tokio::io::split(stream);
-    let callers = Mutex::new(HashMap::<u32, oneshot::Sender<Heard>>::new());
+    let callers = Mutex::new(HashMap::<u32, oneshot::Sender<ResponseResult>>::new());
     let callers = || callers.lock().unwrap_or_else(PoisonError::into_inner);
     let writing = async {
         let (mut batch, mut out, mut id) = (Vec::new(), Vec::new(), 0_u32);
         loop {
-            match timeout(IDLE_TIMEOUT, asked.recv_many(&mut batch, WRITTEN_AT_ONCE)).await {
+            match timeout(
+                IDLE_TIMEOUT,
+                requests.recv_many(&mut batch, MAX_WRITE_BATCH),
+            )
+            .await
+            {
                 Ok(1..) => {}
                 Err(_) if !callers().is_empty() => continue,
                 _ => return Ok(()),
@@ -134,7 +144,7 @@ async fn converse(
                 callers().insert(id, caller);
             }
             let written = async { to.write_all(&out).await.and(to.flush().await) };
-            timeout(STUCK, written).await??;
+            timeout(WRITE_TIMEOUT, written).await??;
             out.clear();
         }
     };
@@ -173,7 +183,7 @@ async fn read(
             }
             if let Some(frame) = head.take(buffer) {
                 let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-                return Ok((head.id, Response::hear(frame).map_err(invalid)?));
+                return Ok((head.id, Response::decode_lenient(frame).map_err(invalid)?));
             }
         }
         buffer.reserve(READ_BYTES);

@@ -15,14 +15,14 @@ use crate::{ClientError, Code, Outcome, Queried};
 const MAX_FRAMES: usize = 256;
 
 pub(super) async fn run(client: Arc<Inner>, fsm: String, mut queue: Queue<Queried>) {
-    let mut out = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     loop {
-        let frames = out.len();
+        let frames = in_flight.len();
         tokio::select! {
             biased;
-            Some(()) = out.next() => {}
+            Some(()) = in_flight.next() => {}
             Some(jobs) = queue.next(MAX_BATCH, frames > 0), if frames < MAX_FRAMES => {
-                out.push(ask(&client, &fsm, jobs));
+                in_flight.push(ask(&client, &fsm, jobs));
             }
             else => return,
         }
@@ -35,25 +35,30 @@ async fn ask(client: &Inner, fsm: &str, mut jobs: Vec<Job<Queried>>) {
             first.options,
             jobs.iter().map(|job| job.body.clone()).collect(),
         );
-        let answers = match client.read(fsm, &ask, first.came + client.timeout).await {
+        let answers = match client
+            .read(fsm, &ask, first.queued_at + client.timeout)
+            .await
+        {
             Ok(Some(Response::Answers(answers))) => answers,
             other => {
                 // One oversized query must not fail the others, so retry each query separately over HTTP.
-                let error = other.err().filter(|it| it.code() != Some(Code::TooLarge));
+                let error = other
+                    .err()
+                    .filter(|error| error.code() != Some(Code::TooLarge));
                 return jobs
                     .into_iter()
-                    .for_each(|job| job.tell(error.clone().map(Err)));
+                    .for_each(|job| job.complete(error.clone().map(Err)));
             }
         };
         let (node, term, staleness) = (answers.node, answers.term, answers.staleness);
         for (job, answer) in jobs.drain(..answers.each.len()).zip(answers.each) {
-            let mut told = applied(answer);
-            if let Err(ClientError::Problem(problem)) = &mut told {
+            let mut result = applied(answer);
+            if let Err(ClientError::Problem(problem)) = &mut result {
                 problem.outcome = Outcome::NotApplied;
             }
-            job.tell(Some(told.map(|it| Queried {
-                index: it.index,
-                reply: it.reply,
+            job.complete(Some(result.map(|applied| Queried {
+                index: applied.index,
+                reply: applied.reply,
                 node,
                 term,
                 staleness,

@@ -10,41 +10,41 @@ use crate::wire::{MAX_BATCH, MAX_BATCH_BYTES};
 use crate::{ClientError, QueryOptions};
 
 /// How long a job may wait for its batch to fill while other batches are in flight.
-const GATHER: Duration = Duration::from_millis(2);
+const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// The maximum difference between the arrival times of jobs in a batch, which share one deadline.
-const SPREAD: Duration = Duration::from_millis(250);
+const MAX_BATCH_SPAN: Duration = Duration::from_millis(250);
 /// The idle time after which a lane stops.
-const IDLE: Duration = Duration::from_secs(60);
+const LANE_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of a job. `None` means that the job was not applied and must fall back to HTTP.
-pub(in crate::client) type Told<T> = Option<Result<T, ClientError>>;
+pub(in crate::client) type JobResult<T> = Option<Result<T, ClientError>>;
 
 /// A command or query, and the channel for its result.
 #[derive(Debug)]
 pub(in crate::client) struct Job<T> {
     pub(super) body: Bytes,
     pub(super) options: QueryOptions,
-    pub(super) came: Instant,
+    pub(super) queued_at: Instant,
     pub(super) waits_until: Option<Instant>,
-    caller: oneshot::Sender<Told<T>>,
+    caller: oneshot::Sender<JobResult<T>>,
 }
 
 impl<T> Job<T> {
     pub(in crate::client) fn new(
         body: Bytes,
         options: QueryOptions,
-        came: Instant,
-    ) -> (Self, oneshot::Receiver<Told<T>>) {
-        let (caller, told) = oneshot::channel();
+        queued_at: Instant,
+    ) -> (Self, oneshot::Receiver<JobResult<T>>) {
+        let (caller, result) = oneshot::channel();
         (
             Self {
                 body,
                 options,
-                came,
+                queued_at,
                 waits_until: None,
                 caller,
             },
-            told,
+            result,
         )
     }
 
@@ -52,16 +52,16 @@ impl<T> Job<T> {
         !self.caller.is_closed()
     }
 
-    pub(super) fn tell(self, told: Told<T>) {
+    pub(super) fn complete(self, result: JobResult<T>) {
         // The caller may have stopped waiting.
-        let _ = self.caller.send(told);
+        let _ = self.caller.send(result);
     }
 }
 
 /// The unsent jobs of a lane.
 #[derive(Debug)]
 pub(in crate::client) struct Queue<T> {
-    given: mpsc::Receiver<Job<T>>,
+    receiver: mpsc::Receiver<Job<T>>,
     /// The oldest jobs, which have already been taken from the channel.
     front: Vec<Job<T>>,
     ends_when_idle: bool,
@@ -69,11 +69,11 @@ pub(in crate::client) struct Queue<T> {
 
 impl<T> Queue<T> {
     pub(in crate::client) fn new(capacity: usize) -> (mpsc::Sender<Job<T>>, Self) {
-        let (lane, given) = mpsc::channel(capacity);
+        let (lane, receiver) = mpsc::channel(capacity);
         (
             lane,
             Self {
-                given,
+                receiver,
                 front: Vec::new(),
                 ends_when_idle: false,
             },
@@ -87,51 +87,55 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Waits for a batch of up to `most` jobs. Returns `None` once the queue is closed and empty. This method is cancel
-    /// safe.
-    pub(super) async fn next(&mut self, most: usize, others_are_out: bool) -> Option<Vec<Job<T>>> {
+    /// Waits for a batch of up to `max_jobs` jobs. Returns `None` once the queue is closed and empty. This method is
+    /// cancel safe.
+    pub(super) async fn next(
+        &mut self,
+        max_jobs: usize,
+        has_batches_in_flight: bool,
+    ) -> Option<Vec<Job<T>>> {
         while self.front.is_empty() {
-            match timeout(IDLE, self.receive()).await {
+            match timeout(LANE_IDLE_TIMEOUT, self.receive()).await {
                 Ok(false) => return None,
-                Err(_) if self.ends_when_idle => self.given.close(),
+                Err(_) if self.ends_when_idle => self.receiver.close(),
                 _ => {}
             }
         }
         // Callers that were woken by the same response tend to submit together. Yield so that they share a batch.
-        while self.front.len() < most {
+        while self.front.len() < max_jobs {
             tokio::task::yield_now().await;
-            if self.given.is_empty() || !self.receive().await {
+            if self.receiver.is_empty() || !self.receive().await {
                 break;
             }
         }
-        if others_are_out {
-            let until = self.front[0].came + GATHER;
-            let fill = async { while self.front.len() < most && self.receive().await {} };
+        if has_batches_in_flight {
+            let until = self.front[0].queued_at + BATCH_DELAY;
+            let fill = async { while self.front.len() < max_jobs && self.receive().await {} };
             let _full = timeout_at(until, fill).await;
         }
-        Some(self.take(most))
+        Some(self.take(max_jobs))
     }
 
     /// Closes the queue and returns the remaining jobs.
     pub(super) fn close(&mut self) -> Vec<Job<T>> {
-        self.given.close();
+        self.receiver.close();
         self.front
-            .extend(std::iter::from_fn(|| self.given.try_recv().ok()));
+            .extend(std::iter::from_fn(|| self.receiver.try_recv().ok()));
         std::mem::take(&mut self.front)
     }
 
     async fn receive(&mut self) -> bool {
-        self.given.recv_many(&mut self.front, MAX_BATCH).await > 0
+        self.receiver.recv_many(&mut self.front, MAX_BATCH).await > 0
     }
 
-    fn take(&mut self, most: usize) -> Vec<Job<T>> {
+    fn take(&mut self, max_jobs: usize) -> Vec<Job<T>> {
         let (first, mut bytes) = (&self.front[0], 0);
-        let latest = first.came + SPREAD;
+        let latest = first.queued_at + MAX_BATCH_SPAN;
         let fits = |job: &&Job<T>| {
             bytes += job.body.len();
-            bytes <= MAX_BATCH_BYTES && job.options == first.options && job.came <= latest
+            bytes <= MAX_BATCH_BYTES && job.options == first.options && job.queued_at <= latest
         };
-        let count = self.front.iter().take(most).take_while(fits).count();
+        let count = self.front.iter().take(max_jobs).take_while(fits).count();
         self.front.drain(..count.max(1)).collect()
     }
 }

@@ -13,7 +13,7 @@ use crate::api::{ApiError, Caller};
 
 /// The transport security of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum ConnectionSecurity {
     /// Plaintext over loopback.
     Local,
     Encrypted,
@@ -23,21 +23,21 @@ pub(crate) enum Way {
 
 /// The connection on which a request arrived.
 #[derive(Clone)]
-pub(crate) struct Came {
-    pub(crate) way: Way,
+pub(crate) struct ConnectionInfo {
+    pub(crate) security: ConnectionSecurity,
     pub(crate) from: SocketAddr,
     /// The SHA-256 digest of the client certificate's key, or of the console session's token.
     pub(crate) shown: Option<[u8; 32]>,
     pub(crate) client: Arc<Client>,
 }
 
-impl Came {
+impl ConnectionInfo {
     /// Returns the digest that identifies the client. An explicit token takes precedence.
     pub(crate) fn credential(&self, token: Option<&str>) -> Result<Digest, ApiError> {
         // The cluster looks up a certificate's key digest like a token digest.
         let shown = self.shown.map(Digest);
         // TLS never counts as local: `Host` is not checked there, and clients that predate tokens do not use it.
-        let local = (self.way == Way::Local).then_some(Caller::LOCAL);
+        let local = (self.security == ConnectionSecurity::Local).then_some(Caller::LOCAL);
         let known = token.map(access::digest).or(shown).or(local);
         known.ok_or_else(|| unauthorized("the request has no access token"))
     }
@@ -45,7 +45,7 @@ impl Came {
 
 /// The permission that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum Permission {
     /// No token is required.
     Nothing,
     /// This role: on the fsm or tenant that the path names, or on the cluster if it names none.
@@ -53,10 +53,10 @@ pub(crate) enum Needs {
     /// This role on the cluster, whatever the path names.
     Cluster(Role),
     /// This role on any fsm.
-    Somewhere(Role),
+    InAnyScope(Role),
 }
 
-impl Needs {
+impl Permission {
     /// Fails unless `caller` has this permission in `scope`.
     pub(crate) fn check(self, caller: &Caller, scope: &Scope) -> Result<(), ApiError> {
         let access = &caller.access;
@@ -64,7 +64,7 @@ impl Needs {
             Self::Nothing => return Ok(()),
             Self::Role(role) => (role, scope, access.allows(role, scope)),
             Self::Cluster(role) => (role, &Scope::Cluster, access.allows(role, &Scope::Cluster)),
-            Self::Somewhere(role) => (role, scope, access.role >= role),
+            Self::InAnyScope(role) => (role, scope, access.role >= role),
         };
         match is_allowed {
             true => Ok(()),

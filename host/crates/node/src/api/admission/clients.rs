@@ -15,26 +15,26 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, SetOnce, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::lasting::Lasting;
+use super::long_lived::LongLivedSlot;
 use crate::api::{ApiError, Connected, Service};
 
 /// The maximum bytes of incomplete requests and unread responses across all connections.
-const HELD_BYTES: usize = 256 << 20;
+const MAX_BUFFERED_BYTES: usize = 256 << 20;
 
 /// How long a client may take to send the head of a request, and to begin the next one.
 pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The idle timeout in the middle of a request or response. A response may pin a deleted file on disk.
-const GONE: Duration = Duration::from_secs(120);
+const TRANSFER_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The interval between eviction attempts while a new connection waits.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The minimum idle time before eviction. A newer connection's request may simply not have been read yet.
-const SILENCE_GRACE: Duration = Duration::from_millis(250);
+const EVICTION_GRACE: Duration = Duration::from_millis(250);
 
 /// The number of idle connections at which the grace period is dropped, so that a flood cannot delay other clients.
-const FEW_SILENT: usize = 32;
+const IDLE_FLOOD_THRESHOLD: usize = 32;
 
 /// The registry of open connections and multiplexed requests.
 #[derive(Debug, Default)]
@@ -56,35 +56,35 @@ pub(crate) struct Client {
     /// The tenant charged for the connection, taken from the most recent token.
     tenant: Mutex<Option<(String, Connected)>>,
     /// The connection's long-lived slot, while any request holds it.
-    lasting: Mutex<Weak<Lasting>>,
+    long_lived: Mutex<Weak<LongLivedSlot>>,
     /// Whether its client has closed its side of the connection.
     hung_up: SetOnce<()>,
 }
 
 #[derive(Debug)]
 struct State {
-    now: Mutex<Now>,
+    now: Mutex<Activity>,
     /// Notified to close the connection.
-    leave: Arc<Notify>,
+    evicted: Arc<Notify>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Now {
+struct Activity {
     /// When the node began waiting for the client to send or read. `None` while the client waits for the node.
-    silent: Option<Instant>,
+    idle_since: Option<Instant>,
     /// Whether a request is in progress.
-    asked: bool,
+    in_request: bool,
     /// The number of multiplexed requests on the connection.
     requests: usize,
     /// Whether writes to the connection are blocked.
-    stuck: bool,
+    write_blocked: bool,
     /// The bytes buffered for this client.
     held: usize,
     /// When `held` last became non-zero.
     since: Instant,
 }
 
-impl Now {
+impl Activity {
     /// Returns the buffered bytes multiplied by their age. Use the same `at` for all compared clients.
     fn weight(&self, at: Instant) -> u128 {
         self.held as u128 * at.duration_since(self.since).as_micros()
@@ -92,31 +92,37 @@ impl Now {
 
     /// Returns when the idle timeout expires, if the client is idle.
     fn deadline(&self) -> Option<Instant> {
-        let most = if self.asked { GONE } else { HEAD_TIMEOUT };
-        Some(self.silent? + most)
+        let limit = if self.in_request {
+            TRANSFER_IDLE_TIMEOUT
+        } else {
+            HEAD_TIMEOUT
+        };
+        Some(self.idle_since? + limit)
     }
 }
 
 impl Clients {
     /// Registers a new connection.
     pub(crate) fn add(self: &Arc<Self>) -> Client {
-        self.enter(None)
+        self.register(None)
     }
 
-    fn enter(self: &Arc<Self>, connection: Option<Arc<Client>>) -> Client {
+    fn register(self: &Arc<Self>, connection: Option<Arc<Client>>) -> Client {
         let since = Instant::now();
-        let now = Now {
-            silent: Some(since),
-            asked: false,
+        let now = Activity {
+            idle_since: Some(since),
+            in_request: false,
             requests: 0,
-            stuck: false,
+            write_blocked: false,
             held: 0,
             since,
         };
-        let leave = connection.as_ref().map(|it| Arc::clone(&it.state.leave));
+        let evicted = connection
+            .as_ref()
+            .map(|client| Arc::clone(&client.state.evicted));
         let state = Arc::new(State {
             now: Mutex::new(now),
-            leave: leave.unwrap_or_default(),
+            evicted: evicted.unwrap_or_default(),
         });
         let mut open = self.open();
         open.0 += 1;
@@ -131,59 +137,66 @@ impl Clients {
             state,
             connection,
             tenant: Mutex::default(),
-            lasting: Mutex::default(),
+            long_lived: Mutex::default(),
             hung_up: SetOnce::new(),
         }
     }
 
     /// Waits until a permit is free or a connection has been evicted. Polls, because a busy client can become idle at
     /// any time.
-    pub(crate) async fn free_one_of(&self, places: &Semaphore) {
-        while places.available_permits() == 0 && !self.end_most_silent(SILENCE_GRACE) {
-            sleep(LOOK_AGAIN).await;
+    pub(crate) async fn wait_for_capacity(&self, permits: &Semaphore) {
+        while permits.available_permits() == 0 && !self.evict_longest_idle(EVICTION_GRACE) {
+            sleep(EVICTION_INTERVAL).await;
         }
     }
 
     /// Evicts the longest-idle connection. Returns false if there is no candidate.
-    fn end_most_silent(&self, grace: Duration) -> bool {
-        let silent = self
+    fn evict_longest_idle(&self, grace: Duration) -> bool {
+        let idle_since = self
             .open()
             .1
             .values()
-            .filter(|it| it.now().silent.is_some())
-            .take(FEW_SILENT)
+            .filter(|state| state.now().idle_since.is_some())
+            .take(IDLE_FLOOD_THRESHOLD)
             .count();
-        let is_spared = |since: &Instant| silent < FEW_SILENT && since.elapsed() < grace;
-        self.end(|now| Some((!now.asked, Reverse(now.silent.filter(|it| !is_spared(it))?))))
+        let is_spared =
+            |since: &Instant| idle_since < IDLE_FLOOD_THRESHOLD && since.elapsed() < grace;
+        self.evict(|now| {
+            Some((
+                !now.in_request,
+                Reverse(now.idle_since.filter(|since| !is_spared(since))?),
+            ))
+        })
     }
 
-    /// Evicts the connection with the highest `blame`. Returns false if there is no candidate.
-    fn end<T: Ord>(&self, blame: impl Fn(&Now) -> Option<T>) -> bool {
+    /// Evicts the connection with the highest `score`. Returns false if there is no candidate.
+    fn evict<T: Ord>(&self, score: impl Fn(&Activity) -> Option<T>) -> bool {
         let mut open = self.open();
-        let blamed = open
+        let scored = open
             .1
             .iter()
-            .filter_map(|(key, state)| Some((blame(&state.now())?, Reverse(*key))));
-        let Some(state) = blamed.max().and_then(|(_, key)| open.1.remove(&key.0)) else {
+            .filter_map(|(key, state)| Some((score(&state.now())?, Reverse(*key))));
+        let Some(state) = scored.max().and_then(|(_, key)| open.1.remove(&key.0)) else {
             return false;
         };
         let held = std::mem::take(&mut state.now().held);
         self.held.fetch_sub(held, Ordering::Relaxed);
-        state.leave.notify_one();
+        state.evicted.notify_one();
         true
     }
 
-    fn make_room(&self) {
+    fn enforce_buffer_limit(&self) {
         let at = Instant::now();
-        let blame = |now: &Now| (now.silent.is_some() && now.held > 0).then(|| now.weight(at));
-        while self.held.load(Ordering::Relaxed) > HELD_BYTES && self.end(blame) {}
+        let score =
+            |now: &Activity| (now.idle_since.is_some() && now.held > 0).then(|| now.weight(at));
+        while self.held.load(Ordering::Relaxed) > MAX_BUFFERED_BYTES && self.evict(score) {}
     }
 
     /// Returns the earliest idle deadline of a connection and its requests.
     fn deadline(&self, connection: u64) -> Option<Instant> {
         let open = self.open();
-        let its = open.1.range((connection, 0)..=(connection, u64::MAX));
-        its.filter_map(|(_, state)| state.now().deadline()).min()
+        let states = open.1.range((connection, 0)..=(connection, u64::MAX));
+        states.filter_map(|(_, state)| state.now().deadline()).min()
     }
 
     fn open(&self) -> MutexGuard<'_, (u64, BTreeMap<Key, Arc<State>>)> {
@@ -195,11 +208,11 @@ impl Client {
     /// Registers a multiplexed request. While requests exist, they track idleness instead of the connection.
     pub(crate) fn request(self: &Arc<Self>) -> Self {
         self.state.change(|now| now.requests += 1);
-        self.clients.enter(Some(Arc::clone(self)))
+        self.clients.register(Some(Arc::clone(self)))
     }
 
     /// Whether this is a request on a multiplexed connection.
-    pub(crate) fn has_company(&self) -> bool {
+    pub(crate) fn is_multiplexed(&self) -> bool {
         self.connection.is_some()
     }
 
@@ -207,30 +220,33 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the tenant has reached its connection quota.
-    pub(crate) fn belongs_to(&self, tenant: &str, api: &dyn Service) -> Result<(), ApiError> {
+    pub(crate) fn charge_to(&self, tenant: &str, api: &dyn Service) -> Result<(), ApiError> {
         let connection = self.connection.as_deref().unwrap_or(self);
-        let of = connection.tenant.lock();
-        let mut of = of.unwrap_or_else(PoisonError::into_inner);
-        if of.as_ref().is_none_or(|(known, _)| known != tenant) {
-            *of = Some((tenant.to_owned(), api.connect(tenant)?));
+        let charged = connection.tenant.lock();
+        let mut charged = charged.unwrap_or_else(PoisonError::into_inner);
+        if charged.as_ref().is_none_or(|(known, _)| known != tenant) {
+            *charged = Some((tenant.to_owned(), api.connect(tenant)?));
         }
         Ok(())
     }
 
     /// Marks the connection as long-lived. Calls `add` only if no other request has already done so.
-    pub(super) fn lasting(&self, add: impl FnOnce() -> Option<Lasting>) -> Option<Arc<Lasting>> {
+    pub(super) fn long_lived(
+        &self,
+        add: impl FnOnce() -> Option<LongLivedSlot>,
+    ) -> Option<Arc<LongLivedSlot>> {
         let connection = self.connection.as_deref().unwrap_or(self);
         let mut known = connection
-            .lasting
+            .long_lived
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let lasting = known.upgrade().or_else(|| add().map(Arc::new))?;
-        *known = Arc::downgrade(&lasting);
-        Some(lasting)
+        let long_lived = known.upgrade().or_else(|| add().map(Arc::new))?;
+        *known = Arc::downgrade(&long_lived);
+        Some(long_lived)
     }
 
     /// Notes that the client has closed its side of the connection, and may be gone.
-    pub(crate) fn hangs_up(&self) {
+    pub(crate) fn record_hang_up(&self) {
         let _again = self.hung_up.set(());
     }
 
@@ -240,35 +256,35 @@ impl Client {
     }
 
     /// Records the start of a request.
-    pub(crate) fn asks(&self) {
-        self.state.now().asked = true;
-        self.waits();
+    pub(crate) fn begin_request(&self) {
+        self.state.now().in_request = true;
+        self.stop_idle_timer();
     }
 
     /// Whether a request is in progress.
-    pub(crate) fn has_asked(&self) -> bool {
-        self.state.now().asked
+    pub(crate) fn has_active_request(&self) -> bool {
+        self.state.now().in_request
     }
 
     /// Records the end of the response.
-    pub(crate) fn is_answered(&self) {
-        self.state.now().asked = false;
-        self.is_waited_for();
+    pub(crate) fn end_request(&self) {
+        self.state.now().in_request = false;
+        self.start_idle_timer();
     }
 
     /// Stops the idle timer, because the client is waiting for the node.
-    pub(crate) fn waits(&self) {
-        self.state.now().silent = None;
+    pub(crate) fn stop_idle_timer(&self) {
+        self.state.now().idle_since = None;
     }
 
     /// Starts the idle timer, unless it is already running.
-    pub(crate) fn is_waited_for(&self) {
-        self.state.now().silent.get_or_insert_with(Instant::now);
+    pub(crate) fn start_idle_timer(&self) {
+        self.state.now().idle_since.get_or_insert_with(Instant::now);
     }
 
     /// Records whether writes to the connection are blocked.
-    pub(crate) fn is_stuck(&self, stuck: bool) {
-        self.state.change(|now| now.stuck = stuck);
+    pub(crate) fn set_write_blocked(&self, write_blocked: bool) {
+        self.state.change(|now| now.write_blocked = write_blocked);
     }
 
     /// Charges buffered bytes to the client. This may evict connections.
@@ -280,8 +296,8 @@ impl Client {
         now.held += bytes;
         drop(now);
         let before = self.clients.held.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes > HELD_BYTES {
-            self.clients.make_room();
+        if before + bytes > MAX_BUFFERED_BYTES {
+            self.clients.enforce_buffer_limit();
         }
     }
 
@@ -295,14 +311,14 @@ impl Client {
     }
 
     /// Completes when the connection is evicted or times out.
-    pub(crate) async fn must_leave(&self) {
+    pub(crate) async fn evicted_or_idle(&self) {
         tokio::select! {
-            () = self.state.leave.notified() => {}
-            () = self.is_gone() => {}
+            () = self.state.evicted.notified() => {}
+            () = self.idle_timeout() => {}
         }
     }
 
-    async fn is_gone(&self) {
+    async fn idle_timeout(&self) {
         loop {
             match self.clients.deadline(self.key.0) {
                 None => sleep(HEAD_TIMEOUT).await,
@@ -318,16 +334,16 @@ impl Client {
 
 impl State {
     /// Applies `change` and updates the idle timer. A connection is idle if it has no requests or is not reading.
-    fn change(&self, change: impl FnOnce(&mut Now)) {
+    fn change(&self, change: impl FnOnce(&mut Activity)) {
         let mut now = self.now();
         change(&mut now);
-        match now.stuck || now.requests == 0 {
-            true => now.silent = now.silent.or_else(|| Some(Instant::now())),
-            false => now.silent = None,
+        match now.write_blocked || now.requests == 0 {
+            true => now.idle_since = now.idle_since.or_else(|| Some(Instant::now())),
+            false => now.idle_since = None,
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
+    fn now(&self) -> MutexGuard<'_, Activity> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -345,12 +361,12 @@ impl Drop for Client {
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
 /// A guard for body bytes that are charged to a client.
-pub(crate) struct Held {
+pub(crate) struct BufferCharge {
     client: Arc<Client>,
     bytes: usize,
 }
 
-impl Held {
+impl BufferCharge {
     pub(crate) fn new(client: &Arc<Client>, bytes: usize) -> Self {
         client.hold(bytes);
         Self {
@@ -378,7 +394,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for BufferCharge {
     fn drop(&mut self) {
         self.client.release(self.bytes);
     }
@@ -401,24 +417,24 @@ mod tests {
     fn the_client_that_has_been_silent_for_longest_makes_room() {
         let clients = Arc::new(Clients::default());
         let [first, second, third] = [(); 3].map(|()| clients.add());
-        first.waits();
-        clients.end_most_silent(Duration::ZERO);
+        first.stop_idle_timer();
+        clients.evict_longest_idle(Duration::ZERO);
         assert_eq!([&first, &second, &third].map(is_open), [true, false, true]);
         drop(third);
-        clients.end_most_silent(Duration::ZERO);
+        clients.evict_longest_idle(Duration::ZERO);
         assert!(is_open(&first), "it waits for the node");
-        first.is_waited_for();
-        clients.end_most_silent(Duration::ZERO);
+        first.start_idle_timer();
+        clients.evict_longest_idle(Duration::ZERO);
         assert!(!is_open(&first));
     }
 
     #[tokio::test]
     async fn a_client_that_falls_silent_makes_room_for_one_that_waits_already() {
-        let (clients, places) = (Arc::new(Clients::default()), Semaphore::new(0));
+        let (clients, permits) = (Arc::new(Clients::default()), Semaphore::new(0));
         let client = clients.add();
-        client.asks();
-        let falls_silent = async { client.is_waited_for() };
-        tokio::join!(biased; clients.free_one_of(&places), falls_silent);
+        client.begin_request();
+        let falls_silent = async { client.start_idle_timer() };
+        tokio::join!(biased; clients.wait_for_capacity(&permits), falls_silent);
         assert!(!is_open(&client));
     }
 
@@ -427,8 +443,9 @@ mod tests {
         let clients = Arc::new(Clients::default());
         let all: Vec<_> = (0..100).map(|_| clients.add()).collect();
         let since = Some(Instant::now());
-        all.iter().for_each(|it| it.state.now().silent = since);
-        clients.end_most_silent(Duration::ZERO);
+        all.iter()
+            .for_each(|client| client.state.now().idle_since = since);
+        clients.evict_longest_idle(Duration::ZERO);
         assert!(!is_open(&all[0]));
     }
 
@@ -436,19 +453,19 @@ mod tests {
     fn one_of_few_silent_clients_has_time_for_its_request_to_be_read() {
         let clients = Arc::new(Clients::default());
         let first = clients.add();
-        assert!(!clients.end_most_silent(Duration::MAX));
-        let _others = Vec::from_iter((1..FEW_SILENT).map(|_| clients.add()));
-        assert!(clients.end_most_silent(Duration::MAX) && !is_open(&first));
+        assert!(!clients.evict_longest_idle(Duration::MAX));
+        let _others = Vec::from_iter((1..IDLE_FLOOD_THRESHOLD).map(|_| clients.add()));
+        assert!(clients.evict_longest_idle(Duration::MAX) && !is_open(&first));
     }
 
     #[test]
     fn who_takes_what_it_is_sent_is_not_silent() {
         let clients = Arc::new(Clients::default());
-        let [takes, silent] = [(); 2].map(|()| clients.add());
-        takes.waits();
-        takes.is_waited_for();
-        clients.end_most_silent(Duration::ZERO);
-        assert_eq!([&takes, &silent].map(is_open), [true, false]);
+        let [reader, idle_since] = [(); 2].map(|()| clients.add());
+        reader.stop_idle_timer();
+        reader.start_idle_timer();
+        clients.evict_longest_idle(Duration::ZERO);
+        assert_eq!([&reader, &idle_since].map(is_open), [true, false]);
     }
 
     #[test]
@@ -456,14 +473,14 @@ mod tests {
         let clients = Arc::new(Clients::default());
         let [idle, first, second, third] = [(); 4].map(|()| clients.add());
         for client in [&first, &second] {
-            client.hold(HELD_BYTES / 2);
+            client.hold(MAX_BUFFERED_BYTES / 2);
         }
-        third.waits();
-        third.hold(HELD_BYTES / 2 + 1);
+        third.stop_idle_timer();
+        third.hold(MAX_BUFFERED_BYTES / 2 + 1);
         let all = [&idle, &first, &second, &third];
         assert_eq!(all.map(is_open), [true, false, false, true]);
-        first.release(HELD_BYTES / 2);
-        third.release(HELD_BYTES / 2 + 1);
+        first.release(MAX_BUFFERED_BYTES / 2);
+        third.release(MAX_BUFFERED_BYTES / 2 + 1);
         assert_eq!(clients.held.load(Ordering::Relaxed), 0);
     }
 
@@ -474,24 +491,27 @@ mod tests {
         let deadline = || clients.deadline(connection.key.0);
         let (stalled, busy) = (connection.request(), connection.request());
         for request in [&stalled, &busy] {
-            request.asks();
+            request.begin_request();
         }
         assert_eq!(deadline(), None, "the node has to answer");
-        stalled.is_waited_for();
-        let silent = stalled.state.now().silent;
-        assert_eq!(deadline(), silent.map(|since| since + GONE));
-        busy.waits();
-        stalled.waits();
+        stalled.start_idle_timer();
+        let idle_since = stalled.state.now().idle_since;
+        assert_eq!(
+            deadline(),
+            idle_since.map(|since| since + TRANSFER_IDLE_TIMEOUT)
+        );
+        busy.stop_idle_timer();
+        stalled.stop_idle_timer();
         assert_eq!(deadline(), None);
-        connection.is_stuck(true);
+        connection.set_write_blocked(true);
         drop(connection.request());
-        let silent = connection.state.now().silent;
-        assert!(silent.is_some(), "further requests do not hide it");
-        assert_eq!(deadline(), silent.map(|since| since + HEAD_TIMEOUT));
-        connection.is_stuck(false);
+        let idle_since = connection.state.now().idle_since;
+        assert!(idle_since.is_some(), "further requests do not hide it");
+        assert_eq!(deadline(), idle_since.map(|since| since + HEAD_TIMEOUT));
+        connection.set_write_blocked(false);
         assert_eq!(deadline(), None);
         drop((stalled, busy));
-        let silent = connection.state.now().silent;
-        assert_eq!(deadline(), silent.map(|since| since + HEAD_TIMEOUT));
+        let idle_since = connection.state.now().idle_since;
+        assert_eq!(deadline(), idle_since.map(|since| since + HEAD_TIMEOUT));
     }
 }

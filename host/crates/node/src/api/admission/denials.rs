@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use tracing::warn;
 
 use crate::api::ApiError;
-use crate::api::admission::{Came, Entrance};
+use crate::api::admission::{AdmissionPolicy, ConnectionInfo};
 
 /// The maximum number of denials logged per interval. Further denials are only counted.
-const LOGGED: u32 = 10;
+const MAX_LOGGED_DENIALS: u32 = 10;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Denials(Mutex<Option<(Instant, u32)>>);
 
 impl Denials {
-    pub(super) fn log(&self, came: &Came, entrance: Entrance, error: &ApiError) {
+    pub(super) fn log(&self, conn: &ConnectionInfo, policy: AdmissionPolicy, error: &ApiError) {
         if let Some(unshown) = self.admit() {
             if unshown > 0 {
                 warn!(
@@ -26,9 +26,9 @@ impl Denials {
                     "further requests were denied, but not logged individually"
                 );
             }
-            let from = Some(came.from);
+            let from = Some(conn.from);
             let reason = &error.problem().detail;
-            warn!(?from, what = entrance.name, reason, "request denied");
+            warn!(?from, what = policy.name, reason, "request denied");
         }
     }
 
@@ -40,11 +40,11 @@ impl Denials {
             true => 0,
             false => {
                 *began = Instant::now();
-                std::mem::take(count).saturating_sub(LOGGED)
+                std::mem::take(count).saturating_sub(MAX_LOGGED_DENIALS)
             }
         };
         *count += 1;
-        (*count <= LOGGED).then_some(unshown)
+        (*count <= MAX_LOGGED_DENIALS).then_some(unshown)
     }
 }
 
@@ -56,12 +56,15 @@ mod tests {
     fn of_many_refusals_some_are_shown_and_the_others_counted() {
         let denials = Denials::default();
         let shown = (0..100).filter_map(|_| denials.admit());
-        assert_eq!(shown.collect::<Vec<_>>(), vec![0; LOGGED as usize]);
+        assert_eq!(
+            shown.collect::<Vec<_>>(),
+            vec![0; MAX_LOGGED_DENIALS as usize]
+        );
         let mut since = denials.0.lock().expect("lock");
         let (began, _) = since.as_mut().expect("began");
         *began -= INTERVAL;
         drop(since);
-        assert_eq!(denials.admit(), Some(100 - LOGGED));
+        assert_eq!(denials.admit(), Some(100 - MAX_LOGGED_DENIALS));
         assert_eq!(denials.admit(), Some(0));
     }
 }

@@ -46,22 +46,22 @@ impl Default for HttpLimits {
 impl HttpLimits {
     /// Returns the request limit, given the number of long-lived connections. Half of the other connections stay
     /// evictable.
-    pub(crate) fn slots(&self, lasting: usize) -> usize {
+    pub(crate) fn slots(&self, long_lived: usize) -> usize {
         self.requests
-            .min(self.connections().saturating_sub(lasting).div_ceil(2))
+            .min(self.connections().saturating_sub(long_lived).div_ceil(2))
     }
 
     /// Returns the connection limit, capped at half of the file descriptor limit. The log, snapshots and peers need the
     /// rest.
     pub(crate) fn connections(&self) -> usize {
-        static FILES: LazyLock<Option<u64>> = LazyLock::new(allow_files);
+        static FILES: LazyLock<Option<u64>> = LazyLock::new(raise_file_limit);
         let files = FILES.and_then(|files| usize::try_from(files).ok());
         files.map_or(self.connections, |files| self.connections.min(files / 2))
     }
 }
 
 /// Raises the soft limit on open files as far as allowed, and returns the resulting limit.
-fn allow_files() -> Option<u64> {
+fn raise_file_limit() -> Option<u64> {
     let mut files = getrlimit(Resource::Nofile);
     let most = files
         .maximum
@@ -76,9 +76,9 @@ fn allow_files() -> Option<u64> {
 
 /// A request's timeout, which starts once the request is fully received.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Time(pub(crate) Duration);
+pub(crate) struct RequestTimeout(pub(crate) Duration);
 
-impl Time {
+impl RequestTimeout {
     /// Returns the deadline for a service call that starts now.
     pub(crate) fn deadline(self) -> Instant {
         Instant::now() + self.0

@@ -14,15 +14,15 @@ use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 const BYTES_PER_SLOT: usize = 256 << 10;
 
 /// The divisor that gives the share of slots reserved for lightly loaded fsms.
-const KEPT: usize = 4;
+const RESERVE_DIVISOR: usize = 4;
 
 /// The number of slots below which an fsm may use the reserve.
-const FEW: usize = 4;
+const RESERVE_THRESHOLD: usize = 4;
 
 /// A body with an attached guard, which lives as long as the bytes even if the request is cancelled.
-pub(crate) struct With<T>(pub(crate) Bytes, pub(crate) T);
+pub(crate) struct GuardedBytes<T>(pub(crate) Bytes, pub(crate) T);
 
-impl<T> AsRef<[u8]> for With<T> {
+impl<T> AsRef<[u8]> for GuardedBytes<T> {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
@@ -30,10 +30,10 @@ impl<T> AsRef<[u8]> for With<T> {
 
 /// The slots of the requests in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Slots(Mutex<Taken>);
+pub(crate) struct Slots(Mutex<SlotUsage>);
 
 #[derive(Debug, Default)]
-struct Taken {
+struct SlotUsage {
     all: usize,
     by_fsm: BTreeMap<String, usize>,
     /// The slots per tenant. Each fsm of the default tenant has its own entry.
@@ -67,12 +67,13 @@ impl Slots {
     ) -> Option<Slot> {
         let count = 1 + bytes / BYTES_PER_SLOT;
         let mut taken = self.taken();
-        let free = (limit - limit / KEPT).saturating_sub(taken.all);
+        let free = (limit - limit / RESERVE_DIVISOR).saturating_sub(taken.all);
         let has = |map: &BTreeMap<String, usize>, name| map.get(name).copied().unwrap_or_default();
-        let (its, all_its) = (has(&taken.by_fsm, fsm), has(&taken.by_owner, owner(fsm)));
-        let is_within = its.max(all_its) < free.saturating_mul(weight);
-        let has_few = its < FEW && all_its < limit / 2 && taken.all < limit;
-        if !is_within && !has_few {
+        let (used, owner_used) = (has(&taken.by_fsm, fsm), has(&taken.by_owner, owner(fsm)));
+        let is_within = used.max(owner_used) < free.saturating_mul(weight);
+        let may_use_reserve =
+            used < RESERVE_THRESHOLD && owner_used < limit / 2 && taken.all < limit;
+        if !is_within && !may_use_reserve {
             return None;
         }
         taken.all += count;
@@ -90,7 +91,7 @@ impl Slots {
         self.taken().all
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
+    fn taken(&self) -> MutexGuard<'_, SlotUsage> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -99,22 +100,22 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut taken = self.slots.taken();
         taken.all -= self.count;
-        give_back(&mut taken.by_fsm, &self.fsm, self.count);
-        give_back(&mut taken.by_owner, owner(&self.fsm), self.count);
+        release(&mut taken.by_fsm, &self.fsm, self.count);
+        release(&mut taken.by_owner, owner(&self.fsm), self.count);
     }
 }
 
 fn add(taken: &mut BTreeMap<String, usize>, name: &str, count: usize) {
     match taken.get_mut(name) {
-        Some(its) => *its += count,
+        Some(used) => *used += count,
         None => drop(taken.insert(name.to_owned(), count)),
     }
 }
 
-fn give_back(taken: &mut BTreeMap<String, usize>, name: &str, count: usize) {
-    if let Some(its) = taken.get_mut(name) {
-        *its -= count;
-        if *its == 0 {
+fn release(taken: &mut BTreeMap<String, usize>, name: &str, count: usize) {
+    if let Some(used) = taken.get_mut(name) {
+        *used -= count;
+        if *used == 0 {
             taken.remove(name);
         }
     }
@@ -176,7 +177,7 @@ mod tests {
         let slots = Arc::new(Slots::default());
         let slot = slots.take("a", 10 * BYTES_PER_SLOT, 100, 1);
         let slot = Arc::new(slot.expect("nobody else is there"));
-        let body = Bytes::from_owner(With(Bytes::from_static(b"body"), slot));
+        let body = Bytes::from_owner(GuardedBytes(Bytes::from_static(b"body"), slot));
         let part = body.slice(1..2);
         drop(body);
         assert_eq!(slots.taken().all, 11);

@@ -7,7 +7,9 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{AccessCreated, AccessRevoked, Code, EnableTokens, Grant, TokensEnabled};
 
-use super::operation::{ADMIN_SOMEWHERE, CLUSTER_ADMIN, Operation, SOMEWHERE, delete, get, post};
+use super::operation::{
+    ADMIN_IN_ANY_SCOPE, CLUSTER_ADMIN, Operation, READ_IN_ANY_SCOPE, delete, get, post,
+};
 use super::{Api, request};
 use crate::api::access::AccessList;
 use crate::api::record::Records;
@@ -16,22 +18,22 @@ use crate::api::{ApiError, Caller};
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         get(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             "/v1/access",
             list,
             "listAccess",
             "Lists the access tokens that the caller may revoke.",
         )
-        .answers::<AccessList>(),
+        .json_response::<AccessList>(),
         post(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             "/v1/access",
             create,
             "createAccess",
             "Creates an access token with at most the caller's permissions.",
         )
-        .takes::<Grant>()
-        .answers::<AccessCreated>(),
+        .json_body::<Grant>()
+        .json_response::<AccessCreated>(),
         post(
             CLUSTER_ADMIN,
             "/v1/access/enable",
@@ -39,24 +41,24 @@ pub(super) fn operations() -> Vec<Operation> {
             "enableTokens",
             "Sets the first access token of a migrated cluster. All later requests require a token.",
         )
-        .takes::<EnableTokens>()
-        .answers::<TokensEnabled>(),
+        .json_body::<EnableTokens>()
+        .json_response::<TokensEnabled>(),
         get(
-            ADMIN_SOMEWHERE,
+            ADMIN_IN_ANY_SCOPE,
             "/v1/audit",
             trail,
             "auditTrail",
             "Lists recent audit records for the scope that the caller administers.",
         )
-        .answers::<Records>(),
+        .json_response::<Records>(),
         delete(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             "/v1/access/{id}",
             revoke,
             "revokeAccess",
             "Revokes an access token and all tokens that were created with it.",
         )
-        .answers::<AccessRevoked>(),
+        .json_response::<AccessRevoked>(),
     ]
 }
 

@@ -9,7 +9,7 @@ use coracle_driver::directory::Scope;
 use super::gate::{self, Refusal};
 use super::operation::{Content, Operation, post};
 use super::{Api, batch, reply, request, waiting};
-use crate::api::admission::Came;
+use crate::api::admission::ConnectionInfo;
 use crate::api::exchange::APPLY;
 
 pub(super) const PATH: &str = "/v1/fsms/{fsm}/apply";
@@ -17,7 +17,7 @@ pub(super) const PATH: &str = "/v1/fsms/{fsm}/apply";
 pub(super) fn operation() -> Operation {
     let summary = "Applies a command, or a batch of commands in order.";
     Operation {
-        entrance: APPLY,
+        policy: APPLY,
         admits_itself: true,
         headers: &[
             header::TIMEOUT,
@@ -38,22 +38,26 @@ async fn routed(
     name: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let came = gate::came(request.extensions()).clone();
+    let conn = gate::conn(request.extensions()).clone();
     // An invalid name is rejected after authentication.
     let fsm = name.map(|name| name.0).unwrap_or_default();
-    serve(&api, &came, fsm, request).await
+    serve(&api, &conn, fsm, request).await
 }
 
 pub(super) async fn serve(
     api: &Api,
-    came: &Came,
+    conn: &ConnectionInfo,
     fsm: String,
     request: Request,
 ) -> Result<Response, Refusal> {
     let (parts, mut body) = request.into_parts();
     let (headers, scope) = (&parts.headers, Scope::Fsm(fsm.clone()));
-    let applicant = gate::applicant(api, came, headers, APPLY, &scope);
-    let token = applicant.credentials.as_ref().ok().map(|(token, _)| *token);
+    let admission_request = gate::admission_request(api, conn, headers, APPLY, &scope);
+    let token = admission_request
+        .credentials
+        .as_ref()
+        .ok()
+        .map(|(token, _)| *token);
     let named = batch::Format::of(headers).zip(token);
     if let Some((format, token)) = named
         && !batch::is_one_command(format, headers, token)
@@ -65,7 +69,14 @@ pub(super) async fn serve(
             ));
             return Err(gate::refuse(headers, body, error).await);
         }
-        return Box::pin(batch::serve(api, (applicant, fsm), format, &parts, body)).await;
+        return Box::pin(batch::serve(
+            api,
+            (admission_request, fsm),
+            format,
+            &parts,
+            body,
+        ))
+        .await;
     }
     let command = async {
         let body = gate::receive(api, headers, APPLY, &mut body).await?;
@@ -75,7 +86,7 @@ pub(super) async fn serve(
             None => Ok(body),
         }
     };
-    let (permit, command) = match api.admission.admit(applicant, command).await {
+    let (permit, command) = match api.admission.admit(admission_request, command).await {
         Ok(admitted) => admitted,
         Err(error) => return Err(gate::refuse(headers, body, error).await),
     };
@@ -83,7 +94,7 @@ pub(super) async fn serve(
     let has_key = headers.contains_key(header::IDEMPOTENCY_KEY);
     let leader = has_key.then(|| reply::leader(api, &fsm)).flatten();
     if headers.contains_key(header::WAIT) {
-        let applied = waiting::apply(api, (came, headers), fsm, (permit, command));
+        let applied = waiting::apply(api, (conn, headers), fsm, (permit, command));
         return Ok((leader, Box::pin(applied).await?).into_response());
     }
     let (caller, time) = (&permit.caller, permit.time);

@@ -5,13 +5,13 @@ use std::time::Duration;
 use axum::http::request::Parts;
 use axum::response::Response;
 use coracle_client::{Code, ConfigChange, Grant, HookHosts};
-use coracle_driver::directory::{Deed, HookHost, Scope, tenant_of};
+use coracle_driver::directory::{AuditedOperation, HookHost, Scope, tenant_of};
 use tokio::time::Instant;
 use tracing::warn;
 
 use super::{Api, cluster_operations, gate, links, request};
 use crate::access;
-use crate::api::admission::{Entrance, Needs};
+use crate::api::admission::{AdmissionPolicy, Permission};
 use crate::api::record::stored_target;
 use crate::api::{ApiError, Caller};
 
@@ -30,25 +30,25 @@ pub(super) async fn begin(
     api: &Api,
     (parts, body): (&Parts, &[u8]),
     (caller, place): (&Caller, &Scope),
-    entrance: Entrance,
+    policy: AdmissionPolicy,
 ) -> Result<Option<u64>, ApiError> {
-    if !entrance.recorded {
+    if !policy.recorded {
         return Ok(None);
     }
-    let deed = Deed {
+    let deed = AuditedOperation {
         token: access::short(&caller.token),
         principal: caller.access.principal.clone(),
-        from: gate::came(&parts.extensions).from.to_string(),
-        operation: entrance.name.to_owned(),
-        place: restored_place(entrance.name, caller, body)
-            .unwrap_or_else(|| place_of(entrance.needs, caller, place)),
+        from: gate::conn(&parts.extensions).from.to_string(),
+        operation: policy.name.to_owned(),
+        place: restore_scope(policy.name, caller, body)
+            .unwrap_or_else(|| audit_scope(policy.needs, caller, place)),
         target: stored_target(
             parts.uri.path(),
-            subject(entrance.name, parts, body).as_deref(),
+            subject(policy.name, parts, body).as_deref(),
         ),
         outcome: None,
     };
-    let timeout = if entrance.gated {
+    let timeout = if policy.gated {
         WRITE_TIMEOUT
     } else {
         UNGATED_WRITE_TIMEOUT
@@ -57,9 +57,9 @@ pub(super) async fn begin(
     match written.await {
         Ok(id) => Ok(id),
         // A full disk must not block the operations that free space.
-        Err(error) if entrance.gated && error.problem().code != Code::DiskFull => Err(error),
+        Err(error) if policy.gated && error.problem().code != Code::DiskFull => Err(error),
         Err(error) => {
-            let (who, what) = (&caller.access.principal, entrance.name);
+            let (who, what) = (&caller.access.principal, policy.name);
             warn!(%error, who, what, "cannot write to the audit trail; performing the operation without a record");
             Ok(None)
         }
@@ -87,7 +87,10 @@ fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
         "removeLink" | "removeSender" => links::removal_subject(&parts.uri),
         "setHookHosts" => {
             let list: HookHosts = request::json(body).ok()?;
-            let are_hosts = list.hosts.iter().all(|it| it.parse::<HookHost>().is_ok());
+            let are_hosts = list
+                .hosts
+                .iter()
+                .all(|host| host.parse::<HookHost>().is_ok());
             are_hosts.then(|| list.hosts.join(", "))
         }
         _ => None,
@@ -95,7 +98,7 @@ fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
 }
 
 /// Returns the audit scope of a restore, whose fsms are named in the body rather than the path.
-fn restored_place(operation: &str, caller: &Caller, body: &[u8]) -> Option<Scope> {
+fn restore_scope(operation: &str, caller: &Caller, body: &[u8]) -> Option<Scope> {
     if operation != "beginRestore" {
         return None;
     }
@@ -107,12 +110,12 @@ fn restored_place(operation: &str, caller: &Caller, body: &[u8]) -> Option<Scope
 }
 
 /// Returns an operation's audit scope. One tenant's records must not evict those of others.
-fn place_of(needs: Needs, caller: &Caller, named: &Scope) -> Scope {
+fn audit_scope(needs: Permission, caller: &Caller, named: &Scope) -> Scope {
     match needs {
         // Administering a tenant is a cluster-level operation.
-        Needs::Cluster(_) => Scope::Cluster,
+        Permission::Cluster(_) => Scope::Cluster,
         // The path has no scope: tokens and plugins belong to their creator.
-        Needs::Somewhere(_) => caller.access.scope.clone(),
+        Permission::InAnyScope(_) => caller.access.scope.clone(),
         _ => named.clone(),
     }
 }

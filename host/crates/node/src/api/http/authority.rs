@@ -12,7 +12,7 @@ use super::operation::{ANY_TOKEN, CLUSTER_ADMIN, Operation, get, post};
 use super::{Api, ApiError, request};
 
 /// The default timeout for reissuing all node certificates.
-const REPLACEMENT: Duration = Duration::from_secs(60);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -23,7 +23,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getAuthority",
             "Returns the CA certificates with which clients authenticate nodes.",
         )
-        .answers::<AuthorityInfo>(),
+        .json_response::<AuthorityInfo>(),
         post(
             CLUSTER_ADMIN,
             "/v1/authority/replace",
@@ -31,7 +31,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "replaceAuthority",
             "Reissues all node certificates from a new certificate authority. The old authority stays trusted.",
         )
-        .answers::<AuthorityInfo>(),
+        .json_response::<AuthorityInfo>(),
         post(
             CLUSTER_ADMIN,
             "/v1/authority/finish",
@@ -39,8 +39,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "finishAuthority",
             "Stops trusting the old certificate authority. Call this once all nodes and clients have the new one.",
         )
-        .may_take::<FinishAuthority>()
-        .answers::<AuthorityInfo>(),
+        .optional_json_body::<FinishAuthority>()
+        .json_response::<AuthorityInfo>(),
     ]
 }
 
@@ -52,7 +52,7 @@ async fn replace(
     State(api): State<Api>,
     headers: HeaderMap,
 ) -> Result<Json<AuthorityInfo>, ApiError> {
-    let time = api.time_or(&headers, REPLACEMENT)?;
+    let time = api.time_or(&headers, REPLACEMENT_TIMEOUT)?;
     let replaced = api.service().replace_authority(time.deadline());
     time.act(replaced).await.map(Json)
 }
@@ -62,7 +62,7 @@ async fn finish(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<AuthorityInfo>, ApiError> {
-    let time = api.time_or(&headers, REPLACEMENT)?;
+    let time = api.time_or(&headers, REPLACEMENT_TIMEOUT)?;
     let wanted = request::json_or_default(&body)?;
     let finished = api.service().finish_authority(wanted, time.deadline());
     time.act(finished).await.map(Json)

@@ -35,7 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Returns the backup schedule and its recent runs.",
         )
         .open()
-        .answers::<BackupStatus>(),
+        .json_response::<BackupStatus>(),
         put(
             CLUSTER_ADMIN,
             "/v1/backups/schedule",
@@ -43,8 +43,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setBackupSchedule",
             "Sets the schedule for automatic backups. The first backup starts immediately.",
         )
-        .takes::<BackupSchedule>()
-        .answers::<BackupStatus>(),
+        .json_body::<BackupSchedule>()
+        .json_response::<BackupStatus>(),
         delete(
             CLUSTER_ADMIN,
             "/v1/backups/schedule",
@@ -52,7 +52,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "endBackupSchedule",
             "Removes the backup schedule. Existing backups are kept.",
         )
-        .answers::<BackupStatus>(),
+        .json_response::<BackupStatus>(),
         post(
             CLUSTER_ADMIN,
             "/v1/backups/run",
@@ -60,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "runBackupSchedule",
             "Starts a scheduled backup now, without waiting for it to complete.",
         )
-        .answers::<BackupStatus>(),
+        .json_response::<BackupStatus>(),
         post(
             UPLOAD,
             "/v1/backups/inventory",
@@ -68,8 +68,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "takeInventory",
             "Returns the metadata for a backup: everything except fsm states and plugin files.",
         )
-        .may_take::<BackupOf>()
-        .answers::<Inventory>(),
+        .optional_json_body::<BackupOf>()
+        .json_response::<Inventory>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/backup",
@@ -77,10 +77,10 @@ pub(super) fn operations() -> Vec<Operation> {
             "backUpFsm",
             "Streams the current state of an fsm in the backup format.",
         )
-        .unrecorded()
-        .may_take::<BackupCut>()
-        .takes_settings()
-        .answers_bytes(),
+        .unaudited()
+        .optional_json_body::<BackupCut>()
+        .with_settings_limit()
+        .binary_response(),
         put(
             CLUSTER_ADMIN,
             "/v1/plugins/{sha256}/signers/{signer}",
@@ -88,7 +88,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "restoreSigner",
             "Restores a plugin's signer from a backup, without verifying a signature.",
         )
-        .answers::<PluginInfo>(),
+        .json_response::<PluginInfo>(),
     ]
 }
 
@@ -99,7 +99,7 @@ async fn status(State(api): State<Api>) -> Status {
 /// A schedule that captures unknown fields. Replies may gain fields, but a request with a misspelt `key_file` must not
 /// leave backups unencrypted.
 #[derive(serde::Deserialize)]
-struct Strict {
+struct StrictSchedule {
     #[serde(flatten)]
     schedule: BackupSchedule,
     #[serde(flatten)]
@@ -108,7 +108,7 @@ struct Strict {
 
 async fn set(State(api): State<Api>, headers: HeaderMap, body: Bytes) -> Status {
     let time = api.time_or(&headers, LONG_TIMEOUT)?;
-    let Strict { schedule, unknown } = request::json(&body)?;
+    let StrictSchedule { schedule, unknown } = request::json(&body)?;
     if let Some(name) = unknown.keys().next() {
         return Err(request::bad_request(format!(
             "invalid request body: unknown field {name:?}"
@@ -170,7 +170,7 @@ async fn pieces(
         None => backups.pieces(name, time.deadline()),
         Some(mut fsms) => {
             for fsm in &fsms {
-                check_fsm_name(fsm).map_err(|it| request::bad_request(it.to_string()))?;
+                check_fsm_name(fsm).map_err(|error| request::bad_request(error.to_string()))?;
                 DEPLOY.check(&caller, &Scope::Fsm(fsm.clone()))?;
             }
             fsms.insert(0, name);
@@ -185,7 +185,7 @@ async fn pieces(
         .then(move |piece| {
             let (api, token, _held) = (api.clone(), caller.token, &slot);
             async move {
-                let is_good = api.admission.is_still_good(token).await;
+                let is_good = api.admission.is_still_valid(token).await;
                 is_good
                     .then_some(piece)
                     .ok_or("the access token is no longer valid")
@@ -204,7 +204,7 @@ async fn restore_signer(
     path: Result<Path<(DigestHex, DigestHex)>, PathRejection>,
     headers: HeaderMap,
 ) -> Result<Json<PluginInfo>, ApiError> {
-    let Path((plugin, signer)) = path.map_err(|it| request::bad_request(it.to_string()))?;
+    let Path((plugin, signer)) = path.map_err(|error| request::bad_request(error.to_string()))?;
     let time = api.time(&headers)?;
     let noted = api
         .service()

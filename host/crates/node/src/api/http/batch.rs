@@ -28,16 +28,16 @@ use self::replies::Replies;
 use super::gate::{self, Refusal};
 use super::request::{self, bad_request};
 use super::{Api, UNBUFFERED};
-use crate::api::admission::clients::Held;
-use crate::api::admission::{Applicant, Came, Time};
+use crate::api::admission::clients::BufferCharge;
+use crate::api::admission::{AdmissionRequest, ConnectionInfo, RequestTimeout};
 use crate::api::{ApiError, Caller, exchange};
 use crate::text::Lines;
 
-/// The maximum number of in-flight runs per batch, while this node leads and responses are [`QUICK`].
+/// The maximum number of in-flight runs per batch, while this node leads and responses are [`TARGET_LATENCY`].
 const MAX_RUNS: usize = 8;
-const QUICK: Duration = Duration::from_millis(500);
+const TARGET_LATENCY: Duration = Duration::from_millis(500);
 /// The delay before retrying a run.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The content types of batches.
 pub(super) const MEDIA_TYPES: [(&str, Format); 6] = [
@@ -99,12 +99,12 @@ pub(super) fn one_command(body: Bytes, token: Digest) -> Result<Bytes, ApiError>
         command.extend(line.has_end.then_some(b'\n'));
     }
     match command.trim_ascii().contains(&b'\n') {
-        true => Err(has_key()),
+        true => Err(key_not_allowed()),
         false => Ok(command.into()),
     }
 }
 
-fn has_key() -> ApiError {
+fn key_not_allowed() -> ApiError {
     bad_request("a batch cannot have an idempotency key".into()).with_hint(
         "to retry a batch, send the Coracle-Session header from its first response; to send a single multi-line \
          command, use application/octet-stream",
@@ -113,35 +113,35 @@ fn has_key() -> ApiError {
 
 struct Batch {
     api: Api,
-    came: Came,
+    conn: ConnectionInfo,
     token: Digest,
     fsm: String,
     /// The timeout for each run.
-    time: Time,
+    time: RequestTimeout,
     /// Whether an earlier request may have applied some of the commands.
     resumed: bool,
 }
 
 pub(super) async fn serve(
     api: &Api,
-    (applicant, fsm): (Applicant<'_>, String),
+    (admission_request, fsm): (AdmissionRequest<'_>, String),
     format: Format,
     parts: &Parts,
     body: Body,
 ) -> Result<HttpResponse, Refusal> {
-    let (came, entrance) = (applicant.came.clone(), applicant.entrance);
-    let identified = api.admission.identify(applicant).await;
-    let checked = gate::check_headers(&parts.headers, entrance, &body);
-    let (token, time) = match identified.and_then(|it| checked.map(|()| it)) {
+    let (conn, policy) = (admission_request.conn.clone(), admission_request.policy);
+    let identified = api.admission.identify(admission_request).await;
+    let checked = gate::check_headers(&parts.headers, policy, &body);
+    let (token, time) = match identified.and_then(|identity| checked.map(|()| identity)) {
         Ok((caller, time)) => (caller.token, time),
         Err(error) => return Err(gate::refuse(&parts.headers, body, error).await),
     };
     let first_attempt = parts.headers.get(header::FIRST_ATTEMPT);
     let batch = Arc::new(Batch {
         resumed: parts.headers.contains_key(header::SESSION)
-            && first_attempt.is_none_or(|it| it != "true"),
+            && first_attempt.is_none_or(|value| value != "true"),
         api: Arc::clone(api),
-        came,
+        conn,
         token,
         fsm,
         time,
@@ -153,21 +153,27 @@ pub(super) async fn serve(
             return Err(error.into());
         }
     };
-    let mut commands = Commands::new(body, format, api.limits().command_bytes, &batch.came.client);
+    let mut commands = Commands::new(body, format, api.limits().command_bytes, &batch.conn.client);
     // Read first: `100 Continue` can only be sent before the response head.
-    commands.receive().await.map_err(|it| batch.ended(it))?;
+    commands
+        .receive()
+        .await
+        .map_err(|error| batch.ended(error))?;
     if parts.version == Version::HTTP_10 {
         // nginx uses HTTP/1.0, and stops sending the body once the response has begun.
-        commands.read_ahead().await.map_err(|it| batch.ended(it))?;
+        commands
+            .read_ahead()
+            .await
+            .map_err(|error| batch.ended(error))?;
     }
-    let (mut replies, body) = Replies::new(format, &batch.came.client, omitted);
+    let (mut replies, body) = Replies::new(format, &batch.conn.client, omitted);
     tokio::spawn(async move {
         let gone = replies.client_is_gone();
         let ended = tokio::select! {
             ended = batch.apply(session, &mut commands, &mut replies) => ended,
             () = gone => return,
         };
-        replies.end(ended.map_err(|it| batch.ended(it))).await;
+        replies.end(ended.map_err(|error| batch.ended(error))).await;
         commands.discard().await;
     });
     let headers = [
@@ -189,7 +195,7 @@ impl Batch {
     /// The session, and the number of the body's first command in it.
     async fn session(&self, headers: &HeaderMap) -> Result<(SessionId, u64), ApiError> {
         if headers.contains_key(header::IDEMPOTENCY_KEY) {
-            return Err(has_key());
+            return Err(key_not_allowed());
         }
         let session = request::parsed(headers, header::SESSION, "a session id")?;
         match (session, request::parsed(headers, header::OMITTED, "a number of commands")?) {
@@ -199,14 +205,14 @@ impl Batch {
                 Response::Opened(Some(session)) => Ok((session, 0)),
                 _ => Err(ApiError::new(Code::Unavailable, "the fsm cannot accept batches: it is not running, or \
                      some node is not known to support batches")
-                    .with_hint("see `coracle status`; start or upgrade all nodes, or send one command in each request")),
+                    .with_hint("see `coracle status`; start or upgrade all nodes, or send one command per request")),
             },
         }
     }
 
     async fn ask(&self, ask: Ask) -> Result<Response, ApiError> {
         let (admission, credentials) = (&self.api.admission, (self.token, self.time));
-        exchange::answer(admission, &self.came, credentials, self.fsm.clone(), ask).await
+        exchange::answer(admission, &self.conn, credentials, self.fsm.clone(), ask).await
     }
 
     /// Submits a run after its predecessors. It releases its slots on completion, even if an older run is pending.
@@ -214,21 +220,21 @@ impl Batch {
         self: &Arc<Self>,
         run: Ask,
         part: &Part,
-    ) -> JoinHandle<(Result<Response, ApiError>, Held)> {
+    ) -> JoinHandle<(Result<Response, ApiError>, BufferCharge)> {
         let batch = Arc::clone(self);
-        let mut held = Held::new(
-            &self.came.client,
-            part.bodies.iter().map(|it| it.len()).sum(),
+        let mut held = BufferCharge::new(
+            &self.conn.client,
+            part.bodies.iter().map(|body| body.len()).sum(),
         );
-        let mut asked = Box::pin(async move {
-            let heard = batch.ask(run).await;
-            held.add(bytes_of(&heard));
-            (heard, held)
+        let mut pending = Box::pin(async move {
+            let result = batch.ask(run).await;
+            held.add(response_bytes(&result));
+            (result, held)
         });
         // Poll once here, because spawned tasks may start out of order.
-        match poll_immediate(&mut asked).await {
+        match poll_immediate(&mut pending).await {
             Some(done) => tokio::spawn(std::future::ready(done)),
-            None => tokio::spawn(asked),
+            None => tokio::spawn(pending),
         }
     }
 
@@ -245,20 +251,20 @@ impl Batch {
             let has_room = read.is_none() && out.len() < window;
             tokio::select! {
                 biased;
-                Some((part, sent, heard)) = out.next() => {
+                Some((part, sent, result)) = out.next() => {
                     let lost = |error: JoinError| ApiError::new(Code::Internal, error.to_string());
-                    let (heard, _held) = Result::map_err(heard, lost)?;
-                    let leader = self.conclude(session, part, heard, replies).await?;
+                    let (result, _held) = Result::map_err(result, lost)?;
+                    let leader = self.finish_oldest_run(session, part, result, replies).await?;
                     // A node that forwards runs does not keep their order.
-                    let goes_well = leader == Some(node) && Instant::now() - sent < QUICK;
+                    let goes_well = leader == Some(node) && Instant::now() - sent < TARGET_LATENCY;
                     window = if goes_well { MAX_RUNS.min(window + 1) } else { 1 };
                 }
                 part = commands.next(), if has_room => match part {
                     Ok(Some(part)) => {
                         let (run, sent) = (run(session, next, replies, &part), Instant::now());
                         next = next.saturating_add(part.bodies.len() as u64);
-                        let asked = self.begin(run, &part).await;
-                        out.push_back(async move { (part, sent, asked.await) });
+                        let pending = self.begin(run, &part).await;
+                        out.push_back(async move { (part, sent, pending.await) });
                     }
                     // Answer the in-flight runs first.
                     end => read = Some(end.map(drop)),
@@ -269,21 +275,25 @@ impl Batch {
     }
 
     /// Completes the oldest run, retrying as needed. Returns the leader if the first attempt succeeded.
-    async fn conclude(
+    async fn finish_oldest_run(
         &self,
         session: SessionId,
         mut part: Part,
-        mut heard: Result<Response, ApiError>,
+        mut result: Result<Response, ApiError>,
         replies: &mut Replies,
     ) -> Result<Option<u64>, ApiError> {
         let (mut deadline, mut is_first, mut in_doubt) = (self.time.deadline(), true, self.resumed);
         loop {
-            match heard {
+            match result {
                 Ok(Response::Answers(mut answers))
                     if (1..=part.bodies.len()).contains(&answers.each.len()) =>
                 {
                     let (leader, count) = (answers.node, answers.each.len());
-                    answers.each.iter_mut().filter(|_| in_doubt).for_each(doubt);
+                    answers
+                        .each
+                        .iter_mut()
+                        .filter(|_| in_doubt)
+                        .for_each(mark_outcome_unknown);
                     in_doubt |= answers.withheld;
                     part.bodies.drain(..count);
                     replies.answer(part.lines.drain(..count), answers).await;
@@ -299,15 +309,15 @@ impl Batch {
                     ));
                 }
                 Err(error) if is_first && error.problem().code == Code::OutOfOrder => {}
-                Err(error) if passes(&error) && Instant::now() < deadline => {
+                Err(error) if should_retry(&error) && Instant::now() < deadline => {
                     in_doubt |= error.problem().outcome == Outcome::Unknown;
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 Err(error) if in_doubt => return Err(error.with_outcome(Outcome::Unknown)),
                 Err(error) => return Err(error),
             }
             is_first = false;
-            heard = self
+            result = self
                 .ask(run(session, replies.answered(), replies, &part))
                 .await;
         }
@@ -315,7 +325,7 @@ impl Batch {
 }
 
 /// Marks the outcome as unknown if this attempt did not reach the guest, because an earlier attempt may have.
-fn doubt(answer: &mut Answer) {
+fn mark_outcome_unknown(answer: &mut Answer) {
     if let Answer::Failed(problem) = answer
         && matches!(
             problem.code,
@@ -327,12 +337,12 @@ fn doubt(answer: &mut Answer) {
 }
 
 /// Whether to retry a failed run. A suspended fsm resumes after its pending checkpoint.
-fn passes(error: &ApiError) -> bool {
+fn should_retry(error: &ApiError) -> bool {
     error.problem().retryable || error.problem().code == Code::Suspended
 }
 
-fn bytes_of(heard: &Result<Response, ApiError>) -> usize {
-    let Ok(Response::Answers(answers)) = heard else {
+fn response_bytes(result: &Result<Response, ApiError>) -> usize {
+    let Ok(Response::Answers(answers)) = result else {
         return 0;
     };
     let bytes = |answer: &Answer| match answer {

@@ -8,23 +8,23 @@ use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 
-use crate::api::admission::With;
-use crate::api::admission::clients::{Client, Held, PIECE_BYTES};
+use crate::api::admission::GuardedBytes;
+use crate::api::admission::clients::{BufferCharge, Client, PIECE_BYTES};
 
 /// The body of a request.
-pub(super) struct Coming {
+pub(super) struct RequestBody {
     body: Incoming,
-    held: Held,
+    held: BufferCharge,
 }
 
-impl Coming {
+impl RequestBody {
     pub(super) fn new(body: Incoming, client: &Arc<Client>) -> Self {
-        let held = Held::new(client, 0);
+        let held = BufferCharge::new(client, 0);
         Self { body, held }
     }
 }
 
-impl HttpBody for Coming {
+impl HttpBody for RequestBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -33,11 +33,14 @@ impl HttpBody for Coming {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
-            self.held.client().is_waited_for();
+            self.held.client().start_idle_timer();
             return Poll::Pending;
         };
-        self.held.client().waits();
-        if let Some(data) = frame.as_ref().and_then(|it| it.as_ref().ok()?.data_ref()) {
+        self.held.client().stop_idle_timer();
+        if let Some(data) = frame
+            .as_ref()
+            .and_then(|frame| frame.as_ref().ok()?.data_ref())
+        {
             self.held.add(data.len());
         }
         Poll::Ready(frame)
@@ -53,17 +56,17 @@ impl HttpBody for Coming {
 }
 
 /// The body of a response.
-pub(super) struct Going {
+pub(super) struct ResponseBody {
     body: Body,
     /// The unsent remainder of a large frame.
     rest: Bytes,
-    held: Held,
+    held: BufferCharge,
 }
 
-impl Going {
+impl ResponseBody {
     pub(super) fn new(body: Body, client: &Arc<Client>) -> Self {
         // A streaming body has nothing buffered yet.
-        let held = Held::new(
+        let held = BufferCharge::new(
             client,
             usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX),
         );
@@ -75,9 +78,9 @@ impl Going {
     /// connections queue at most one.
     fn counted(&mut self, frame: Frame<Bytes>) -> Frame<Bytes> {
         match frame.into_data() {
-            Ok(data) if self.held.client().has_company() => {
+            Ok(data) if self.held.client().is_multiplexed() => {
                 let held = self.held.split(data.len());
-                Frame::data(Bytes::from_owner(With(data, held)))
+                Frame::data(Bytes::from_owner(GuardedBytes(data, held)))
             }
             Ok(data) => Frame::data(data),
             Err(frame) => frame,
@@ -85,7 +88,7 @@ impl Going {
     }
 }
 
-impl HttpBody for Going {
+impl HttpBody for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -93,19 +96,23 @@ impl HttpBody for Going {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        self.held.client().waits();
+        self.held.client().stop_idle_timer();
         if self.rest.is_empty() {
             let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-            self.held.client().is_waited_for();
+            self.held.client().start_idle_timer();
             match frame {
-                Some(Ok(frame)) if frame.data_ref().is_some_and(|it| it.len() > PIECE_BYTES) => {
+                Some(Ok(frame))
+                    if frame
+                        .data_ref()
+                        .is_some_and(|data| data.len() > PIECE_BYTES) =>
+                {
                     self.rest = frame.into_data().unwrap_or_default();
                 }
                 Some(Ok(frame)) => return Poll::Ready(Some(Ok(self.counted(frame)))),
                 frame => return Poll::Ready(frame),
             }
         }
-        self.held.client().is_waited_for();
+        self.held.client().start_idle_timer();
         let count = self.rest.len().min(PIECE_BYTES);
         // Copy, because a slice would keep the whole allocation alive.
         let piece = Bytes::copy_from_slice(&self.rest.split_to(count));
@@ -130,8 +137,8 @@ impl HttpBody for Going {
     }
 }
 
-impl Drop for Going {
+impl Drop for ResponseBody {
     fn drop(&mut self) {
-        self.held.client().is_answered();
+        self.held.client().end_request();
     }
 }

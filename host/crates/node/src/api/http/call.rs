@@ -18,16 +18,16 @@ use super::gate::{self, Refusal};
 use super::operation::READ;
 use super::{Api, reply, request, waiting};
 use crate::api::ApiError;
-use crate::api::admission::{Came, Entrance, Permit};
+use crate::api::admission::{AdmissionPolicy, ConnectionInfo, Permit};
 use crate::api::exchange::APPLY;
 use crate::text;
 
 pub(super) const PATH: &str = "/v1/fsms/{fsm}/call/{method}";
 
 /// The initial admission policy of a call. The required role depends on the method, so a command is admitted again.
-pub(super) const CALL: Entrance = Entrance {
+pub(super) const CALL: AdmissionPolicy = AdmissionPolicy {
     body_bytes: APPLY.body_bytes,
-    ..Entrance::of("call", READ)
+    ..AdmissionPolicy::of("call", READ)
 };
 
 pub(super) async fn call(
@@ -35,14 +35,14 @@ pub(super) async fn call(
     names: Result<Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> Result<Response, Refusal> {
-    let came = gate::came(request.extensions()).clone();
-    serve(&api, &came, names.map(|path| path.0), request).await
+    let conn = gate::conn(request.extensions()).clone();
+    serve(&api, &conn, names.map(|path| path.0), request).await
 }
 
 /// Serves a call, given the names of its fsm and method.
 pub(super) async fn serve(
     api: &Api,
-    came: &Came,
+    conn: &ConnectionInfo,
     names: Result<(String, String), PathRejection>,
     request: Request,
 ) -> Result<Response, Refusal> {
@@ -52,22 +52,25 @@ pub(super) async fn serve(
         Ok((fsm, method)) => (Ok(Path(fsm)), method),
         Err(rejection) => (Err(rejection), String::new()),
     };
-    let (fsm, permit, body) = gate::admit_from(api, (came, headers), name, CALL, body).await?;
-    let (kind, command) = checked(api, (&permit, headers), (&fsm, &method), body).await?;
+    let (fsm, permit, body) = gate::admit_from(api, (conn, headers), name, CALL, body).await?;
+    let (kind, command) = validate_call(api, (&permit, headers), (&fsm, &method), body).await?;
     let leader = reply::leader(api, &fsm);
     let mut response = if kind == MethodKind::Query {
-        let queried = waiting::query(api, (came, headers), CALL, fsm, (permit, command));
+        let queried = waiting::query(api, (conn, headers), CALL, fsm, (permit, command));
         queried.await?.into_response()
     } else if headers.contains_key(header::CONSISTENCY) {
         // A client that sets a read consistency does not expect a write, and may retry the request.
         let hint = "call it as a command, without the header Coracle-Consistency";
-        return Err(is_no_query(&method).with_hint(hint).into());
+        return Err(not_a_query(&method).with_hint(hint).into());
     } else {
         drop(permit);
         let scope = Scope::Fsm(fsm.clone());
-        let applicant = gate::applicant(api, came, headers, APPLY, &scope);
-        let admitted = api.admission.admit(applicant, ready(Ok(command))).await?;
-        waiting::apply(api, (came, headers), fsm, admitted)
+        let admission_request = gate::admission_request(api, conn, headers, APPLY, &scope);
+        let admitted = api
+            .admission
+            .admit(admission_request, ready(Ok(command)))
+            .await?;
+        waiting::apply(api, (conn, headers), fsm, admitted)
             .await?
             .into_response()
     };
@@ -83,13 +86,13 @@ pub(super) async fn checked_query(
     (fsm, method): (&str, &str),
     arguments: Bytes,
 ) -> Result<Bytes, ApiError> {
-    match checked(api, (permit, &HeaderMap::new()), (fsm, method), arguments).await? {
+    match validate_call(api, (permit, &HeaderMap::new()), (fsm, method), arguments).await? {
         (MethodKind::Query, query) => Ok(query),
-        _ => Err(is_no_query(method).with_hint("call it as a command")),
+        _ => Err(not_a_query(method).with_hint("call it as a command")),
     }
 }
 
-fn is_no_query(method: &str) -> ApiError {
+fn not_a_query(method: &str) -> ApiError {
     let detail = format!("{method} is a command, but was called as a query");
     request::bad_request(detail).with_exact_code(exact_code::BAD_CALL)
 }
@@ -103,7 +106,7 @@ pub(super) fn is_refused_by_schema(error: &ApiError) -> bool {
 }
 
 /// Validates a call against the schema. Returns the method's kind and the encoded call.
-async fn checked(
+async fn validate_call(
     api: &Api,
     (permit, headers): (&Permit, &HeaderMap),
     (fsm, method): (&str, &str),
@@ -112,7 +115,7 @@ async fn checked(
     let text = text::decode(&body).map_err(request::unreadable)?;
     // Forward the original text, which preserves number precision and unpaired surrogates.
     let text = Some(text.trim_ascii())
-        .filter(|it| !it.is_empty())
+        .filter(|text| !text.is_empty())
         .unwrap_or("{}");
     let arguments = serde_json::from_slice::<Map<String, Value>>(&well_formed(text.as_bytes()));
     let arguments = arguments.map_err(|error| {

@@ -14,7 +14,7 @@ use coracle_driver::links::MAX_OUTGOING_LINKS;
 use coracle_driver::operations::MAX_MEMBERS;
 
 use super::fsm::check_base;
-use super::operation::{Operation, SOMEWHERE, UPLOAD, delete, get, post};
+use super::operation::{Operation, READ_IN_ANY_SCOPE, UPLOAD, delete, get, post};
 use super::request::bad_request;
 use super::snapshots::ADMIN_TIMEOUT;
 use super::{Api, request};
@@ -24,7 +24,7 @@ use crate::api::{ApiError, Caller};
 const MAX_RESTORE_BYTES: usize = 4 << 20;
 
 type Id = Result<Path<u64>, PathRejection>;
-type Shown = Result<Json<OperationInfo>, ApiError>;
+type OperationResponse = Result<Json<OperationInfo>, ApiError>;
 
 pub(super) fn operations() -> Vec<Operation> {
     let (all, one) = ("/v1/operations", "/v1/operations/{number}");
@@ -37,25 +37,25 @@ pub(super) fn operations() -> Vec<Operation> {
             "Starts an atomic restore of several fsms from uploaded snapshots.",
         )
         .headers(&[header::TIMEOUT, header::IDEMPOTENCY_KEY])
-        .takes_bytes(|_| MAX_RESTORE_BYTES)
-        .takes::<RestoreFsms>()
-        .answers::<OperationInfo>(),
+        .binary_body(|_| MAX_RESTORE_BYTES)
+        .json_body::<RestoreFsms>()
+        .json_response::<OperationInfo>(),
         get(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             all,
             list,
             "listOperations",
             "Lists running and recently completed restores and removals.",
         )
-        .answers::<OperationList>(),
+        .json_response::<OperationList>(),
         get(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             one,
             show,
             "getOperation",
             "Returns the progress or outcome of an operation.",
         )
-        .answers::<OperationInfo>(),
+        .json_response::<OperationInfo>(),
         delete(
             UPLOAD,
             one,
@@ -63,7 +63,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "cancelOperation",
             "Aborts an operation that is not committed.",
         )
-        .answers::<OperationInfo>(),
+        .json_response::<OperationInfo>(),
     ]
 }
 
@@ -72,7 +72,7 @@ async fn begin(
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Bytes,
-) -> Shown {
+) -> OperationResponse {
     let (time, key) = (
         api.time_or(&headers, ADMIN_TIMEOUT)?,
         request::key(&headers)?,
@@ -97,9 +97,9 @@ async fn show(
     Extension(caller): Extension<Caller>,
     id: Id,
     headers: HeaderMap,
-) -> Shown {
+) -> OperationResponse {
     let (time, service) = (api.time(&headers)?, api.service().operations());
-    let shown = service.get_operation(caller, id_of(id)?, time.deadline());
+    let shown = service.get_operation(caller, parse_id(id)?, time.deadline());
     time.read(shown).await.map(Json)
 }
 
@@ -108,13 +108,13 @@ async fn cancel(
     Extension(caller): Extension<Caller>,
     id: Id,
     headers: HeaderMap,
-) -> Shown {
+) -> OperationResponse {
     let (time, service) = (api.time(&headers)?, api.service().operations());
-    let cancelled = service.cancel_operation(caller, id_of(id)?, time.deadline());
+    let cancelled = service.cancel_operation(caller, parse_id(id)?, time.deadline());
     time.act(cancelled).await.map(Json)
 }
 
-fn id_of(path: Id) -> Result<u64, ApiError> {
+fn parse_id(path: Id) -> Result<u64, ApiError> {
     let Path(id) = path.map_err(|error| bad_request(error.to_string()))?;
     Ok(id)
 }

@@ -31,9 +31,9 @@ pub(super) fn select(method: &Method, headers: &HeaderMap, etag: &str, len: u64)
         return Selected::NotModified;
     }
     let is_same = headers.get_all(IF_RANGE).iter().all(|tag| tag == etag);
-    let asked = headers.get(RANGE).and_then(|it| it.to_str().ok());
-    let asked = asked.filter(|_| is_same && method == Method::GET);
-    match asked.and_then(|text| ranges(text, len)).as_deref() {
+    let requested = headers.get(RANGE).and_then(|value| value.to_str().ok());
+    let requested = requested.filter(|_| is_same && method == Method::GET);
+    match requested.and_then(|text| ranges(text, len)).as_deref() {
         Some([]) => Selected::NotSatisfiable,
         Some([one]) => Selected::Part(one.clone()),
         // A server may ignore what is malformed, and need not send several parts.
@@ -43,7 +43,8 @@ pub(super) fn select(method: &Method, headers: &HeaderMap, etag: &str, len: u64)
 
 /// Rejects a specific `If-Match` on a resource without an entity tag, because it can never match.
 pub(super) fn check_untagged(headers: &HeaderMap, is_tagged: bool) -> Result<(), ApiError> {
-    if is_tagged || !headers.contains_key(IF_MATCH) || tags(headers, IF_MATCH).any(|it| it == "*") {
+    if is_tagged || !headers.contains_key(IF_MATCH) || tags(headers, IF_MATCH).any(|tag| tag == "*")
+    {
         return Ok(());
     }
     let detail =
@@ -61,8 +62,11 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
 /// Parses the non-empty ranges. Returns `None` if the header is malformed or uses another unit.
 fn ranges(text: &str, len: u64) -> Option<Vec<Range<u64>>> {
     let (unit, list) = text.split_once('=')?;
-    let specs = list.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let mut all: Vec<_> = specs.map(|it| range(it, len)).collect::<Option<_>>()?;
+    let specs = list
+        .split(',')
+        .map(str::trim)
+        .filter(|spec| !spec.is_empty());
+    let mut all: Vec<_> = specs.map(|spec| range(spec, len)).collect::<Option<_>>()?;
     if all.is_empty() || !unit.eq_ignore_ascii_case("bytes") {
         return None;
     }
@@ -83,7 +87,7 @@ fn range(spec: &str, len: u64) -> Option<Range<u64>> {
 
 /// Parses an offset. Overflow saturates, which is past the end of any file.
 fn number(digits: &str) -> Option<u64> {
-    let is_one = !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
+    let is_one = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_one.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 

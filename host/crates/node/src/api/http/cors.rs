@@ -13,7 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use super::Api;
 
 /// The seconds for which a browser may cache a preflight response.
-const REMEMBERED: &str = "600";
+const PREFLIGHT_MAX_AGE: &str = "600";
 
 /// Marks a request of a page whose origin is allowed.
 #[derive(Debug, Clone, Copy)]
@@ -21,9 +21,10 @@ pub(super) struct Allowed;
 
 /// Answers preflights from allowed origins, and forwards their requests without the browser's origin headers.
 pub(super) async fn allow(State(api): State<Api>, mut request: Request, next: Next) -> Response {
-    let is_allowed = |it: &&HeaderValue| {
-        it.to_str()
-            .is_ok_and(|it| api.service().methods().allows_origin(it))
+    let is_allowed = |value: &&HeaderValue| {
+        value
+            .to_str()
+            .is_ok_and(|origin| api.service().methods().allows_origin(origin))
     };
     let Some(origin) = request.headers().get(ORIGIN).filter(is_allowed).cloned() else {
         return next.run(request).await;
@@ -39,7 +40,7 @@ pub(super) async fn allow(State(api): State<Api>, mut request: Request, next: Ne
             ),
             // The wildcard does not cover `authorization`.
             (ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *"),
-            (ACCESS_CONTROL_MAX_AGE, REMEMBERED),
+            (ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE),
         ];
         (StatusCode::NO_CONTENT, allowed).into_response()
     } else {

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use coracle_client::check_fsm_name;
 
 use super::{Api, apply, call, page, request, ui};
-use crate::api::admission::{Came, Inflight};
+use crate::api::admission::{ConnectionInfo, Inflight};
 
 /// The destination of a request that needs no router.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,17 +45,17 @@ impl Route {
     }
 
     /// Serves the request with the same checks and metrics as the router's layers.
-    pub(super) async fn serve(self, api: Api, came: Came, request: Request) -> Response {
+    pub(super) async fn serve(self, api: Api, conn: ConnectionInfo, request: Request) -> Response {
         let metrics = api.admission.metrics();
         let (began, _inflight) = (Instant::now(), Inflight::begin(metrics));
         let path = match self {
             Self::Apply { .. } => apply::PATH,
             Self::Call { .. } => call::PATH,
         };
-        let response = match page::check_at_node(&api, came.way, &request).map(|()| self) {
-            Ok(Self::Apply { fsm }) => apply::serve(&api, &came, fsm, request).await,
+        let response = match page::check_at_node(&api, conn.security, &request).map(|()| self) {
+            Ok(Self::Apply { fsm }) => apply::serve(&api, &conn, fsm, request).await,
             Ok(Self::Call { fsm, method }) => {
-                call::serve(&api, &came, Ok((fsm, method)), request).await
+                call::serve(&api, &conn, Ok((fsm, method)), request).await
             }
             Err(error) => Err(request::refuse(request, error).await.into()),
         };

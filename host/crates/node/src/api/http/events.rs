@@ -20,9 +20,9 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::{Api, UNBUFFERED, request};
-use crate::api::admission::{Came, Lasting};
+use crate::api::admission::{ConnectionInfo, LongLivedSlot};
 use crate::api::{ApiError, Caller};
-use crate::events::{Subscriber, Told};
+use crate::events::{PublishedEvent, Subscriber};
 
 /// The idle time after which a keep-alive comment is sent. Only a write detects a disconnected client.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The query parameters of an event subscription.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct EventParams {
     /// The event kinds to receive, separated by commas. The default is all kinds.
     kinds: Option<String>,
     #[schemars(regex(pattern = FSM_NAME_PATTERN))]
@@ -41,10 +41,10 @@ pub(super) struct Wanted {
 
 pub(super) async fn follow(
     State(api): State<Api>,
-    Extension(came): Extension<Came>,
+    Extension(conn): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
-    wanted: Result<Query<Wanted>, axum::extract::rejection::QueryRejection>,
+    wanted: Result<Query<EventParams>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Response, ApiError> {
     let wanted = request::query_string(wanted)?;
     let from = request::last_event_id(&headers)?.or(wanted.from);
@@ -56,8 +56,8 @@ pub(super) async fn follow(
     let after = subscriber
         .position()
         .map(|id| [(header::EVENTS_AFTER, id.to_string())]);
-    let follower = Follower {
-        _lasting: api.admission.lasting(&came, &caller)?,
+    let follower = Subscription {
+        _lasting: api.admission.long_lived(&conn, &caller)?,
         subscriber,
         api,
         token: caller.token,
@@ -83,7 +83,7 @@ fn without_audit(filter: &mut EventFilter) -> Result<(), ApiError> {
     Ok(())
 }
 
-pub(super) fn filter(wanted: &Wanted) -> Result<EventFilter, ApiError> {
+pub(super) fn filter(wanted: &EventParams) -> Result<EventFilter, ApiError> {
     let bad = |reason: String| ApiError::new(Code::BadRequest, reason);
     let words = wanted.kinds.iter().flat_map(|kinds| kinds.split(','));
     let kinds = words
@@ -100,17 +100,17 @@ pub(super) fn filter(wanted: &Wanted) -> Result<EventFilter, ApiError> {
 }
 
 /// An event subscription, which lasts as long as its token is valid.
-struct Follower {
+struct Subscription {
     subscriber: Subscriber,
     api: Api,
     token: Digest,
-    _lasting: Arc<Lasting>,
+    _lasting: Arc<LongLivedSlot>,
 }
 
 /// Produces the next chunk on demand. The stream ends after `goaway`.
 async fn next(
-    follower: Option<Follower>,
-) -> Option<(Result<String, Infallible>, Option<Follower>)> {
+    follower: Option<Subscription>,
+) -> Option<(Result<String, Infallible>, Option<Subscription>)> {
     let mut follower = follower?;
     let text = match timeout(HEARTBEAT, follower.subscriber.next()).await {
         Ok(Some(event)) => Some(lines(&event)),
@@ -118,15 +118,18 @@ async fn next(
         Err(_) => Some(": still here\n\n".into()),
     };
     if let Some(text) = text
-        && follower.api.admission.is_still_good(follower.token).await
+        && follower.api.admission.is_still_valid(follower.token).await
     {
         return Some((Ok(text), Some(follower)));
     }
     Some((Ok("event: goaway\ndata: {}\n\n".into()), None))
 }
 
-fn lines(told: &Told) -> String {
-    let kind = told.kind().map_or("lagged", EventKind::word);
-    let json = told.json();
-    format!("id: {}\nevent: {kind}\ndata: {json}\n\n", told.event.id)
+fn lines(published: &PublishedEvent) -> String {
+    let kind = published.kind().map_or("lagged", EventKind::word);
+    let json = published.json();
+    format!(
+        "id: {}\nevent: {kind}\ndata: {json}\n\n",
+        published.event.id
+    )
 }

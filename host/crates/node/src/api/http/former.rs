@@ -1,5 +1,5 @@
-//! The paths and schemas of earlier releases, in which a ticket was a token and an upload an image. They are served as before,
-//! and described as deprecated.
+//! The paths and schemas of earlier releases, in which a ticket was a token and an upload an image. They are served as
+//! before, and described as deprecated.
 
 use axum::Json;
 use axum::extract::State;
@@ -33,14 +33,14 @@ const SCHEMAS: [(&str, &str); 5] = [
 /// An operation under its former name, if it has been renamed.
 pub(super) fn operation(today: &Operation) -> Option<Operation> {
     let mut renamed = OPERATIONS.into_iter();
-    let (_, name, path) = renamed.find(|(name, ..)| *name == today.entrance.name)?;
+    let (_, name, path) = renamed.find(|(name, ..)| *name == today.policy.name)?;
     let mut former = today.clone();
-    (former.entrance.name, former.path) = (name, path);
+    (former.policy.name, former.path) = (name, path);
     former.successor = Some(today.path);
     // Only this operation has a renamed field.
     if name == "listTokens" {
         former.handler = get(tokens);
-        former = former.answers::<TokenList>();
+        former = former.json_response::<TokenList>();
     }
     Some(former)
 }
@@ -62,13 +62,13 @@ pub(super) fn add_schemas(schemas: &mut Map<String, Value>) {
     schemas
         .get_mut("TokenList")
         .into_iter()
-        .for_each(refer_back);
+        .for_each(use_former_names);
 }
 
 /// Rewrites the schema references in `part` to their former names.
-pub(super) fn refer_back(part: &mut Value) {
+pub(super) fn use_former_names(part: &mut Value) {
     match part {
-        Value::Object(members) => members.values_mut().for_each(refer_back),
+        Value::Object(members) => members.values_mut().for_each(use_former_names),
         Value::String(reference) => {
             let name = reference.strip_prefix("#/components/schemas/");
             if let Some((_, former)) = SCHEMAS.iter().find(|(today, _)| name == Some(today)) {

@@ -17,9 +17,9 @@ use coracle_contract::Limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
+use super::operation::{DEPLOY, Operation, READ, READ_IN_ANY_SCOPE, delete, get, patch, post, put};
 use super::{Api, request};
-use crate::api::{ApiError, Caller, Care};
+use crate::api::{ApiError, Caller, UpgradeMode};
 
 /// The default timeout for creation, upgrade, snapshot and removal. It allows for compiling a plugin.
 pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -29,13 +29,13 @@ pub(super) type Name = Result<Path<String>, PathRejection>;
 /// The query parameters of an upgrade or export. Older nodes ignore `force` in the query string, but would reject it in
 /// the body.
 #[derive(Debug, Deserialize, JsonSchema)]
-struct Forced {
+struct ForceParams {
     /// Skip the check that the state can be saved and restored unchanged.
     #[serde(default)]
     force: bool,
 }
 
-fn is_forced(query: Result<Query<Forced>, QueryRejection>) -> Result<bool, ApiError> {
+fn is_forced(query: Result<Query<ForceParams>, QueryRejection>) -> Result<bool, ApiError> {
     Ok(request::query_string(query)?.force)
 }
 
@@ -43,14 +43,14 @@ pub(super) fn operations() -> Vec<Operation> {
     const TIMEOUT: &[&str] = &[header::TIMEOUT];
     vec![
         get(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             "/v1/fsms",
             list,
             "listFsms",
             "Lists the fsms that the caller may read.",
         )
-        .answers::<FsmList>(),
-        get(READ, "/v1/fsms/{fsm}", show, "getFsm", "Returns one fsm.").answers::<FsmInfo>(),
+        .json_response::<FsmList>(),
+        get(READ, "/v1/fsms/{fsm}", show, "getFsm", "Returns one fsm.").json_response::<FsmInfo>(),
         put(
             DEPLOY,
             "/v1/fsms/{fsm}",
@@ -59,9 +59,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "Creates an fsm and waits until it is ready.",
         )
         .headers(TIMEOUT)
-        .takes::<NewFsm>()
-        .takes_settings()
-        .answers::<FsmInfo>(),
+        .json_body::<NewFsm>()
+        .with_settings_limit()
+        .json_response::<FsmInfo>(),
         delete(
             DEPLOY,
             "/v1/fsms/{fsm}",
@@ -70,7 +70,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Removes an fsm and its state.",
         )
         .headers(TIMEOUT)
-        .answers::<Removed>(),
+        .json_response::<Removed>(),
         super::apply::operation(),
         super::query::operation(),
         super::queries::operation(),
@@ -82,7 +82,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Waits until the contacted node has applied all acknowledged commands.",
         )
         .headers(TIMEOUT)
-        .answers::<Barrier>(),
+        .json_response::<Barrier>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/upgrade",
@@ -91,9 +91,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "Replaces the plugin of a running fsm.",
         )
         .headers(TIMEOUT)
-        .takes::<Upgrade>()
-        .asks::<Forced>()
-        .answers::<Checked<Upgraded>>(),
+        .json_body::<Upgrade>()
+        .query_params::<ForceParams>()
+        .json_response::<Checked<Upgraded>>(),
         patch(
             DEPLOY,
             "/v1/fsms/{fsm}/limits",
@@ -102,8 +102,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Changes limits of a running fsm.",
         )
         .headers(TIMEOUT)
-        .takes::<SetLimits>()
-        .answers::<LimitsSet>(),
+        .json_body::<SetLimits>()
+        .json_response::<LimitsSet>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/skip",
@@ -112,8 +112,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Skips a log entry at which an fsm is stuck.",
         )
         .headers(TIMEOUT)
-        .takes::<Skip>()
-        .answers::<Skipped>(),
+        .json_body::<Skip>()
+        .json_response::<Skipped>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/trust",
@@ -122,8 +122,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Resolves a divergence between replicas in favour of one node's state.",
         )
         .headers(TIMEOUT)
-        .takes::<Trust>()
-        .answers::<Trusted>(),
+        .json_body::<Trust>()
+        .json_response::<Trusted>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/snapshot",
@@ -132,9 +132,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "Takes a snapshot now.",
         )
         .headers(TIMEOUT)
-        .may_take::<TakeSnapshot>()
-        .asks::<Forced>()
-        .answers::<Checked<Snapshotted>>(),
+        .optional_json_body::<TakeSnapshot>()
+        .query_params::<ForceParams>()
+        .json_response::<Checked<Snapshotted>>(),
     ]
 }
 
@@ -251,12 +251,12 @@ async fn list(
     let time = api.time(&headers)?;
     let fsms = api.service().list_fsms(caller.clone(), time.deadline());
     let fsms = time.read(fsms).await?.into_iter();
-    let fsms = fsms.map(|fsm| shown(&caller, fsm)).collect();
+    let fsms = fsms.map(|fsm| redact_config(&caller, fsm)).collect();
     Ok(Json(FsmList { fsms }))
 }
 
 /// Blanks the fsm's config values, which may be secret, unless the caller may deploy it.
-fn shown(caller: &Caller, mut fsm: FsmInfo) -> FsmInfo {
+fn redact_config(caller: &Caller, mut fsm: FsmInfo) -> FsmInfo {
     if !caller.may_deploy(&fsm.name) {
         fsm.config.values_mut().for_each(String::clear);
     }
@@ -281,7 +281,7 @@ async fn show(
     let name = request::fsm_name(name)?;
     let time = api.time(&headers)?;
     let found = api.service().get_fsm(name.clone(), time.deadline());
-    let fsm = shown(&caller, time.read(found).await?);
+    let fsm = redact_config(&caller, time.read(found).await?);
     let may_be_empty = matches!(
         fsm.state,
         FsmState::Waiting | FsmState::Starting | FsmState::Elsewhere
@@ -323,16 +323,16 @@ async fn upgrade(
     Extension(caller): Extension<Caller>,
     name: Name,
     headers: HeaderMap,
-    query: Result<Query<Forced>, QueryRejection>,
+    query: Result<Query<ForceParams>, QueryRejection>,
     body: Bytes,
 ) -> Result<Json<Checked<Upgraded>>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let Upgrade { plugin, probation } = request::json(&body)?;
-    let care = match (is_forced(query)?, probation) {
-        (true, None) => Care::Forced,
-        (false, None) => Care::Rehearsed,
-        (false, Some(probation)) => Care::Probation(probation),
+    let mode = match (is_forced(query)?, probation) {
+        (true, None) => UpgradeMode::Forced,
+        (false, None) => UpgradeMode::Rehearsed,
+        (false, Some(probation)) => UpgradeMode::Probation(probation),
         (true, Some(_)) => {
             return Err(request::bad_request(
                 "probation requires a dry run of the upgrade: omit `force`".into(),
@@ -341,7 +341,7 @@ async fn upgrade(
     };
     let upgraded = api
         .service()
-        .upgrade_by(caller, name, plugin, care, time.deadline());
+        .upgrade_by(caller, name, plugin, mode, time.deadline());
     time.act(upgraded).await.map(Json)
 }
 
@@ -390,7 +390,7 @@ async fn snapshot(
     State(api): State<Api>,
     name: Name,
     headers: HeaderMap,
-    query: Result<Query<Forced>, QueryRejection>,
+    query: Result<Query<ForceParams>, QueryRejection>,
     body: Bytes,
 ) -> Result<Json<Checked<Snapshotted>>, ApiError> {
     let name = request::fsm_name(name)?;

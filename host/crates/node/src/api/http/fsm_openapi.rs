@@ -6,14 +6,14 @@ use coracle_client::{Problem, header};
 use coracle_contract::{Method, MethodKind, Schema};
 use serde_json::{Map, Value, json};
 
-use super::openapi::{generator, in_header};
+use super::openapi::{generator, header_parameter};
 use super::query;
 
-const OF_COMMANDS: &[&str] = &[header::TIMEOUT, header::IDEMPOTENCY_KEY, header::WAIT];
+const COMMAND_HEADERS: &[&str] = &[header::TIMEOUT, header::IDEMPOTENCY_KEY, header::WAIT];
 
 /// Names reserved by generated code, in lower case.
-const RESERVED: &str = "any array bool client dict enum error exception false file float int list map none object promise \
-    response self set str string t true type union unset";
+const RESERVED: &str = "any array bool client dict enum error exception false file float int list map none object \
+    promise response self set str string t true type union unset";
 
 /// The maximum length of a type name. Generators use it as a file name.
 const MAX_NAME_LETTERS: usize = 60;
@@ -21,7 +21,7 @@ const MAX_NAME_LETTERS: usize = 60;
 pub(super) fn describe(fsm: &str, schema: &Schema) -> Value {
     let mut own = generator();
     let problem = own.subschema_for::<Problem>();
-    let mut types = Types::beside(own.take_definitions(true));
+    let mut types = Types::with_schemas(own.take_definitions(true));
     let mut paths = Map::new();
     for method in schema.public() {
         let path = format!("/v1/fsms/{}/call/{}", fsm.replace('/', "%2F"), method.name);
@@ -47,18 +47,19 @@ pub(super) fn describe(fsm: &str, schema: &Schema) -> Value {
 fn operation(method: &Method, types: &mut Types) -> Value {
     let (role, headers) = match method.kind {
         MethodKind::Query => ("read", query::HEADERS),
-        _ => ("write", OF_COMMANDS),
+        _ => ("write", COMMAND_HEADERS),
     };
-    let header = |name: &&str| json!({ "name": name, "in": "header", "schema": in_header(name) });
+    let header =
+        |name: &&str| json!({ "name": name, "in": "header", "schema": header_parameter(name) });
     let params = || method.params.iter().flatten();
     let mut typed = |place: &str, shape| types.convert(&format!("{} {place}", method.name), shape);
     let properties: Map<_, _> = params()
-        .map(|it| (it.name.clone(), typed(&it.name, json!(it.shape))))
+        .map(|param| (param.name.clone(), typed(&param.name, json!(param.shape))))
         .collect();
     let result = typed("result", json!(method.result));
     let required: Vec<_> = params()
-        .filter(|it| !it.optional)
-        .map(|it| &it.name)
+        .filter(|param| !param.optional)
+        .map(|param| &param.name)
         .collect();
     json!({
         "operationId": method.name,
@@ -92,7 +93,7 @@ struct Types {
 }
 
 impl Types {
-    fn beside(schemas: Map<String, Value>) -> Self {
+    fn with_schemas(schemas: Map<String, Value>) -> Self {
         let taken = schemas
             .keys()
             .map(String::as_str)
@@ -117,16 +118,16 @@ impl Types {
         }
         for (keyword, inner) in &mut shape {
             match (keyword.as_str(), inner) {
-                ("items" | "additionalProperties" | "propertyNames", it) => {
-                    *it = self.convert(&format!("{name} item"), it.take())
+                ("items" | "additionalProperties" | "propertyNames", nested) => {
+                    *nested = self.convert(&format!("{name} item"), nested.take())
                 }
                 ("anyOf" | "prefixItems", Value::Array(all)) => {
                     all.iter_mut()
-                        .for_each(|it| *it = self.convert(&name, it.take()));
+                        .for_each(|item| *item = self.convert(&name, item.take()));
                 }
                 ("properties", Value::Object(fields)) => {
-                    for (field, it) in fields {
-                        *it = self.convert(&format!("{name} {field}"), it.take());
+                    for (field, nested) in fields {
+                        *nested = self.convert(&format!("{name} {field}"), nested.take());
                     }
                 }
                 _ => {}
@@ -155,31 +156,33 @@ impl Types {
 
     /// Converts an enum, split by value type. Generators support only all-string and all-integer enums.
     fn choice(&mut self, name: (Option<&str>, &str), values: &[Value]) -> Value {
-        let (texts, others): (Vec<_>, Vec<_>) = values.iter().partition(|it| it.is_string());
-        let (integers, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.is_i64());
+        let (texts, others): (Vec<_>, Vec<_>) = values.iter().partition(|value| value.is_string());
+        let (integers, others): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|value| value.is_i64());
         let mut all = Vec::new();
         if !texts.is_empty() {
             let mut shape = json!({ "type": "string", "enum": texts });
-            let words = texts.iter().filter_map(|it| it.as_str());
+            let words = texts.iter().filter_map(|text| text.as_str());
             if words
-                .map(|it| type_name(it).to_lowercase())
+                .map(|word| type_name(word).to_lowercase())
                 .collect::<BTreeSet<_>>()
                 .len()
                 < texts.len()
             {
                 // The generated constant names would collide.
-                shape["x-enum-varnames"] =
-                    (1..=texts.len()).map(|it| format!("VALUE_{it}")).collect();
+                shape["x-enum-varnames"] = (1..=texts.len())
+                    .map(|number| format!("VALUE_{number}"))
+                    .collect();
             }
             all.push(self.named(name, shape));
         }
         if !integers.is_empty() {
             all.push(self.named(name, json!({ "type": "integer", "enum": integers })));
         }
-        all.extend(others.into_iter().map(|it| match it {
+        all.extend(others.into_iter().map(|value| match value {
             Value::Null => json!({ "type": "null" }),
-            Value::Bool(_) => json!({ "type": "boolean", "const": it }),
-            Value::Number(_) => json!({ "type": "number", "const": it }),
+            Value::Bool(_) => json!({ "type": "boolean", "const": value }),
+            Value::Number(_) => json!({ "type": "number", "const": value }),
             _ => json!({}),
         }));
         match <[Value; 1]>::try_from(all) {
@@ -206,11 +209,17 @@ impl Types {
 
 /// Converts `text` to a `PascalCase` identifier.
 fn type_name(text: &str) -> String {
-    let words = text.split(|it: char| !it.is_ascii_alphanumeric());
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric());
     let letters = words.flat_map(|word| word.chars().enumerate());
-    let letters = letters.map(|(at, it)| if at == 0 { it.to_ascii_uppercase() } else { it });
+    let letters = letters.map(|(at, letter)| {
+        if at == 0 {
+            letter.to_ascii_uppercase()
+        } else {
+            letter
+        }
+    });
     let name: String = letters.take(MAX_NAME_LETTERS).collect();
-    match name.starts_with(|it: char| it.is_ascii_alphabetic()) {
+    match name.starts_with(|c: char| c.is_ascii_alphabetic()) {
         true => name,
         false => format!("Type{name}"),
     }
@@ -224,8 +233,9 @@ mod tests {
     fn a_record_is_defined_once_and_another_with_its_title_apart() {
         let record =
             |field: &str| json!({"type": "object", "title": "Line", "properties": {field: {}}});
-        let mut types = Types::beside(Map::new());
-        let [first, other, again] = ["a", "b", "a"].map(|it| types.convert("place", record(it)));
+        let mut types = Types::with_schemas(Map::new());
+        let [first, other, again] =
+            ["a", "b", "a"].map(|field| types.convert("place", record(field)));
         assert_eq!(first, json!({"$ref": "#/components/schemas/Line"}));
         assert_eq!(again, first);
         assert_ne!(other, first);
@@ -236,7 +246,7 @@ mod tests {
     fn a_tuple_has_its_length_and_a_list_its_items() {
         let tuple = json!({"type": "array", "prefixItems": [{"type": "array"}]});
         assert_eq!(
-            Types::beside(Map::new()).convert("place", tuple),
+            Types::with_schemas(Map::new()).convert("place", tuple),
             json!({"type": "array", "prefixItems": [{"type": "array", "items": {}}], "minItems": 1, "maxItems": 1})
         );
     }

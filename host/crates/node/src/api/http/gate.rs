@@ -14,34 +14,36 @@ use coracle_driver::directory::Scope;
 
 use super::{Api, audit, conditional, request};
 use crate::api::ApiError;
-use crate::api::admission::{Applicant, Came, Entrance, Needs, Permit};
+use crate::api::admission::{
+    AdmissionPolicy, AdmissionRequest, ConnectionInfo, Permission, Permit,
+};
 
 /// Middleware that admits a request and records it in the audit trail.
 pub(super) async fn admit(
-    State((api, entrance)): State<(Api, Entrance)>,
+    State((api, policy)): State<(Api, AdmissionPolicy)>,
     request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
     let (mut parts, mut body) = request.into_parts();
-    if entrance.needs == Needs::Nothing {
+    if policy.needs == Permission::Nothing {
         // A probe has no token and takes no slot.
-        let body = receive(&api, &parts.headers, entrance, &mut body).await?;
+        let body = receive(&api, &parts.headers, policy, &mut body).await?;
         return Ok(next.run(Request::from_parts(parts, body.into())).await);
     }
-    let (came, scope) = (came(&parts.extensions).clone(), scope_of(&mut parts).await);
-    let applicant = applicant(&api, &came, &parts.headers, entrance, &scope);
+    let (conn, scope) = (conn(&parts.extensions).clone(), scope_of(&mut parts).await);
+    let admission_request = admission_request(&api, &conn, &parts.headers, policy, &scope);
     let admitted = api
         .admission
         .admit(
-            applicant,
-            receive(&api, &parts.headers, entrance, &mut body),
+            admission_request,
+            receive(&api, &parts.headers, policy, &mut body),
         )
         .await;
     let (permit, body) = match admitted {
         Ok(admitted) => admitted,
         Err(error) => return Err(refuse(&parts.headers, body, error).await),
     };
-    let record = audit::begin(&api, (&parts, &body), (&permit.caller, &scope), entrance).await?;
+    let record = audit::begin(&api, (&parts, &body), (&permit.caller, &scope), policy).await?;
     parts.extensions.insert(permit.caller);
     // The token is no longer needed, and handlers clone the headers.
     parts.headers.remove(AUTHORIZATION);
@@ -57,14 +59,14 @@ pub(super) async fn admit_for_fsm(
     api: &Api,
     parts: &Parts,
     name: Result<Path<String>, PathRejection>,
-    entrance: Entrance,
+    policy: AdmissionPolicy,
     body: Body,
 ) -> Result<(String, Permit, Bytes), Refusal> {
     admit_from(
         api,
-        (came(&parts.extensions), &parts.headers),
+        (conn(&parts.extensions), &parts.headers),
         name,
-        entrance,
+        policy,
         body,
     )
     .await
@@ -73,41 +75,41 @@ pub(super) async fn admit_for_fsm(
 /// Admits a request about one fsm from a given connection. Returns the fsm's name, the permit and the body.
 pub(super) async fn admit_from(
     api: &Api,
-    (came, headers): (&Came, &HeaderMap),
+    (conn, headers): (&ConnectionInfo, &HeaderMap),
     name: Result<Path<String>, PathRejection>,
-    entrance: Entrance,
+    policy: AdmissionPolicy,
     mut body: Body,
 ) -> Result<(String, Permit, Bytes), Refusal> {
     // An invalid name is rejected after authentication.
-    let scope = Scope::Fsm(name.as_ref().map(|it| it.0.clone()).unwrap_or_default());
-    let applicant = applicant(api, came, headers, entrance, &scope);
-    let received = receive(api, headers, entrance, &mut body);
-    match api.admission.admit(applicant, received).await {
+    let scope = Scope::Fsm(name.as_ref().map(|path| path.0.clone()).unwrap_or_default());
+    let admission_request = admission_request(api, conn, headers, policy, &scope);
+    let received = receive(api, headers, policy, &mut body);
+    match api.admission.admit(admission_request, received).await {
         Ok((permit, body)) => Ok((request::fsm_name(name)?, permit, body)),
         Err(error) => Err(refuse(headers, body, error).await),
     }
 }
 
 /// Returns the connection information of a routed request.
-pub(super) fn came(extensions: &Extensions) -> &Came {
+pub(super) fn conn(extensions: &Extensions) -> &ConnectionInfo {
     extensions
         .get()
         .expect("invariant: every request has connection information")
 }
 
 /// Reads the credentials in the headers.
-pub(super) fn applicant<'a>(
+pub(super) fn admission_request<'a>(
     api: &Api,
-    came: &'a Came,
+    conn: &'a ConnectionInfo,
     headers: &HeaderMap,
-    entrance: Entrance,
+    policy: AdmissionPolicy,
     scope: &'a Scope,
-) -> Applicant<'a> {
-    let token = request::token(headers).and_then(|token| came.credential(token));
+) -> AdmissionRequest<'a> {
+    let token = request::token(headers).and_then(|token| conn.credential(token));
     let credentials = token.and_then(|token| Ok((token, api.time(headers)?)));
-    Applicant {
-        came,
-        entrance,
+    AdmissionRequest {
+        conn,
+        policy,
         scope,
         credentials,
     }
@@ -116,26 +118,26 @@ pub(super) fn applicant<'a>(
 /// Refuses headers that ask for what the operation cannot do.
 pub(super) fn check_headers(
     headers: &HeaderMap,
-    entrance: Entrance,
+    policy: AdmissionPolicy,
     body: &Body,
 ) -> Result<(), ApiError> {
     request::check_encoding(headers, body)?;
-    conditional::check_untagged(headers, entrance.is_tagged)
+    conditional::check_untagged(headers, policy.is_tagged)
 }
 
 /// Reads the whole body, and leaves an empty one.
 pub(super) async fn receive(
     api: &Api,
     headers: &HeaderMap,
-    entrance: Entrance,
+    policy: AdmissionPolicy,
     body: &mut Body,
 ) -> Result<Bytes, ApiError> {
     let body = std::mem::take(body);
-    if let Err(error) = check_headers(headers, entrance, &body) {
+    if let Err(error) = check_headers(headers, policy, &body) {
         request::discard(headers, body).await;
         return Err(error);
     }
-    request::bytes(headers, body, (entrance.body_bytes)(&api.limits())).await
+    request::bytes(headers, body, (policy.body_bytes)(&api.limits())).await
 }
 
 /// The answer to a request that fails.

@@ -20,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// The maximum number of deferred EOFs. Few clients half-close, and a mass disconnect should not waste work.
 const MAX_KEPT: usize = 32;
-static KEPT: Semaphore = Semaphore::const_new(MAX_KEPT);
+static HALF_CLOSED_SLOTS: Semaphore = Semaphore::const_new(MAX_KEPT);
 
 pub(super) struct HalfClosed<S> {
     stream: S,
@@ -47,12 +47,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClosed<S> {
     ) -> Poll<io::Result<()>> {
         let (this, room) = (self.get_mut(), buffer.remaining());
         let read = ready!(Pin::new(&mut this.stream).poll_read(context, buffer));
-        if read.is_err() || buffer.remaining() < room || !this.client.has_asked() {
+        if read.is_err() || buffer.remaining() < room || !this.client.has_active_request() {
             return Poll::Ready(read);
         }
-        this.client.hangs_up();
+        this.client.record_hang_up();
         if this.grace.is_none() {
-            let permit = KEPT.try_acquire().ok();
+            let permit = HALF_CLOSED_SLOTS.try_acquire().ok();
             this.grace = permit.map(|permit| (Box::pin(sleep(GRACE)), permit));
         }
         match &mut this.grace {

@@ -46,7 +46,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Returns an fsm's upgrades, restores and rollbacks, and its available rollback options.",
         )
         .open()
-        .answers::<FsmHistory>(),
+        .json_response::<FsmHistory>(),
         get(
             READ,
             "/v1/fsms/{fsm}/upgrade",
@@ -55,7 +55,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Returns the progress of an upgrade or code rollback that converts tables.",
         )
         .open()
-        .answers::<UpgradeStatus>(),
+        .json_response::<UpgradeStatus>(),
         delete(
             DEPLOY,
             "/v1/fsms/{fsm}/upgrade",
@@ -64,7 +64,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Cancels the upgrade or code rollback that is converting tables.",
         )
         .headers(TIMEOUT)
-        .answers::<UpgradeStatus>(),
+        .json_response::<UpgradeStatus>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/upgrade/plan",
@@ -72,10 +72,10 @@ pub(super) fn operations() -> Vec<Operation> {
             "planUpgrade",
             "Shows what an upgrade would change.",
         )
-        .unrecorded()
+        .unaudited()
         .headers(TIMEOUT)
-        .takes::<PlanUpgrade>()
-        .answers::<UpgradePlan>(),
+        .json_body::<PlanUpgrade>()
+        .json_response::<UpgradePlan>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/rollback/plan",
@@ -83,10 +83,10 @@ pub(super) fn operations() -> Vec<Operation> {
             "planRollback",
             "Shows what a rollback of the last upgrade would lose.",
         )
-        .unrecorded()
+        .unaudited()
         .headers(TIMEOUT)
-        .takes::<PlanRollback>()
-        .answers::<RollbackPlan>(),
+        .json_body::<PlanRollback>()
+        .json_response::<RollbackPlan>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/rollback",
@@ -95,8 +95,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Rolls back the last upgrade.",
         )
         .headers(TIMEOUT)
-        .takes::<Rollback>()
-        .answers::<RolledBack>(),
+        .json_body::<Rollback>()
+        .json_response::<RolledBack>(),
     ]
 }
 

@@ -48,7 +48,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "listTables",
             "Lists the tables and indexes of an fsm.",
         )
-        .answers::<TableList>(),
+        .json_response::<TableList>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/tables/{table}/row",
@@ -56,8 +56,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "getRow",
             "Returns one row of a table.",
         )
-        .asks::<RowOptions>()
-        .answers::<StoredRow>(),
+        .query_params::<RowOptions>()
+        .json_response::<StoredRow>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/tables/{table}/rows",
@@ -65,8 +65,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "listRows",
             "Returns a page of a table's rows, in key order.",
         )
-        .asks::<ScanOptions>()
-        .answers::<RowPage>(),
+        .query_params::<ScanOptions>()
+        .json_response::<RowPage>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/timers/pending",
@@ -74,8 +74,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "listPendingTimers",
             "Returns a page of pending timers with their arguments, in firing order.",
         )
-        .asks::<TimerOptions>()
-        .answers::<TimerPage>(),
+        .query_params::<TimerOptions>()
+        .json_response::<TimerPage>(),
     ];
     operations
         .map(|operation| operation.headers(&[header::TIMEOUT]))

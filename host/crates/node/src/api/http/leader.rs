@@ -25,8 +25,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Lists the leaders, as seen by the responding node.",
         )
         .open()
-        .asks::<Which>()
-        .answers::<Leaders>(),
+        .query_params::<LeaderParams>()
+        .json_response::<Leaders>(),
         post(
             ADMIN,
             "/v1/leader/spread",
@@ -35,7 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Balances the leaders across the nodes.",
         )
         .open()
-        .answers::<Spread>(),
+        .json_response::<Spread>(),
         post(
             ADMIN,
             "/v1/leader/{action}",
@@ -44,8 +44,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Changes or verifies the leadership of a Raft group.",
         )
         .open()
-        .may_take::<LeaderOrder>()
-        .answers::<Leadership>(),
+        .optional_json_body::<LeaderOrder>()
+        .json_response::<Leadership>(),
         post(
             ADMIN,
             "/v1/node/drain",
@@ -54,7 +54,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Transfers all leaderships away from the contacted node.",
         )
         .open()
-        .answers::<Drained>(),
+        .json_response::<Drained>(),
         post(
             ADMIN,
             "/v1/node/undrain",
@@ -63,21 +63,21 @@ pub(super) fn operations() -> Vec<Operation> {
             "Lets a drained node lead again.",
         )
         .open()
-        .answers::<Drained>(),
+        .json_response::<Drained>(),
     ]
 }
 
 /// The query parameters for listing leaders.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Which {
+struct LeaderParams {
     #[schemars(regex(pattern = FSM_NAME_PATTERN))]
     fsm: Option<String>,
 }
 
 async fn show(
     State(api): State<Api>,
-    which: Result<Query<Which>, QueryRejection>,
+    which: Result<Query<LeaderParams>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Json<Leaders>, ApiError> {
     let which = request::query_string(which)?;

@@ -18,11 +18,11 @@ use crate::api::{ApiError, Caller};
 
 type Name = Result<Path<String>, PathRejection>;
 type LinkPath = Result<Path<(String, String)>, PathRejection>;
-type Listed = Result<Json<FsmLinks>, ApiError>;
+type LinksResponse = Result<Json<FsmLinks>, ApiError>;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Removal {
+struct RemovalParams {
     /// Abandon pending messages with the outcome `unknown`. Otherwise, a link with pending messages is not removed.
     #[serde(default)]
     give_up: bool,
@@ -50,8 +50,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "Creates, updates or resumes a link. Also requires `write` on the \
              receiver.",
         )
-        .may_take::<SetLink>(),
-        delete(DEPLOY, link, remove, "removeLink", "Removes a link.").asks::<Removal>(),
+        .optional_json_body::<SetLink>(),
+        delete(DEPLOY, link, remove, "removeLink", "Removes a link.")
+            .query_params::<RemovalParams>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/links/{link}/retry",
@@ -75,7 +76,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "removeSender",
             "Removes an incoming link.",
         )
-        .asks::<Removal>(),
+        .query_params::<RemovalParams>(),
     ];
     let of_tenants = [
         get(
@@ -92,11 +93,15 @@ pub(super) fn operations() -> Vec<Operation> {
             "setHookHosts",
             "Replaces the hosts that a tenant's webhooks may call.",
         )
-        .takes::<HookHosts>()
-        .takes_settings(),
+        .json_body::<HookHosts>()
+        .with_settings_limit(),
     ];
-    let of_fsms = of_fsms.map(|it| it.headers(&[header::TIMEOUT]).answers::<FsmLinks>());
-    let of_tenants = of_tenants.map(Operation::answers::<HookHosts>);
+    let of_fsms = of_fsms.map(|operation| {
+        operation
+            .headers(&[header::TIMEOUT])
+            .json_response::<FsmLinks>()
+    });
+    let of_tenants = of_tenants.map(Operation::json_response::<HookHosts>);
     of_fsms.into_iter().chain(of_tenants).collect()
 }
 
@@ -105,10 +110,10 @@ async fn list(
     Extension(caller): Extension<Caller>,
     name: Name,
     headers: HeaderMap,
-) -> Listed {
+) -> LinksResponse {
     let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
     let links = api.service().links().list(fsm, time.deadline());
-    Ok(shown_to(&caller, time.read(links).await?))
+    Ok(redact_for(&caller, time.read(links).await?))
 }
 
 async fn set(
@@ -117,7 +122,7 @@ async fn set(
     path: LinkPath,
     headers: HeaderMap,
     body: Bytes,
-) -> Listed {
+) -> LinksResponse {
     let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
     let mut wanted: SetLink = request::json_or_default(&body)?;
     if wanted.resend && wanted.give_up {
@@ -134,7 +139,7 @@ async fn set(
     }
     let service = api.service().links();
     let links = service.link(caller.clone(), fsm, link, wanted, time.deadline());
-    Ok(shown_to(&caller, time.act(links).await?))
+    Ok(redact_for(&caller, time.act(links).await?))
 }
 
 async fn remove(
@@ -142,12 +147,12 @@ async fn remove(
     Extension(caller): Extension<Caller>,
     path: LinkPath,
     headers: HeaderMap,
-    query: Result<Query<Removal>, QueryRejection>,
-) -> Listed {
+    query: Result<Query<RemovalParams>, QueryRejection>,
+) -> LinksResponse {
     let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
     let service = api.service().links();
-    let links = service.unlink(fsm, link, gives_up(query)?, time.deadline());
-    Ok(shown_to(&caller, time.act(links).await?))
+    let links = service.unlink(fsm, link, parse_give_up(query)?, time.deadline());
+    Ok(redact_for(&caller, time.act(links).await?))
 }
 
 async fn remove_sender(
@@ -155,14 +160,14 @@ async fn remove_sender(
     Extension(caller): Extension<Caller>,
     path: Result<Path<(String, String, String)>, PathRejection>,
     headers: HeaderMap,
-    query: Result<Query<Removal>, QueryRejection>,
-) -> Listed {
-    let Path((fsm, sender, link)) = path.map_err(|it| bad_request(it.to_string()))?;
+    query: Result<Query<RemovalParams>, QueryRejection>,
+) -> LinksResponse {
+    let Path((fsm, sender, link)) = path.map_err(|error| bad_request(error.to_string()))?;
     check_names(&fsm, &link)?;
     let (sender, time) = (other_end(&fsm, &sender)?, api.time(&headers)?);
     let service = api.service().links();
-    let links = service.unlink_sender(fsm, sender, link, gives_up(query)?, time.deadline());
-    Ok(shown_to(&caller, time.act(links).await?))
+    let links = service.unlink_sender(fsm, sender, link, parse_give_up(query)?, time.deadline());
+    Ok(redact_for(&caller, time.act(links).await?))
 }
 
 async fn retry(
@@ -170,10 +175,10 @@ async fn retry(
     Extension(caller): Extension<Caller>,
     path: LinkPath,
     headers: HeaderMap,
-) -> Listed {
+) -> LinksResponse {
     let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
     let links = api.service().links().retry(fsm, link, time.deadline());
-    Ok(shown_to(&caller, time.act(links).await?))
+    Ok(redact_for(&caller, time.act(links).await?))
 }
 
 async fn drop_answers(
@@ -181,11 +186,11 @@ async fn drop_answers(
     Extension(caller): Extension<Caller>,
     path: LinkPath,
     headers: HeaderMap,
-) -> Listed {
+) -> LinksResponse {
     let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
     let service = api.service().links();
     let links = service.drop_answers(fsm, link, time.deadline());
-    Ok(shown_to(&caller, time.act(links).await?))
+    Ok(redact_for(&caller, time.act(links).await?))
 }
 
 async fn hook_hosts(
@@ -193,7 +198,7 @@ async fn hook_hosts(
     name: Name,
     headers: HeaderMap,
 ) -> Result<Json<HookHosts>, ApiError> {
-    let (tenant, time) = (tenants::given(name)?, api.time(&headers)?);
+    let (tenant, time) = (tenants::tenant_name(name)?, api.time(&headers)?);
     let hosts = api.service().links().hook_hosts(tenant, time.deadline());
     time.read(hosts).await.map(Json)
 }
@@ -204,20 +209,20 @@ async fn set_hook_hosts(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<HookHosts>, ApiError> {
-    let (tenant, time) = (tenants::given(name)?, api.time(&headers)?);
+    let (tenant, time) = (tenants::tenant_name(name)?, api.time(&headers)?);
     let service = api.service().links();
     let hosts = service.set_hook_hosts(tenant, request::json(&body)?, time.deadline());
     time.act(hosts).await.map(Json)
 }
 
 fn names(path: LinkPath) -> Result<(String, String), ApiError> {
-    let Path((fsm, link)) = path.map_err(|it| bad_request(it.to_string()))?;
+    let Path((fsm, link)) = path.map_err(|error| bad_request(error.to_string()))?;
     check_names(&fsm, &link)?;
     Ok((fsm, link))
 }
 
 fn check_names(fsm: &str, link: &str) -> Result<(), ApiError> {
-    check_fsm_name(fsm).map_err(|it| bad_request(it.to_string()))?;
+    check_fsm_name(fsm).map_err(|error| bad_request(error.to_string()))?;
     // A browser or proxy normalises `..`, which would turn the removal of a link into the removal of its fsm.
     if is_link_name(link) && !matches!(link, "." | "..") {
         return Ok(());
@@ -228,13 +233,13 @@ fn check_names(fsm: &str, link: &str) -> Result<(), ApiError> {
     )))
 }
 
-fn gives_up(query: Result<Query<Removal>, QueryRejection>) -> Result<bool, ApiError> {
+fn parse_give_up(query: Result<Query<RemovalParams>, QueryRejection>) -> Result<bool, ApiError> {
     Ok(request::query_string(query)?.give_up)
 }
 
 /// Returns the fully qualified name of the link's other fsm. `given` may omit the tenant.
 fn other_end(fsm: &str, given: &str) -> Result<String, ApiError> {
-    check_fsm_name(given).map_err(|it| bad_request(it.to_string()))?;
+    check_fsm_name(given).map_err(|error| bad_request(error.to_string()))?;
     let own = tenant_of(fsm);
     match given.split_once('/').unwrap_or((own, given)) {
         (tenant, _) if tenant != own => Err(bad_request(format!(
@@ -248,11 +253,11 @@ fn other_end(fsm: &str, given: &str) -> Result<String, ApiError> {
 /// Redacts information about fsms that the caller may not read.
 ///
 /// A caller with the role `deploy` can find the senders and reasons in the fsm's log anyway.
-fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
+fn redact_for(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
     let may_deploy = caller.may_deploy(&links.fsm);
     let is_hidden = |fsm: &str| !caller.access.allows(Role::Read, &Scope::Fsm(fsm.into()));
     for link in &mut links.outgoing {
-        if link.to.take_if(|it| is_hidden(it)).is_some()
+        if link.to.take_if(|receiver| is_hidden(receiver)).is_some()
             && let Some(error) = &mut link.last_error
         {
             *error =
@@ -265,7 +270,7 @@ fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
         }
     }
     for link in &mut links.incoming {
-        link.from.take_if(|it| !may_deploy && is_hidden(it));
+        link.from.take_if(|sender| !may_deploy && is_hidden(sender));
     }
     Json(links)
 }
@@ -273,11 +278,11 @@ fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
 /// Returns the audit subject of `setLink`. A URL is reduced to its scheme, host and port.
 pub(super) fn subject(body: &[u8]) -> Option<String> {
     let wanted: SetLink = request::json(body).ok()?;
-    let to = wanted.to.filter(|it| check_fsm_name(it).is_ok());
-    let url = wanted.url.and_then(|it| it.parse::<HookUrl>().ok());
+    let to = wanted.to.filter(|name| check_fsm_name(name).is_ok());
+    let url = wanted.url.and_then(|url| url.parse::<HookUrl>().ok());
     let parts = [
-        to.map(|it| format!("to {it}")),
-        url.map(|it| format!("to {it}")),
+        to.map(|receiver| format!("to {receiver}")),
+        url.map(|url| format!("to {url}")),
         wanted.secret.map(|_| "secret".into()),
         wanted.resend.then(|| "resend".into()),
         wanted.give_up.then(|| "give up".into()),
@@ -288,7 +293,7 @@ pub(super) fn subject(body: &[u8]) -> Option<String> {
 
 /// Returns the audit subject of a link removal.
 pub(super) fn removal_subject(uri: &Uri) -> Option<String> {
-    gives_up(Query::try_from_uri(uri))
+    parse_give_up(Query::try_from_uri(uri))
         .ok()?
         .then(|| "give up".into())
 }

@@ -14,7 +14,7 @@ use super::operation::{ADMIN, CLUSTER_ADMIN, MONITOR, Operation, delete, get, po
 use super::{Api, request};
 use crate::api::ApiError;
 
-type Given<T> = Result<Path<T>, PathRejection>;
+type PathResult<T> = Result<Path<T>, PathRejection>;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -26,7 +26,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Lists the nodes of the cluster.",
         )
         .open()
-        .answers::<MemberList>(),
+        .json_response::<MemberList>(),
         get(
             MONITOR,
             "/v1/members/{node}",
@@ -34,7 +34,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getMember",
             "Returns one node.",
         )
-        .answers::<MemberInfo>(),
+        .json_response::<MemberInfo>(),
         delete(
             ADMIN,
             "/v1/members/{node}",
@@ -42,8 +42,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "removeMember",
             "Removes a node permanently.",
         )
-        .asks::<ChangeParameters>()
-        .answers::<MemberChanged>(),
+        .query_params::<ChangeParameters>()
+        .json_response::<MemberChanged>(),
         post(
             ADMIN,
             "/v1/members/{node}/{operation}",
@@ -51,8 +51,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "changeMember",
             "Changes the role, the addresses or the priority of a node.",
         )
-        .takes::<ChangeParameters>()
-        .answers::<MemberChanged>(),
+        .json_body::<ChangeParameters>()
+        .json_response::<MemberChanged>(),
         put(
             CLUSTER_ADMIN,
             "/v1/fsms/{fsm}/placement",
@@ -60,8 +60,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "placeFsm",
             "Sets the nodes on which an fsm runs.",
         )
-        .takes::<PlaceFsm>()
-        .answers::<Placed>(),
+        .json_body::<PlaceFsm>()
+        .json_response::<Placed>(),
         get(
             ADMIN,
             "/v1/tickets",
@@ -69,7 +69,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "listTickets",
             "Lists the tickets (join tokens) for new nodes.",
         )
-        .answers::<TicketList>(),
+        .json_response::<TicketList>(),
         post(
             ADMIN,
             "/v1/tickets",
@@ -77,8 +77,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "createTicket",
             "Creates a ticket (join token) for new nodes.",
         )
-        .takes::<CreateTicket>()
-        .answers::<TicketCreated>(),
+        .json_body::<CreateTicket>()
+        .json_response::<TicketCreated>(),
         delete(
             ADMIN,
             "/v1/tickets/{id}",
@@ -86,7 +86,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "revokeTicket",
             "Revokes a ticket.",
         )
-        .answers::<TicketRevoked>(),
+        .json_response::<TicketRevoked>(),
     ]
 }
 
@@ -97,7 +97,7 @@ async fn list(State(api): State<Api>, headers: HeaderMap) -> Result<Json<MemberL
 
 async fn show(
     State(api): State<Api>,
-    node: Given<String>,
+    node: PathResult<String>,
     headers: HeaderMap,
 ) -> Result<Json<MemberInfo>, ApiError> {
     let node = node_id(node)?;
@@ -112,7 +112,7 @@ async fn show(
 
 async fn change(
     State(api): State<Api>,
-    path: Given<(String, String)>,
+    path: PathResult<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<MemberChanged>, ApiError> {
@@ -130,7 +130,7 @@ async fn change(
 
 async fn remove(
     State(api): State<Api>,
-    node: Given<String>,
+    node: PathResult<String>,
     given: Result<Query<ChangeParameters>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Json<MemberChanged>, ApiError> {
@@ -144,7 +144,7 @@ async fn remove(
 
 async fn place(
     State(api): State<Api>,
-    name: Given<String>,
+    name: PathResult<String>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<Placed>, ApiError> {
@@ -174,7 +174,7 @@ async fn tickets(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Tick
 
 async fn revoke_ticket(
     State(api): State<Api>,
-    id: Given<String>,
+    id: PathResult<String>,
     headers: HeaderMap,
 ) -> Result<Json<TicketRevoked>, ApiError> {
     let Path(text) = id.map_err(|e| bad(e.to_string()))?;
@@ -188,7 +188,7 @@ async fn revoke_ticket(
     time.act(revoked).await.map(Json)
 }
 
-fn node_id(path: Given<String>) -> Result<u64, ApiError> {
+fn node_id(path: PathResult<String>) -> Result<u64, ApiError> {
     let Path(text) = path.map_err(|e| bad(e.to_string()))?;
     parse_node(&text)
 }

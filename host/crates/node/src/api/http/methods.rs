@@ -17,7 +17,7 @@ use crate::api::{ApiError, Caller};
 type Name = Result<Path<String>, PathRejection>;
 
 const TIMEOUT: &[&str] = &[header::TIMEOUT];
-const OF_CALLS: &[&str] = &[
+const CALL_HEADERS: &[&str] = &[
     header::TIMEOUT,
     header::IDEMPOTENCY_KEY,
     header::WAIT,
@@ -32,15 +32,15 @@ pub(super) fn operations() -> Vec<Operation> {
     let waits = "Waits until a call that returned `not-yet` should be retried.";
     vec![
         Operation {
-            entrance: call::CALL,
+            policy: call::CALL,
             admits_itself: true,
             ..post(READ, call::PATH, call::call, call::CALL.name, calls)
         }
-        .headers(OF_CALLS)
-        .may_take::<Map<String, Value>>()
-        .answers::<Value>(),
+        .headers(CALL_HEADERS)
+        .optional_json_body::<Map<String, Value>>()
+        .json_response::<Value>(),
         Operation {
-            entrance: waiting::WAIT,
+            policy: waiting::WAIT,
             admits_itself: true,
             ..get(
                 READ,
@@ -51,8 +51,8 @@ pub(super) fn operations() -> Vec<Operation> {
             )
         }
         .headers(&[header::TIMEOUT, header::WAIT])
-        .asks::<waiting::Awaited>()
-        .answers::<Woken>(),
+        .query_params::<waiting::WaitParams>()
+        .json_response::<Woken>(),
         get(
             READ,
             "/v1/fsms/{fsm}/watch",
@@ -61,8 +61,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Streams the events of an fsm.",
         )
         .headers(TIMEOUT)
-        .asks::<watch::Watched>()
-        .answers_text("text/event-stream"),
+        .query_params::<watch::WatchParams>()
+        .text_response("text/event-stream"),
         get(
             READ,
             "/v1/fsms/{fsm}/schema",
@@ -71,7 +71,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Returns the schema of an fsm's methods and topics.",
         )
         .headers(TIMEOUT)
-        .answers::<Map<String, Value>>(),
+        .json_response::<Map<String, Value>>(),
         get(
             READ,
             "/v1/fsms/{fsm}/openapi.json",
@@ -80,7 +80,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Describes the methods of an fsm in OpenAPI 3.1.",
         )
         .headers(TIMEOUT)
-        .answers::<Map<String, Value>>(),
+        .json_response::<Map<String, Value>>(),
         get(
             READ,
             "/v1/fsms/{fsm}/timers",
@@ -89,7 +89,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Returns an fsm's timer counts and recent timer failures.",
         )
         .headers(TIMEOUT)
-        .answers::<FsmTimers>(),
+        .json_response::<FsmTimers>(),
     ]
 }
 

@@ -12,7 +12,9 @@ use coracle_client::{
 };
 use coracle_driver::directory::Role;
 
-use super::operation::{ADMIN, CLUSTER_ADMIN, MONITOR, NOTHING, Operation, READ, get, patch, post};
+use super::operation::{
+    ADMIN, CLUSTER_ADMIN, MONITOR, NO_TOKEN, Operation, READ, get, patch, post,
+};
 use super::{Api, events, metrics, request};
 use crate::api::{ApiError, Caller};
 use crate::metrics::MEDIA_TYPE;
@@ -26,7 +28,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getStatus",
             "Returns the cluster's status, as seen by the responding node.",
         )
-        .answers::<StatusReport>(),
+        .json_response::<StatusReport>(),
         get(
             MONITOR,
             "/v1/health",
@@ -34,7 +36,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getHealth",
             "Reports the cluster's problems, and how many more node failures it can tolerate.",
         )
-        .answers::<Health>(),
+        .json_response::<Health>(),
         get(
             MONITOR,
             "/v1/version",
@@ -42,7 +44,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getVersion",
             "Returns the version of the responding node.",
         )
-        .answers::<Version>(),
+        .json_response::<Version>(),
         get(
             MONITOR,
             "/v1/releases",
@@ -50,7 +52,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getReleases",
             "Returns each node's release and the enabled features.",
         )
-        .answers::<Releases>(),
+        .json_response::<Releases>(),
         get(
             READ,
             "/v1/config",
@@ -58,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getConfig",
             "Returns the settings of the responding node.",
         )
-        .answers::<ConfigView>(),
+        .json_response::<ConfigView>(),
         patch(
             ADMIN,
             "/v1/config",
@@ -66,8 +68,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "changeConfig",
             "Changes settings at run time.",
         )
-        .takes::<ConfigChange>()
-        .answers::<ConfigChanged>(),
+        .json_body::<ConfigChange>()
+        .json_response::<ConfigChanged>(),
         get(
             READ,
             "/v1/events",
@@ -75,9 +77,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "followEvents",
             "Streams the operational events of the responding node.",
         )
-        .asks::<events::Wanted>()
+        .query_params::<events::EventParams>()
         .headers(&[header::LAST_EVENT_ID])
-        .answers_text("text/event-stream"),
+        .text_response("text/event-stream"),
         get(
             MONITOR,
             "/metrics",
@@ -85,23 +87,23 @@ pub(super) fn operations() -> Vec<Operation> {
             "getMetrics",
             "Returns metrics for Prometheus.",
         )
-        .answers_text(MEDIA_TYPE),
+        .text_response(MEDIA_TYPE),
         get(
-            NOTHING,
+            NO_TOKEN,
             "/livez",
             live,
             "isAlive",
             "Liveness probe: checks whether the process is working.",
         )
-        .answers::<Probe>(),
+        .json_response::<Probe>(),
         get(
-            NOTHING,
+            NO_TOKEN,
             "/readyz",
             ready,
             "isReady",
             "Readiness probe: checks whether the node should receive requests.",
         )
-        .answers::<Probe>(),
+        .json_response::<Probe>(),
     ];
     let use_feature = post(
         CLUSTER_ADMIN,
@@ -111,7 +113,8 @@ pub(super) fn operations() -> Vec<Operation> {
         "Enables a cluster feature permanently.",
     );
     let all = all.map(Operation::open).into_iter();
-    all.chain([use_feature.answers::<Releases>()]).collect()
+    all.chain([use_feature.json_response::<Releases>()])
+        .collect()
 }
 
 async fn status(
@@ -123,8 +126,8 @@ async fn status(
     let mut status = time.read(api.service().status()).await?;
     if caller.access.role < Role::Read {
         // The reason may quote the fsm's state.
-        for it in &mut status.unexportable {
-            it.reason = "viewing the reason requires the role read".into();
+        for fsm in &mut status.unexportable {
+            fsm.reason = "viewing the reason requires the role read".into();
         }
     }
     Ok(Json(status))
@@ -152,7 +155,7 @@ async fn use_feature(
     name: Result<Path<String>, PathRejection>,
     headers: HeaderMap,
 ) -> Result<Json<Releases>, ApiError> {
-    let Path(name) = name.map_err(|it| request::bad_request(it.to_string()))?;
+    let Path(name) = name.map_err(|error| request::bad_request(error.to_string()))?;
     let time = api.time(&headers)?;
     let used = api.service().use_feature(name, time.deadline());
     time.act(used).await.map(Json)

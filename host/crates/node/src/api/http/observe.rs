@@ -10,9 +10,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Api;
-use super::operation::{ANY_TOKEN, DEPLOY, MONITOR, Operation, READ, SOMEWHERE, UPLOAD, get};
+use super::operation::{
+    ANY_TOKEN, DEPLOY, MONITOR, Operation, READ, READ_IN_ANY_SCOPE, UPLOAD, get,
+};
 use super::request::{bad_request, fsm_name, query_string};
-use crate::api::admission::Needs;
+use crate::api::admission::Permission;
 use crate::api::observe::{FsmOutput, LogPage, MAX_ROWS, NodeList, PluginUses, Selection, Stats};
 use crate::api::{ApiError, Caller};
 
@@ -21,11 +23,11 @@ const PAGE: (usize, usize) = (50, MAX_ROWS);
 const SLOW_PAGE: (usize, usize) = (100, 1000);
 
 type Name = Result<Path<String>, PathRejection>;
-type Asked<T> = Result<Query<T>, QueryRejection>;
+type QueryResult<T> = Result<Query<T>, QueryRejection>;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct WhichStats {
+struct StatsParams {
     /// Return only this fsm, and include its per-method counters.
     fsm: Option<String>,
     /// Return only fsms whose name contains this text.
@@ -42,14 +44,14 @@ struct WhichStats {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct WhichFsm {
+struct AvailabilityParams {
     /// Return only this fsm.
     fsm: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct WhichSlow {
+struct SlowParams {
     /// Return only the commands of this fsm.
     fsm: Option<String>,
     /// The maximum number of commands to return, up to 1000.
@@ -58,14 +60,14 @@ struct WhichSlow {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct WhichLines {
+struct OutputParams {
     /// Return only lines with a higher number.
     after: Option<u64>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct WhichEntries {
+struct LogParams {
     /// Return only entries with a lower index.
     before: Option<u64>,
     /// The maximum number of entries to return, up to 200.
@@ -82,8 +84,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Returns a page of the caller's fsms, with their counters.",
         )
         .open()
-        .asks::<WhichStats>()
-        .answers::<Stats>(),
+        .query_params::<StatsParams>()
+        .json_response::<Stats>(),
         get(
             ANY_TOKEN,
             "/v1/availability",
@@ -92,18 +94,18 @@ pub(super) fn operations() -> Vec<Operation> {
             "Reports whether the caller's fsms accept commands and have all their replicas.",
         )
         .open()
-        .asks::<WhichFsm>()
-        .answers::<AvailabilityList>(),
+        .query_params::<AvailabilityParams>()
+        .json_response::<AvailabilityList>(),
         get(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             "/v1/slow",
             slow,
             "listSlowCommands",
             "Lists recent slow commands of the caller's fsms, from all nodes.",
         )
         .open()
-        .asks::<WhichSlow>()
-        .answers::<SlowCommands>(),
+        .query_params::<SlowParams>()
+        .json_response::<SlowCommands>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/output",
@@ -111,8 +113,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "getOutput",
             "Returns an fsm's recent output on the responding node.",
         )
-        .asks::<WhichLines>()
-        .answers::<FsmOutput>(),
+        .query_params::<OutputParams>()
+        .json_response::<FsmOutput>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/log",
@@ -120,8 +122,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "getLog",
             "Returns recent committed log entries in human-readable form.",
         )
-        .asks::<WhichEntries>()
-        .answers::<LogPage>(),
+        .query_params::<LogParams>()
+        .json_response::<LogPage>(),
         get(
             MONITOR,
             "/v1/nodes",
@@ -130,7 +132,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Lists the zone, disk, memory and processors of each node.",
         )
         .open()
-        .answers::<NodeList>(),
+        .json_response::<NodeList>(),
         get(
             UPLOAD,
             "/v1/plugin-uses",
@@ -138,7 +140,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "listPluginUses",
             "Lists which of the caller's fsms use each plugin.",
         )
-        .answers::<PluginUses>(),
+        .json_response::<PluginUses>(),
     ]
 }
 
@@ -148,7 +150,7 @@ async fn nodes(
     headers: HeaderMap,
 ) -> Result<Json<NodeList>, ApiError> {
     let time = api.time(&headers)?;
-    let _slot = api.admission.survey_slot(&caller)?;
+    let _slot = api.admission.statistics_slot(&caller)?;
     let nodes = api.service().observer().nodes(time.deadline());
     time.read(nodes).await.map(Json)
 }
@@ -159,7 +161,7 @@ async fn plugin_uses(
     headers: HeaderMap,
 ) -> Result<Json<PluginUses>, ApiError> {
     let (scope, time) = (caller.access.scope.clone(), api.time(&headers)?);
-    let _slot = api.admission.survey_slot(&caller)?;
+    let _slot = api.admission.statistics_slot(&caller)?;
     let uses = api.service().observer().plugin_uses(scope, time.deadline());
     time.read(uses).await.map(Json)
 }
@@ -167,19 +169,19 @@ async fn plugin_uses(
 async fn stats(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    asked: Asked<WhichStats>,
+    query: QueryResult<StatsParams>,
     headers: HeaderMap,
 ) -> Result<Json<Stats>, ApiError> {
-    let (asked, time) = (query_string(asked)?, api.time(&headers)?);
+    let (query, time) = (query_string(query)?, api.time(&headers)?);
     let wanted = Selection {
-        scope: scope(&caller, MONITOR, asked.fsm)?,
-        contains: asked.contains.unwrap_or_default(),
-        state: asked.state,
-        availability: asked.availability,
-        offset: asked.offset.unwrap_or(0),
-        limit: limit(asked.limit, PAGE)?,
+        scope: scope(&caller, MONITOR, query.fsm)?,
+        contains: query.contains.unwrap_or_default(),
+        state: query.state,
+        availability: query.availability,
+        offset: query.offset.unwrap_or(0),
+        limit: limit(query.limit, PAGE)?,
     };
-    let _slot = api.admission.survey_slot(&caller)?;
+    let _slot = api.admission.statistics_slot(&caller)?;
     let stats = api.service().observer().stats(wanted, time.deadline());
     time.read(stats).await.map(Json)
 }
@@ -187,12 +189,12 @@ async fn stats(
 async fn availability(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    asked: Asked<WhichFsm>,
+    query: QueryResult<AvailabilityParams>,
     headers: HeaderMap,
 ) -> Result<Json<AvailabilityList>, ApiError> {
-    let (asked, time) = (query_string(asked)?, api.time(&headers)?);
-    let scope = scope(&caller, MONITOR, asked.fsm)?;
-    let _slot = api.admission.survey_slot(&caller)?;
+    let (query, time) = (query_string(query)?, api.time(&headers)?);
+    let scope = scope(&caller, MONITOR, query.fsm)?;
+    let _slot = api.admission.statistics_slot(&caller)?;
     let list = api
         .service()
         .observer()
@@ -203,13 +205,13 @@ async fn availability(
 async fn slow(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    asked: Asked<WhichSlow>,
+    query: QueryResult<SlowParams>,
     headers: HeaderMap,
 ) -> Result<Json<SlowCommands>, ApiError> {
-    let (asked, time) = (query_string(asked)?, api.time(&headers)?);
-    let scope = scope(&caller, READ, asked.fsm)?;
-    let limit = limit(asked.limit, SLOW_PAGE)?;
-    let _slot = api.admission.survey_slot(&caller)?;
+    let (query, time) = (query_string(query)?, api.time(&headers)?);
+    let scope = scope(&caller, READ, query.fsm)?;
+    let limit = limit(query.limit, SLOW_PAGE)?;
+    let _slot = api.admission.statistics_slot(&caller)?;
     let slow = api.service().observer().slow(scope, limit, time.deadline());
     time.read(slow).await.map(Json)
 }
@@ -217,11 +219,11 @@ async fn slow(
 async fn output(
     State(api): State<Api>,
     name: Name,
-    asked: Asked<WhichLines>,
+    query: QueryResult<OutputParams>,
     headers: HeaderMap,
 ) -> Result<Json<FsmOutput>, ApiError> {
     let (fsm, time) = (fsm_name(name)?, api.time(&headers)?);
-    let after = query_string(asked)?.after.unwrap_or(0);
+    let after = query_string(query)?.after.unwrap_or(0);
     let output = api.service().observer().output(fsm, after, time.deadline());
     time.read(output).await.map(Json)
 }
@@ -229,11 +231,11 @@ async fn output(
 async fn log(
     State(api): State<Api>,
     name: Name,
-    asked: Asked<WhichEntries>,
+    query: QueryResult<LogParams>,
     headers: HeaderMap,
 ) -> Result<Json<LogPage>, ApiError> {
-    let (fsm, asked, time) = (fsm_name(name)?, query_string(asked)?, api.time(&headers)?);
-    let (before, limit) = (asked.before.unwrap_or(u64::MAX), limit(asked.limit, PAGE)?);
+    let (fsm, query, time) = (fsm_name(name)?, query_string(query)?, api.time(&headers)?);
+    let (before, limit) = (query.before.unwrap_or(u64::MAX), limit(query.limit, PAGE)?);
     let page = api
         .service()
         .observer()
@@ -241,17 +243,17 @@ async fn log(
     time.read(page).await.map(Json)
 }
 
-fn limit(given: Option<usize>, (default, most): (usize, usize)) -> Result<usize, ApiError> {
+fn limit(given: Option<usize>, (default, max): (usize, usize)) -> Result<usize, ApiError> {
     match given.unwrap_or(default) {
-        limit if limit > most => Err(bad_request(format!(
-            "invalid limit {limit}: expected at most {most}"
+        limit if limit > max => Err(bad_request(format!(
+            "invalid limit {limit}: expected at most {max}"
         ))),
         limit => Ok(limit),
     }
 }
 
 /// Returns the authorized scope: the named fsm, or else the token's whole scope.
-fn scope(caller: &Caller, needs: Needs, fsm: Option<String>) -> Result<Scope, ApiError> {
+fn scope(caller: &Caller, needs: Permission, fsm: Option<String>) -> Result<Scope, ApiError> {
     fsm.as_deref()
         .map_or(Ok(()), check_fsm_name)
         .map_err(|error| bad_request(error.to_string()))?;

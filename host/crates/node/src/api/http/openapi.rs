@@ -10,14 +10,14 @@ use serde_json::{Map, Value, json};
 
 use super::former;
 use super::operation::{Content, OCTETS, Operation};
-use crate::api::admission::Needs;
+use crate::api::admission::Permission;
 
 /// Builds the OpenAPI 3.1 document.
 pub(super) fn describe(operations: &[Operation]) -> Value {
     let mut schemas = generator();
     let mut paths: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
     for operation in operations {
-        let described = one(operation, &mut schemas);
+        let described = describe_operation(operation, &mut schemas);
         let path = paths.entry(operation.path).or_default();
         path.insert(operation.method.to_owned(), described);
     }
@@ -75,18 +75,20 @@ fn as_a_choice(schema: &mut Schema) {
     }
 }
 
-fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
+fn describe_operation(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
     let names = operation.path.split('/').filter_map(|part| {
         let name = part.strip_prefix('{')?.strip_suffix('}')?;
-        Some(json!({ "name": name, "in": "path", "required": true, "schema": in_path(name) }))
+        Some(
+            json!({ "name": name, "in": "path", "required": true, "schema": path_parameter(name) }),
+        )
     });
     let headers = operation.headers.iter().map(
-        |name| json!({ "name": name, "in": "header", "required": false, "schema": in_header(name) }),
+        |name| json!({ "name": name, "in": "header", "required": false, "schema": header_parameter(name) }),
     );
     let mut parameters: Vec<Value> = names.chain(headers).collect();
-    parameters.extend(in_query(operation, schemas));
+    parameters.extend(query_parameters(operation, schemas));
     let mut described = json!({
-        "operationId": operation.entrance.name,
+        "operationId": operation.policy.name,
         "summary": operation.summary,
         "parameters": parameters,
         "responses": {
@@ -94,9 +96,9 @@ fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
             "default": { "$ref": "#/components/responses/Problem" },
         },
     });
-    match operation.entrance.needs {
-        Needs::Nothing => described["security"] = json!([]),
-        Needs::Role(role) | Needs::Cluster(role) | Needs::Somewhere(role) => {
+    match operation.policy.needs {
+        Permission::Nothing => described["security"] = json!([]),
+        Permission::Role(role) | Permission::Cluster(role) | Permission::InAnyScope(role) => {
             described["description"] = json!(format!("Requires the role `{}`.", role.word()));
         }
     }
@@ -109,7 +111,7 @@ fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
     if let Some(successor) = operation.successor {
         described["deprecated"] = json!(true);
         described["summary"] = json!(format!("Deprecated alias of `{successor}`."));
-        former::refer_back(&mut described);
+        former::use_former_names(&mut described);
     }
     described
 }
@@ -117,8 +119,8 @@ fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
 fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
     match content {
         Content::Nothing => json!({}),
-        Content::Json(draw) | Content::OptionalJson(draw) => {
-            let mut schema = draw(schemas);
+        Content::Json(schema_fn) | Content::OptionalJson(schema_fn) => {
+            let mut schema = schema_fn(schemas);
             // Code generators accept `{}` as "any value", but reject `true`.
             schema.ensure_object();
             json!({ "application/json": { "schema": schema } })
@@ -136,16 +138,16 @@ fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
 }
 
 /// Describes the query parameters, one per field of the query type.
-fn in_query(operation: &Operation, schemas: &mut SchemaGenerator) -> Vec<Value> {
-    let Some(draw) = operation.query else {
+fn query_parameters(operation: &Operation, schemas: &mut SchemaGenerator) -> Vec<Value> {
+    let Some(schema_fn) = operation.query else {
         return Vec::new();
     };
-    let drawn = draw(schemas).to_value();
-    let fields = drawn["properties"].as_object().into_iter().flatten();
-    let required = drawn["required"].as_array();
+    let query_schema = schema_fn(schemas).to_value();
+    let fields = query_schema["properties"].as_object().into_iter().flatten();
+    let required = query_schema["required"].as_array();
     let parameter = |(name, schema): (&String, &Value)| {
         let mut parameter = json!({ "name": name, "in": "query", "schema": schema });
-        if required.is_some_and(|all| all.iter().any(|it| it == name)) {
+        if required.is_some_and(|all| all.iter().any(|field| field == name)) {
             parameter["required"] = json!(true);
         }
         parameter
@@ -153,7 +155,7 @@ fn in_query(operation: &Operation, schemas: &mut SchemaGenerator) -> Vec<Value> 
     fields.map(parameter).collect()
 }
 
-fn in_path(name: &str) -> Value {
+fn path_parameter(name: &str) -> Value {
     let pattern = match name {
         "fsm" | "sender" => FSM_NAME_PATTERN,
         "link" => "^[A-Za-z0-9_.-]{1,64}$",
@@ -171,7 +173,7 @@ fn in_path(name: &str) -> Value {
     json!({ "type": "string", "pattern": pattern })
 }
 
-pub(super) fn in_header(name: &str) -> Value {
+pub(super) fn header_parameter(name: &str) -> Value {
     match name {
         header::CONSISTENCY => {
             json!({ "type": "string", "enum": ["linearizable", "leader", "lease", "stale"] })

@@ -20,7 +20,7 @@ use coracle_client::Code;
 
 use super::{Api, cors, gate, request, ui};
 use crate::api::ApiError;
-use crate::api::admission::{Way, unauthorized};
+use crate::api::admission::{ConnectionSecurity, unauthorized};
 
 /// Content types that a page can send cross-site without a preflight.
 const FORMS: [&str; 2] = [TEXT, "multipart/form-data"];
@@ -32,11 +32,12 @@ const SITE: &str = "sec-fetch-site";
 
 /// Middleware that rejects remote plaintext and cross-site requests.
 pub(super) async fn refuse(State(api): State<Api>, request: Request, next: Next) -> Response {
-    let way = gate::came(request.extensions()).way;
-    let Err(error) = check_at_node(&api, way, &request) else {
+    let security = gate::conn(request.extensions()).security;
+    let Err(error) = check_at_node(&api, security, &request) else {
         return next.run(request).await;
     };
-    let wants_page = text(&request, ACCEPT.as_str()).is_some_and(|it| it.starts_with("text/html"));
+    let wants_page =
+        text(&request, ACCEPT.as_str()).is_some_and(|accept| accept.starts_with("text/html"));
     let opens_console = wants_page && ["/", "/ui", "/ui/"].contains(&request.uri().path());
     let error = request::refuse(request, error).await;
     match opens_console {
@@ -46,19 +47,23 @@ pub(super) async fn refuse(State(api): State<Api>, request: Request, next: Next)
 }
 
 /// Like [`check`], with the names of the node's `allowed_origins`.
-pub(super) fn check_at_node(api: &Api, way: Way, request: &Request) -> Result<(), ApiError> {
-    check(way, request, |name| {
+pub(super) fn check_at_node(
+    api: &Api,
+    security: ConnectionSecurity,
+    request: &Request,
+) -> Result<(), ApiError> {
+    check(security, request, |name| {
         api.service().methods().allows_name(name)
     })
 }
 
 /// Checks a request's transport, host and origin. `allows_name` tests whether the operator trusts a host name.
 pub(super) fn check(
-    way: Way,
+    security: ConnectionSecurity,
     request: &Request,
     allows_name: impl FnOnce(&str) -> bool,
 ) -> Result<(), ApiError> {
-    if way == Way::Exposed {
+    if security == ConnectionSecurity::Exposed {
         let hint = "use https:// and the certificate in the cluster's ca.crt; a proxy on another machine \
                     needs https:// in `proxy_pass`";
         return Err(
@@ -67,8 +72,9 @@ pub(super) fn check(
         );
     }
     // Over TLS, the browser has already verified the host name against the certificate.
-    let named = host(request).filter(|host| way == Way::Local && !is_address(host));
-    let is_vouched_for = named.is_some_and(|host| allows_name(name_of(host)));
+    let named =
+        host(request).filter(|host| security == ConnectionSecurity::Local && !is_address(host));
+    let is_vouched_for = named.is_some_and(|host| allows_name(strip_port(host)));
     // No browser speaks HTTP/1.0; nginx does, and sends the name of its `upstream`.
     if let Some(host) = named.filter(|_| !is_vouched_for && request.version() != Version::HTTP_10) {
         let hint = format!(
@@ -85,7 +91,10 @@ pub(super) fn check(
         check_origin(request)?;
         check_content_type(request)?;
     }
-    if way == Way::Local && !is_vouched_for && is_unknown_page_behind_proxy(request) {
+    if security == ConnectionSecurity::Local
+        && !is_vouched_for
+        && is_unknown_page_behind_proxy(request)
+    {
         return Err(unauthorized(
             "the request has no access token; a browser behind a proxy always needs a token or a console session",
         ));
@@ -96,9 +105,9 @@ pub(super) fn check(
 fn check_origin(request: &Request) -> Result<(), ApiError> {
     let is_own = |origin: &str| {
         origin.split_once("://").map(|(_, site)| site) == host(request)
-            || (text(request, ui::OWN_ORIGIN) == Some(origin) && is_of_console(request))
+            || (text(request, ui::OWN_ORIGIN) == Some(origin) && is_console_request(request))
     };
-    if let Some(origin) = text(request, ORIGIN.as_str()).filter(|it| !is_own(it)) {
+    if let Some(origin) = text(request, ORIGIN.as_str()).filter(|origin| !is_own(origin)) {
         let hint = format!(
             "if you trust that origin, add `allowed_origins = [{origin:?}]` at the top of the node's coracle.toml \
              and restart the node"
@@ -142,7 +151,8 @@ fn check_content_type(request: &Request) -> Result<(), ApiError> {
 fn is_unknown_page_behind_proxy(request: &Request) -> bool {
     let has = |name: &str| request.headers().contains_key(name);
     // Every browser names this engine, and programs that call themselves Mozilla do not.
-    let is_browser = text(request, USER_AGENT.as_str()).is_some_and(|it| it.contains("Gecko"));
+    let is_browser =
+        text(request, USER_AGENT.as_str()).is_some_and(|agent| agent.contains("Gecko"));
     let is_behind_proxy = match request.version() {
         Version::HTTP_10 => is_browser || has(ORIGIN.as_str()) || has(SITE),
         _ => is_browser && !has(SITE),
@@ -151,12 +161,12 @@ fn is_unknown_page_behind_proxy(request: &Request) -> bool {
     is_behind_proxy
         && (path.starts_with("/v1/") || path == "/metrics")
         && !has_token(request)
-        && !is_of_console(request)
+        && !is_console_request(request)
         && request.extensions().get::<cors::Allowed>().is_none()
 }
 
 /// Whether the request depends on a console link or session, which is validated later.
-fn is_of_console(request: &Request) -> bool {
+fn is_console_request(request: &Request) -> bool {
     let signs_in = request.method() == Method::POST && request.uri().path() == ui::SESSION;
     signs_in || request.headers().contains_key(ui::SECRET)
 }
@@ -167,7 +177,7 @@ fn has_token(request: &Request) -> bool {
 
 fn text<'a>(request: &'a Request, header: &str) -> Option<&'a str> {
     let value = request.headers().get(header);
-    value.map(|it| it.to_str().unwrap_or("?"))
+    value.map(|value| value.to_str().unwrap_or("?"))
 }
 
 fn host(request: &Request) -> Option<&str> {
@@ -176,7 +186,7 @@ fn host(request: &Request) -> Option<&str> {
 }
 
 /// Strips the port, which proxies often drop.
-fn name_of(host: &str) -> &str {
+fn strip_port(host: &str) -> &str {
     host.split(':').next().unwrap_or(host)
 }
 
@@ -187,10 +197,10 @@ fn forbidden(detail: String) -> ApiError {
 /// Whether `Host` is an IP address or `localhost`, and thus safe from DNS rebinding.
 fn is_address(host: &str) -> bool {
     let port = |rest: &str| rest.is_empty() || rest.starts_with(':');
-    if let Some((inner, rest)) = host.strip_prefix('[').and_then(|it| it.split_once(']')) {
+    if let Some((inner, rest)) = host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return port(rest) && inner.parse::<IpAddr>().is_ok();
     }
-    let name = name_of(host);
+    let name = strip_port(host);
     name.parse::<IpAddr>().is_ok() || name.eq_ignore_ascii_case("localhost")
 }
 
@@ -211,11 +221,14 @@ mod tests {
         headers: Headers<'_>,
     ) -> Result<(), Code> {
         let request = Request::builder().version(version).method(method).uri(path);
-        let request = headers
-            .iter()
-            .fold(request, |it, (name, value)| it.header(*name, *value));
+        let request = headers.iter().fold(request, |builder, (name, value)| {
+            builder.header(*name, *value)
+        });
         let request = request.body(axum::body::Body::empty()).expect("a request");
-        check(Way::Local, &request, |name| name == "ours.example").map_err(|it| it.problem().code)
+        check(ConnectionSecurity::Local, &request, |name| {
+            name == "ours.example"
+        })
+        .map_err(|error| error.problem().code)
     }
 
     fn asked(method: &Method, headers: Headers<'_>) -> Result<(), Code> {

@@ -11,19 +11,19 @@ use coracle_contract::Digest;
 use tokio::time::{Instant, sleep_until};
 
 use crate::api::ApiError;
-use crate::api::admission::{Slot, With};
+use crate::api::admission::{GuardedBytes, Slot};
 
 /// How long parts are kept after their last request. This allows a retry after a proxy's one-minute timeout.
-const KEPT_FOR: Duration = Duration::from_secs(90);
+const PARTS_TTL: Duration = Duration::from_secs(90);
 
 /// The token and plugin digests. The token keeps clients from modifying each other's uploads.
 pub(super) type Key = (Digest, Digest);
 
 #[derive(Debug, Default)]
-pub(super) struct Parts(Mutex<BTreeMap<Key, Begun>>);
+pub(super) struct Parts(Mutex<BTreeMap<Key, PartialUpload>>);
 
 #[derive(Debug)]
-struct Begun {
+struct PartialUpload {
     bytes: Vec<u8>,
     slot: Arc<Slot>,
     until: Instant,
@@ -40,7 +40,7 @@ impl Parts {
     ) -> Result<usize, ApiError> {
         let mut all = self.all();
         if offset == 0 && !all.contains_key(&key) {
-            let begun = Begun {
+            let begun = PartialUpload {
                 bytes: Vec::new(),
                 slot: Arc::new(take_slot()?),
                 until: Instant::now(),
@@ -48,7 +48,9 @@ impl Parts {
             all.insert(key, begun);
             tokio::spawn(Arc::clone(self).expire(key));
         }
-        let begun = all.get_mut(&key).filter(|it| offset <= it.bytes.len());
+        let begun = all
+            .get_mut(&key)
+            .filter(|upload| offset <= upload.bytes.len());
         let begun = begun.ok_or_else(|| missing(offset))?;
         if offset + part.len() > limit {
             all.remove(&key);
@@ -57,16 +59,18 @@ impl Parts {
         }
         begun.bytes.truncate(offset);
         begun.bytes.extend_from_slice(part);
-        begun.until = Instant::now() + KEPT_FOR;
+        begun.until = Instant::now() + PARTS_TTL;
         Ok(begun.bytes.len())
     }
 
     /// Copies the first `length` bytes. The parts are kept in case the client retries.
     pub(super) fn whole(&self, key: Key, length: usize) -> Result<Bytes, ApiError> {
         let mut all = self.all();
-        let begun = all.get_mut(&key).filter(|it| length <= it.bytes.len());
+        let begun = all
+            .get_mut(&key)
+            .filter(|upload| length <= upload.bytes.len());
         let begun = begun.ok_or_else(|| missing(length))?;
-        begun.until = Instant::now() + KEPT_FOR;
+        begun.until = Instant::now() + PARTS_TTL;
         // A second copy would use memory that no slot accounts for.
         if Arc::strong_count(&begun.slot) > 1 {
             return Err(ApiError::new(
@@ -75,7 +79,10 @@ impl Parts {
             ));
         }
         let bytes = Bytes::copy_from_slice(&begun.bytes[..length]);
-        Ok(Bytes::from_owner(With(bytes, Arc::clone(&begun.slot))))
+        Ok(Bytes::from_owner(GuardedBytes(
+            bytes,
+            Arc::clone(&begun.slot),
+        )))
     }
 
     pub(super) fn forget(&self, key: Key) {
@@ -83,14 +90,14 @@ impl Parts {
     }
 
     async fn expire(self: Arc<Self>, key: Key) {
-        let until = || self.all().get(&key).map(|it| it.until);
-        while let Some(until) = until().filter(|it| *it > Instant::now()) {
+        let until = || self.all().get(&key).map(|upload| upload.until);
+        while let Some(until) = until().filter(|until| *until > Instant::now()) {
             sleep_until(until).await;
         }
         self.forget(key);
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Key, Begun>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Key, PartialUpload>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

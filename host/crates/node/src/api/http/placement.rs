@@ -17,7 +17,7 @@ use serde::Deserialize;
 use super::fsm::{ADMIN_TIMEOUT, Name, spec_of};
 use super::operation::{CLUSTER_ADMIN, DEPLOY, MONITOR, Operation, READ, get, post, put};
 use super::request::bad_request;
-use super::tenants::given;
+use super::tenants::tenant_name;
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
 
@@ -30,7 +30,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getPlacement",
             "Returns the placement rules, the number of replicas on each node, and the moves in progress.",
         )
-        .answers::<ClusterPlacement>(),
+        .json_response::<ClusterPlacement>(),
         put(
             CLUSTER_ADMIN,
             "/v1/placement",
@@ -38,8 +38,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setPlacement",
             "Replaces the cluster's rule for replica counts.",
         )
-        .takes::<SetPlacement>()
-        .answers::<ClusterPlacement>(),
+        .json_body::<SetPlacement>()
+        .json_response::<ClusterPlacement>(),
         put(
             CLUSTER_ADMIN,
             "/v1/tenants/{tenant}/placement",
@@ -47,8 +47,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setTenantPlacement",
             "Replaces a tenant's rule for replica counts.",
         )
-        .takes::<SetPlacement>()
-        .answers::<ClusterPlacement>(),
+        .json_body::<SetPlacement>()
+        .json_response::<ClusterPlacement>(),
         get(
             READ,
             "/v1/fsms/{fsm}/replicas",
@@ -56,7 +56,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getReplicas",
             "Returns the locations of an fsm's replicas.",
         )
-        .answers::<FsmReplicas>(),
+        .json_response::<FsmReplicas>(),
         put(
             DEPLOY,
             "/v1/fsms/{fsm}/replicas",
@@ -64,8 +64,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setReplicas",
             "Sets an fsm's replica count. The cluster chooses the nodes.",
         )
-        .takes::<SetReplicas>()
-        .answers::<FsmReplicas>(),
+        .json_body::<SetReplicas>()
+        .json_response::<FsmReplicas>(),
         post(
             DEPLOY,
             "/v1/tenants/{tenant}/fsms",
@@ -74,9 +74,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "Creates several fsms with the same specification. Each succeeds or fails independently.",
         )
         .headers(&[header::TIMEOUT])
-        .takes::<CreateFsms>()
-        .takes_settings()
-        .answers::<FsmsCreated>(),
+        .json_body::<CreateFsms>()
+        .with_settings_limit()
+        .json_response::<FsmsCreated>(),
     ]
 }
 
@@ -167,7 +167,7 @@ async fn set_tenant_rule(
         let words = "replace_after_seconds applies to all tenants: set it at /v1/placement";
         return Err(bad_request(words.into()));
     }
-    let set = service.set_tenant_rule(given(tenant)?, wanted.rule(), time.deadline());
+    let set = service.set_tenant_rule(tenant_name(tenant)?, wanted.rule(), time.deadline());
     time.act(set).await.map(Json)
 }
 
@@ -205,7 +205,7 @@ async fn create_many(
         api.service().placement(),
     );
     let new: CreateFsms = request::json(&body)?;
-    let names = full_names(&given(tenant)?, new.names)?;
+    let names = full_names(&tenant_name(tenant)?, new.names)?;
     let spec = spec_of(new.plugin, new.config, new.limits)?;
     let created = service.create_many(names, spec, new.replicas, time.deadline());
     time.act(created).await.map(Json)
@@ -230,7 +230,7 @@ fn full_names(tenant: &str, names: Vec<String>) -> Result<Vec<String>, ApiError>
             DEFAULT_TENANT => name,
             _ => format!("{tenant}/{name}"),
         };
-        check_fsm_name(&name).map_err(|it| bad_request(it.to_string()))?;
+        check_fsm_name(&name).map_err(|error| bad_request(error.to_string()))?;
         Ok(name)
     };
     BTreeSet::from_iter(names).into_iter().map(full).collect()
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn a_batch_stays_within_its_tenant_and_its_limit() {
         let full = |tenant, names: &[&str]| {
-            full_names(tenant, names.iter().map(|it| (*it).into()).collect()).ok()
+            full_names(tenant, names.iter().map(|name| (*name).into()).collect()).ok()
         };
         assert_eq!(
             full("shop", &["b", "a", "b"]).unwrap(),

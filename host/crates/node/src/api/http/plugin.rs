@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::operation::{Operation, UPLOAD, get, post, put};
 use super::{Api, request};
-use crate::api::admission::With;
+use crate::api::admission::GuardedBytes;
 use crate::api::{ApiError, Caller};
 
 /// The default upload timeout, which allows for replication and compilation.
@@ -35,7 +35,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "listPlugins",
             "Lists the plugins that the caller may use.",
         )
-        .answers::<PluginList>(),
+        .json_response::<PluginList>(),
         get(
             UPLOAD,
             "/v1/plugins/{sha256}",
@@ -43,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getPlugin",
             "Returns one plugin.",
         )
-        .answers::<PluginInfo>(),
+        .json_response::<PluginInfo>(),
         get(
             UPLOAD,
             "/v1/plugins/{sha256}/staging",
@@ -51,7 +51,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getStaging",
             "Returns each node's progress in storing and compiling a plugin, even during the upload.",
         )
-        .answers::<Staging>(),
+        .json_response::<Staging>(),
         get(
             UPLOAD,
             "/v1/plugins/{sha256}/file",
@@ -59,7 +59,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getPluginFile",
             "Downloads a plugin's WebAssembly component.",
         )
-        .answers_bytes(),
+        .binary_response(),
         put(
             UPLOAD,
             "/v1/plugins/{sha256}",
@@ -67,9 +67,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "uploadPlugin",
             "Uploads a plugin and waits until a majority of the nodes has stored it.",
         )
-        .asks::<Sent>()
-        .takes_bytes(|limits| limits.plugin_bytes)
-        .answers::<PluginInfo>(),
+        .query_params::<UploadParams>()
+        .binary_body(|limits| limits.plugin_bytes)
+        .json_response::<PluginInfo>(),
         put(
             UPLOAD,
             "/v1/plugins/{sha256}/parts/{offset}",
@@ -77,9 +77,9 @@ pub(super) fn operations() -> Vec<Operation> {
             "uploadPluginPart",
             "Uploads one part of a plugin that exceeds a proxy's body size limit.",
         )
-        .unrecorded()
-        .takes_bytes(|_| SNAPSHOT_PART_BYTES)
-        .answers::<UploadReceived>(),
+        .unaudited()
+        .binary_body(|_| SNAPSHOT_PART_BYTES)
+        .json_response::<UploadReceived>(),
         post(
             UPLOAD,
             "/v1/plugins/{sha256}/signatures",
@@ -87,14 +87,14 @@ pub(super) fn operations() -> Vec<Operation> {
             "signPlugin",
             "Adds a signature to a plugin.",
         )
-        .takes::<SignPlugin>()
-        .answers::<PluginInfo>(),
+        .json_body::<SignPlugin>()
+        .json_response::<PluginInfo>(),
     ]
 }
 
 /// The query parameters of a plugin upload.
 #[derive(Debug, Deserialize, JsonSchema)]
-struct Sent {
+struct UploadParams {
     /// The plugin's total size in bytes, if it was uploaded in parts instead of in the body.
     in_parts: Option<usize>,
     /// Restricts the plugin to this tenant, even if the caller's token covers the whole cluster.
@@ -126,7 +126,7 @@ async fn upload(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     path: Result<Path<String>, PathRejection>,
-    sent: Result<Query<Sent>, QueryRejection>,
+    sent: Result<Query<UploadParams>, QueryRejection>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<PluginInfo>, ApiError> {
@@ -141,13 +141,16 @@ async fn upload(
     // Compilation can outlast the request, so the body holds the slot.
     let body = match sent.in_parts {
         Some(length) => api.parts.whole(key, length)?,
-        None => Bytes::from_owner(With(body, api.admission.upload_slot(&caller)?)),
+        None => Bytes::from_owner(GuardedBytes(body, api.admission.upload_slot(&caller)?)),
     };
     let stored = api
         .service()
         .put_plugin(caller, wanted, body, time.deadline());
     let stored = time.act(stored).await;
-    if !stored.as_ref().is_err_and(|it| it.problem().retryable) {
+    if !stored
+        .as_ref()
+        .is_err_and(|error| error.problem().retryable)
+    {
         api.parts.forget(key);
     }
     stored.map(Json)

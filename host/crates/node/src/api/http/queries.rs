@@ -16,18 +16,18 @@ use super::gate::{self, Refusal};
 use super::operation::{Content, Operation, READ, post};
 use super::{Api, call, reply, request};
 use crate::api::ApiError;
-use crate::api::admission::{Entrance, Permit};
+use crate::api::admission::{AdmissionPolicy, Permit};
 use crate::text::Lines;
 
-const QUERIES: Entrance = Entrance {
+const QUERIES: AdmissionPolicy = AdmissionPolicy {
     body_bytes: |_| MAX_BATCH_BYTES,
-    ..Entrance::of("queries", READ)
+    ..AdmissionPolicy::of("queries", READ)
 };
 
 pub(super) fn operation() -> Operation {
     let summary = "Runs one query per line of the body. Returns results for a prefix of the queries, usually all.";
     Operation {
-        entrance: QUERIES,
+        policy: QUERIES,
         admits_itself: true,
         headers: &[
             header::TIMEOUT,
@@ -62,14 +62,16 @@ async fn serve(
     let mut answers = Vec::new();
     if checked > 0 {
         let (caller, time) = (permit.caller.clone(), permit.time);
-        let asked = api
-            .service()
-            .query_all(caller, fsm.clone(), queries, options, time.deadline());
-        let found = time.read(asked).await;
-        answers = found.map_err(|it| permit.caller.may_see(&fsm, it))?.each;
+        let pending =
+            api.service()
+                .query_all(caller, fsm.clone(), queries, options, time.deadline());
+        let found = time.read(pending).await;
+        answers = found
+            .map_err(|error| permit.caller.may_see(&fsm, error))?
+            .each;
     }
     if answers.len() == checked {
-        answers.extend(bad_call.map(|it| Answer::Failed(it.into_problem())));
+        answers.extend(bad_call.map(|error| Answer::Failed(error.into_problem())));
     }
     let content_type = [(CONTENT_TYPE, header::LINES_MEDIA_TYPE)];
     let lines = replies::of_queries(&numbers, &answers);

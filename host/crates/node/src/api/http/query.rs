@@ -8,12 +8,12 @@ use coracle_client::header;
 use super::gate::{self, Refusal};
 use super::operation::{Content, OCTETS, Operation, READ, post};
 use super::{Api, reply, waiting};
-use crate::api::admission::Entrance;
+use crate::api::admission::AdmissionPolicy;
 use crate::api::exchange::APPLY;
 
-const QUERY: Entrance = Entrance {
+const QUERY: AdmissionPolicy = AdmissionPolicy {
     body_bytes: APPLY.body_bytes,
-    ..Entrance::of("query", READ)
+    ..AdmissionPolicy::of("query", READ)
 };
 
 /// The headers that a query may have.
@@ -28,7 +28,7 @@ pub(super) const HEADERS: &[&str] = &[
 pub(super) fn operation() -> Operation {
     let summary = "Reads from an fsm without changing it.";
     Operation {
-        entrance: QUERY,
+        policy: QUERY,
         admits_itself: true,
         headers: HEADERS,
         body: Content::Raw(OCTETS),
@@ -44,8 +44,8 @@ async fn query(
 ) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
     let (fsm, permit, body) = gate::admit_for_fsm(&api, &parts, name, QUERY, body).await?;
-    let asked = (gate::came(&parts.extensions), &parts.headers);
+    let source = (gate::conn(&parts.extensions), &parts.headers);
     let leader = reply::leader(&api, &fsm);
-    let queried = waiting::query(&api, asked, QUERY, fsm, (permit, body)).await?;
+    let queried = waiting::query(&api, source, QUERY, fsm, (permit, body)).await?;
     Ok((leader, queried).into_response())
 }

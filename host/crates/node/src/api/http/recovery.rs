@@ -21,7 +21,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Shows what a recovery of an fsm would keep and may lose.",
         )
         .headers(TIMEOUT)
-        .answers::<FsmRecovery>(),
+        .json_response::<FsmRecovery>(),
         post(
             CLUSTER_ADMIN,
             "/v1/fsms/{fsm}/recovery",
@@ -30,7 +30,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Recovers an fsm without a majority from a surviving replica. Permanently removes the lost nodes.",
         )
         .headers(TIMEOUT)
-        .answers::<FsmRecovery>(),
+        .json_response::<FsmRecovery>(),
     ]
 }
 

@@ -23,14 +23,14 @@ use crate::text::{self, TextError};
 pub(super) use crate::api::error::bad_request;
 
 /// The idle timeout while receiving a body.
-pub(super) const SILENCE: Duration = Duration::from_secs(20);
+pub(super) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum bytes drained from a rejected body. Without draining, a client that is still sending gets a connection
 /// reset instead of the response.
 const DRAIN_BYTES: usize = 64 << 20;
 /// The maximum time spent draining a rejected body.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 /// The maximum number of characters of an invalid value quoted in an error.
-const SHOWN: usize = 80;
+const MAX_QUOTED_CHARS: usize = 80;
 
 /// Converts a text decoding error to an API error.
 pub(super) fn unreadable(error: TextError) -> ApiError {
@@ -79,9 +79,11 @@ pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'
     Ok(Some(text))
 }
 
-fn bad_header(name: &str, value: &str, want: &str) -> ApiError {
-    let value: String = value.chars().take(SHOWN).collect();
-    bad_request(format!("invalid header {name}: {value:?}: expected {want}"))
+fn bad_header(name: &str, value: &str, expected: &str) -> ApiError {
+    let value: String = value.chars().take(MAX_QUOTED_CHARS).collect();
+    bad_request(format!(
+        "invalid header {name}: {value:?}: expected {expected}"
+    ))
 }
 
 /// Parses `Idempotency-Key`.
@@ -90,12 +92,14 @@ pub(super) fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
         return Ok(None);
     };
     // The IETF draft specifies a quoted string.
-    let quoted = key.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-    let key = quoted.filter(|it| !it.is_empty()).unwrap_or(key);
+    let quoted = key
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+    let key = quoted.filter(|key| !key.is_empty()).unwrap_or(key);
     let visible = key.bytes().all(|b| b.is_ascii_graphic());
     if key.is_empty() || key.len() > header::MAX_KEY_BYTES || !visible {
-        let want = format!("1 to {} visible ASCII characters", header::MAX_KEY_BYTES);
-        return Err(bad_header(header::IDEMPOTENCY_KEY, key, &want));
+        let expected = format!("1 to {} visible ASCII characters", header::MAX_KEY_BYTES);
+        return Err(bad_header(header::IDEMPOTENCY_KEY, key, &expected));
     }
     Ok(Some(key.to_owned()))
 }
@@ -105,9 +109,11 @@ pub(super) fn consistency(headers: &HeaderMap) -> Result<Consistency, ApiError> 
     let Some(word) = single(headers, header::CONSISTENCY)? else {
         return Ok(Consistency::default());
     };
-    let found = Consistency::ALL.into_iter().find(|it| it.word() == word);
-    let want = "linearizable, leader, lease or stale";
-    found.ok_or_else(|| bad_header(header::CONSISTENCY, word, want))
+    let found = Consistency::ALL
+        .into_iter()
+        .find(|level| level.word() == word);
+    let expected = "linearizable, leader, lease or stale";
+    found.ok_or_else(|| bad_header(header::CONSISTENCY, word, expected))
 }
 
 /// Parses `Coracle-Max-Staleness`.
@@ -121,13 +127,13 @@ pub(super) fn max_staleness(headers: &HeaderMap) -> Result<Option<Duration>, Api
         .map_err(|e| bad_request(format!("header {}: {e}", header::MAX_STALENESS)))
 }
 
-/// Parses an optional header. `want` describes the expected value in errors.
+/// Parses an optional header. `expected` describes the expected value in errors.
 pub(super) fn parsed<T: std::str::FromStr>(
     headers: &HeaderMap,
     name: &str,
-    want: &str,
+    expected: &str,
 ) -> Result<Option<T>, ApiError> {
-    let parse = |text: &str| text.parse().map_err(|_| bad_header(name, text, want));
+    let parse = |text: &str| text.parse().map_err(|_| bad_header(name, text, expected));
     single(headers, name)?.map(parse).transpose()
 }
 
@@ -160,8 +166,8 @@ pub(super) fn time_limit(
     let limit = parse_duration(text)
         .map_err(|e| bad_request(format!("header {}: {e}", header::TIMEOUT)))?;
     if limit.is_zero() || limit > limits.max_timeout {
-        let want = format!("more than 0 and at most {:?}", limits.max_timeout);
-        return Err(bad_header(header::TIMEOUT, text, &want));
+        let expected = format!("more than 0 and at most {:?}", limits.max_timeout);
+        return Err(bad_header(header::TIMEOUT, text, &expected));
     }
     Ok(limit)
 }
@@ -173,9 +179,9 @@ pub(super) fn wait(headers: &HeaderMap, limits: &HttpLimits) -> Result<Duration,
     };
     let wait = parse_duration(text)
         .ok()
-        .filter(|it| *it <= limits.max_timeout);
-    let want = || format!("a duration such as 30s, at most {:?}", limits.max_timeout);
-    wait.ok_or_else(|| bad_header(header::WAIT, text, &want()))
+        .filter(|wait| *wait <= limits.max_timeout);
+    let expected = || format!("a duration such as 30s, at most {:?}", limits.max_timeout);
+    wait.ok_or_else(|| bad_header(header::WAIT, text, &expected()))
 }
 
 /// Parses a query's consistency headers.
@@ -199,13 +205,13 @@ pub(super) fn check_encoding(headers: &HeaderMap, body: &Body) -> Result<(), Api
         (TRANSFER_ENCODING, "chunked"),
     ] {
         let values = headers.get_all(&name).into_iter();
-        let codings = values.flat_map(|it| it.to_str().unwrap_or("?").split(','));
-        let is_plain = |it: &str| {
+        let codings = values.flat_map(|value| value.to_str().unwrap_or("?").split(','));
+        let is_plain = |coding: &str| {
             ["", "identity", known]
                 .iter()
-                .any(|plain| it.eq_ignore_ascii_case(plain))
+                .any(|plain| coding.eq_ignore_ascii_case(plain))
         };
-        if let Some(coding) = codings.map(str::trim).find(|it| !is_plain(it)) {
+        if let Some(coding) = codings.map(str::trim).find(|coding| !is_plain(coding)) {
             return Err(bad_header(name.as_str(), coding, known)
                 .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE.as_u16())
                 .with_hint("send the body uncompressed"));
@@ -227,9 +233,9 @@ pub(super) async fn bytes(
     }
     let mut parts = Parts::default();
     while !hyper::body::Body::is_end_stream(&body) {
-        let frame = timeout(SILENCE, body.frame()).await.map_err(|_| {
+        let frame = timeout(BODY_IDLE_TIMEOUT, body.frame()).await.map_err(|_| {
             let detail = format!(
-                "timed out reading the request body: no data for {SILENCE:?}, after {} bytes",
+                "timed out reading the request body: no data for {BODY_IDLE_TIMEOUT:?}, after {} bytes",
                 parts.len()
             );
             ApiError::new(Code::SlowRequest, detail)

@@ -1,7 +1,7 @@
 //! The listener: a bounded number of connections, each with a time limit for its headers.
 //!
-//! One port serves HTTP and the native protocol, with TLS and without. The first byte of a connection tells them apart: a
-//! TLS client begins with 0x16, a native one with 0xc0, and no method of HTTP with either.
+//! One port serves HTTP and the native protocol, with TLS and without. The first byte of a connection tells them apart:
+//! a TLS client begins with 0x16, a native one with 0xc0, and no method of HTTP with either.
 
 use std::convert::Infallible;
 use std::io;
@@ -28,13 +28,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::bodies::{Coming, Going};
+use super::bodies::{RequestBody, ResponseBody};
 use super::direct::Route;
 use super::half_closed::HalfClosed;
 use super::stream::{MAX_REQUESTS, RECEIVE_BYTES, SEND_BYTES, Shared};
 use super::{HttpLimits, Routes};
 use crate::api::admission::clients::{Client, Clients, HEAD_TIMEOUT, PIECE_BYTES, closed};
-use crate::api::admission::{Came, Way};
+use crate::api::admission::{ConnectionInfo, ConnectionSecurity};
 use crate::api::native;
 
 /// The maximum size of a request head.
@@ -65,7 +65,7 @@ pub async fn serve(
         while tasks.try_join_next().is_some() {}
         let accepted = async {
             let accepted = listener.accept().await;
-            clients.free_one_of(&places).await;
+            clients.wait_for_capacity(&places).await;
             (Arc::clone(&places).acquire_owned().await, accepted)
         };
         let (permit, accepted) = tokio::select! {
@@ -83,26 +83,28 @@ pub async fn serve(
                 tasks.spawn(async move {
                     let _place = permit;
                     let entered = tokio::select! {
-                        entered = timeout(HEAD_TIMEOUT, enter(stream, from, &https)) => entered,
-                        () = client.must_leave() => return,
+                        entered = timeout(HEAD_TIMEOUT, negotiate(stream, from, &https)) => entered,
+                        () = client.evicted_or_idle() => return,
                         () = closed(&mut closing) => return,
                     };
-                    let with = |way, shown| Connection {
+                    let with = |security, shown| Connection {
                         router,
-                        came: Came {
-                            way,
+                        conn: ConnectionInfo {
+                            security,
                             from,
                             shown,
                             client,
                         },
                     };
                     match entered {
-                        Ok(Ok(Entered::Plain(stream, way, protocol))) => {
-                            with(way, None).speak(protocol, stream, closing).await;
+                        Ok(Ok(Negotiated::Plain(stream, security, protocol))) => {
+                            with(security, None)
+                                .serve_protocol(protocol, stream, closing)
+                                .await;
                         }
-                        Ok(Ok(Entered::Encrypted(it))) => {
-                            with(Way::Encrypted, it.client)
-                                .speak(it.protocol, it.stream, closing)
+                        Ok(Ok(Negotiated::Encrypted(session))) => {
+                            with(ConnectionSecurity::Encrypted, session.client)
+                                .serve_protocol(session.protocol, session.stream, closing)
                                 .await;
                         }
                         Ok(Err(error)) => tracing::debug!(%error, %from, "no TLS connection"),
@@ -126,22 +128,22 @@ pub async fn serve(
     }
 }
 
-enum Entered {
-    Plain(TcpStream, Way, Protocol),
+enum Negotiated {
+    Plain(TcpStream, ConnectionSecurity, Protocol),
     Encrypted(Box<Encrypted<TcpStream>>),
 }
 
 /// Detects the protocol, and performs the TLS handshake if needed.
-async fn enter(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result<Entered> {
+async fn negotiate(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result<Negotiated> {
     let mut first = [0];
     stream.peek(&mut first).await?;
     Ok(match (first, from.ip().to_canonical().is_loopback()) {
-        ([TLS_HANDSHAKE], _) => Entered::Encrypted(Box::new(https.accept(stream).await?)),
+        ([TLS_HANDSHAKE], _) => Negotiated::Encrypted(Box::new(https.accept(stream).await?)),
         ([first], true) if first == PREFACE[0] => {
-            Entered::Plain(stream, Way::Local, Protocol::Native)
+            Negotiated::Plain(stream, ConnectionSecurity::Local, Protocol::Native)
         }
-        (_, true) => Entered::Plain(stream, Way::Local, Protocol::Http1),
-        (_, false) => Entered::Plain(stream, Way::Exposed, Protocol::Http1),
+        (_, true) => Negotiated::Plain(stream, ConnectionSecurity::Local, Protocol::Http1),
+        (_, false) => Negotiated::Plain(stream, ConnectionSecurity::Exposed, Protocol::Http1),
     })
 }
 
@@ -166,11 +168,11 @@ async fn pause_after(error: &io::Error) {
 /// The context of a connection, without its stream.
 pub(super) struct Connection {
     pub(super) router: Routes,
-    pub(super) came: Came,
+    pub(super) conn: ConnectionInfo,
 }
 
 impl Connection {
-    pub(super) async fn speak(
+    pub(super) async fn serve_protocol(
         self,
         protocol: Protocol,
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
@@ -180,7 +182,7 @@ impl Connection {
             Protocol::Http1 => self.http1(stream, closing).await,
             Protocol::Http2 => self.http2(stream, closing).await,
             Protocol::Native => {
-                native::serve(&self.router.api.admission, &self.came, stream, closing).await
+                native::serve(&self.router.api.admission, &self.conn, stream, closing).await
             }
         }
     }
@@ -191,15 +193,15 @@ impl Connection {
         closing: watch::Receiver<bool>,
     ) {
         let mut builder = http1::Builder::new();
-        // `must_leave` enforces the header timeout, without a timer per request.
+        // `evicted_or_idle` enforces the header timeout, without a timer per request.
         builder
             .header_read_timeout(None)
             .writev(false)
             .max_buf_size(HEAD_BYTES);
-        let client = Arc::clone(&self.came.client);
+        let client = Arc::clone(&self.conn.client);
         let stream = HalfClosed::new(stream, Arc::clone(&client));
         let service = service_fn(|request| {
-            let client = Arc::clone(&self.came.client);
+            let client = Arc::clone(&self.conn.client);
             self.answer(request, client)
         });
         let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -219,10 +221,10 @@ impl Connection {
             .max_send_buf_size(SEND_BYTES)
             .initial_connection_window_size(RECEIVE_BYTES)
             .initial_stream_window_size(RECEIVE_BYTES);
-        let client = Arc::clone(&self.came.client);
+        let client = Arc::clone(&self.conn.client);
         let stream = Shared::new(stream, Arc::clone(&client));
         let service = service_fn(|request| {
-            let client = Arc::new(self.came.client.request());
+            let client = Arc::new(self.conn.client.request());
             self.answer(request, client)
         });
         let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -233,26 +235,26 @@ impl Connection {
         &self,
         request: Request<Incoming>,
         client: Arc<Client>,
-    ) -> impl Future<Output = Result<Response<Going>, Infallible>> + use<> {
-        let came = Came {
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
+        let conn = ConnectionInfo {
             client: Arc::clone(&client),
-            ..self.came.clone()
+            ..self.conn.clone()
         };
-        client.asks();
-        let mut request = request.map(|body| Body::new(Coming::new(body, &client)));
+        client.begin_request();
+        let mut request = request.map(|body| Body::new(RequestBody::new(body, &client)));
         let answer = match Route::of(&request) {
             Some(route) => route
-                .serve(self.router.api.clone(), came, request)
+                .serve(self.router.api.clone(), conn, request)
                 .map(Ok)
                 .boxed(),
             None => {
-                request.extensions_mut().insert(came);
+                request.extensions_mut().insert(conn);
                 TowerToHyperService::new(self.router.router.clone())
                     .call(request)
                     .boxed()
             }
         };
-        async move { Ok(answer.await?.map(|body| Going::new(body, &client))) }
+        async move { Ok(answer.await?.map(|body| ResponseBody::new(body, &client))) }
     }
 }
 
@@ -265,18 +267,18 @@ async fn finish<C: GracefulConnection>(
     C::Error: std::fmt::Display,
 {
     let mut connection = pin!(connection);
-    let must_leave = async {
+    let evicted_or_idle = async {
         tokio::select! {
-            () = client.must_leave() => true,
+            () = client.evicted_or_idle() => true,
             () = closed(&mut closing) => false,
         }
     };
     // `FuturesUnordered` polls this future only on its own wakeups, rather than on every request.
-    let mut must_leave = FuturesUnordered::from_iter([must_leave]);
+    let mut evicted_or_idle = FuturesUnordered::from_iter([evicted_or_idle]);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        must_leave = must_leave.next() => {
-            if must_leave == Some(true) {
+        evicted_or_idle = evicted_or_idle.next() => {
+            if evicted_or_idle == Some(true) {
                 return tracing::debug!("closing an idle connection");
             }
             connection.as_mut().graceful_shutdown();

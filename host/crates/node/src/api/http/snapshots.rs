@@ -34,7 +34,7 @@ pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// The default timeout for work that scales with a file's size.
 const FILE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 
-type Given<T> = Result<Path<T>, PathRejection>;
+type PathResult<T> = Result<Path<T>, PathRejection>;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -45,7 +45,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "listSnapshots",
             "Lists an fsm's snapshots on the responding node.",
         )
-        .answers::<SnapshotList>(),
+        .json_response::<SnapshotList>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/snapshots/{index}",
@@ -54,7 +54,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Downloads a snapshot file.",
         )
         .tagged()
-        .answers_bytes(),
+        .binary_response(),
         post(
             READ,
             "/v1/fsms/{fsm}/snapshots/{index}/verify",
@@ -62,7 +62,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "verifySnapshot",
             "Verifies a snapshot with a test restore, without affecting the running fsm.",
         )
-        .answers::<Verification>(),
+        .json_response::<Verification>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/log/{index}",
@@ -70,7 +70,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getEntries",
             "Downloads committed log entries.",
         )
-        .answers_bytes(),
+        .binary_response(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/restore",
@@ -78,8 +78,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "restore",
             "Replaces an fsm's state with an uploaded snapshot.",
         )
-        .takes::<RestoreBody>()
-        .answers::<Restored>(),
+        .json_body::<RestoreBody>()
+        .json_response::<Restored>(),
         delete(
             DEPLOY,
             "/v1/fsms/{fsm}/restore",
@@ -88,7 +88,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Removes an fsm that was created for a restore and has not been restored yet.",
         )
         .headers(&[header::TIMEOUT])
-        .answers::<Removed>(),
+        .json_response::<Removed>(),
         post(
             UPLOAD,
             "/v1/uploads/{digest}",
@@ -96,7 +96,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "finishUpload",
             "Completes the upload of a saved snapshot, and verifies it.",
         )
-        .answers::<UploadReceived>(),
+        .json_response::<UploadReceived>(),
         put(
             UPLOAD,
             "/v1/uploads/{digest}/{offset}",
@@ -104,16 +104,16 @@ pub(super) fn operations() -> Vec<Operation> {
             "addToUpload",
             "Uploads one part of a snapshot file.",
         )
-        .unrecorded()
-        .takes_bytes(|_| SNAPSHOT_PART_BYTES)
-        .answers::<UploadReceived>(),
+        .unaudited()
+        .binary_body(|_| SNAPSHOT_PART_BYTES)
+        .json_response::<UploadReceived>(),
     ]
 }
 
 async fn list(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    name: Given<String>,
+    name: PathResult<String>,
     headers: HeaderMap,
 ) -> Result<Json<SnapshotList>, ApiError> {
     let name = request::fsm_name(name)?;
@@ -132,7 +132,7 @@ async fn list(
 
 async fn entries(
     State(api): State<Api>,
-    path: Given<(String, String)>,
+    path: PathResult<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Bytes, ApiError> {
     let Path((name, index)) = path.map_err(|e| bad_request(e.to_string()))?;
@@ -148,7 +148,7 @@ async fn entries(
 }
 
 /// Parses the fsm name and snapshot index. `None` selects the newest snapshot.
-fn snapshot_of(path: Given<(String, String)>) -> Result<(String, Option<u64>), ApiError> {
+fn snapshot_of(path: PathResult<(String, String)>) -> Result<(String, Option<u64>), ApiError> {
     let Path((name, index)) = path.map_err(|e| bad_request(e.to_string()))?;
     let name = request::fsm_name(Ok(Path(name)))?;
     let index = match index.as_str() {
@@ -165,7 +165,7 @@ fn snapshot_of(path: Given<(String, String)>) -> Result<(String, Option<u64>), A
 async fn verify(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    path: Given<(String, String)>,
+    path: PathResult<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Json<Verification>, ApiError> {
     let (name, index) = snapshot_of(path)?;
@@ -189,7 +189,7 @@ async fn fetch(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     method: Method,
-    path: Given<(String, String)>,
+    path: PathResult<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (name, index) = snapshot_of(path)?;
@@ -263,7 +263,7 @@ async fn next_piece(mut download: Download) -> Result<Option<(Bytes, Download)>,
     if download.part.is_empty() {
         return Ok(None);
     }
-    if !download.api.admission.is_still_good(download.token).await {
+    if !download.api.admission.is_still_valid(download.token).await {
         return Err("the access token is no longer valid".into());
     }
     let Range { start, end } = download.part;
@@ -288,7 +288,7 @@ fn read(
 async fn add_to_upload(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    path: Given<(String, String)>,
+    path: PathResult<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<UploadReceived>, ApiError> {
@@ -305,7 +305,7 @@ async fn add_to_upload(
 async fn finish_upload(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    path: Given<String>,
+    path: PathResult<String>,
     headers: HeaderMap,
 ) -> Result<Json<UploadReceived>, ApiError> {
     let Path(upload) = path.map_err(|e| bad_request(e.to_string()))?;
@@ -338,9 +338,7 @@ impl TryFrom<RestoreBody> for Restore {
         let wrong = match (body.upload, body.image) {
             (Some(image), None) | (None, Some(image)) => return Ok(Self { image, fresh }),
             (None, None) => "missing field `upload`",
-            (Some(_), Some(_)) => {
-                "`image` is the former name of `upload`: give only one of them"
-            }
+            (Some(_), Some(_)) => "`image` is the former name of `upload`: give only one of them",
         };
         Err(bad_request(format!("invalid request body: {wrong}")))
     }
@@ -349,7 +347,7 @@ impl TryFrom<RestoreBody> for Restore {
 async fn restore(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
-    name: Given<String>,
+    name: PathResult<String>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<Restored>, ApiError> {
@@ -364,7 +362,7 @@ async fn restore(
 
 async fn cancel_restore(
     State(api): State<Api>,
-    name: Given<String>,
+    name: PathResult<String>,
     headers: HeaderMap,
 ) -> Result<Json<Removed>, ApiError> {
     let name = request::fsm_name(name)?;

@@ -43,12 +43,12 @@ impl<S> Shared<S> {
     fn note<T>(&mut self, wrote: Poll<T>) -> Poll<T> {
         match (wrote.is_pending(), self.stuck) {
             (true, false) => {
-                self.client.is_stuck(true);
+                self.client.set_write_blocked(true);
                 self.client.hold(WAITING_BYTES);
             }
             (false, true) => {
                 self.client.release(WAITING_BYTES);
-                self.client.is_stuck(false);
+                self.client.set_write_blocked(false);
             }
             _ => {}
         }

@@ -9,7 +9,7 @@ use coracle_client::{
     Code, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
 };
 
-use super::operation::{CLUSTER_ADMIN, Operation, READ, SOMEWHERE, delete, get, post, put};
+use super::operation::{CLUSTER_ADMIN, Operation, READ, READ_IN_ANY_SCOPE, delete, get, post, put};
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
 
@@ -18,13 +18,13 @@ type Name = Result<Path<String>, PathRejection>;
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         get(
-            SOMEWHERE,
+            READ_IN_ANY_SCOPE,
             "/v1/tenants",
             list,
             "listTenants",
             "Lists the tenants that the caller may read.",
         )
-        .answers::<TenantList>(),
+        .json_response::<TenantList>(),
         get(
             READ,
             "/v1/tenants/{tenant}",
@@ -32,7 +32,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getTenant",
             "Returns a tenant's quotas and usage.",
         )
-        .answers::<TenantInfo>(),
+        .json_response::<TenantInfo>(),
         put(
             CLUSTER_ADMIN,
             "/v1/tenants/{tenant}",
@@ -40,8 +40,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setTenant",
             "Replaces a tenant's quotas, creating the tenant if necessary.",
         )
-        .takes::<SetTenant>()
-        .answers::<TenantInfo>(),
+        .json_body::<SetTenant>()
+        .json_response::<TenantInfo>(),
         put(
             CLUSTER_ADMIN,
             "/v1/tenants/{tenant}/signers",
@@ -49,8 +49,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "setSigners",
             "Sets the public keys that a tenant trusts to sign its plugins.",
         )
-        .takes::<SetSigners>()
-        .answers::<TenantInfo>(),
+        .json_body::<SetSigners>()
+        .json_response::<TenantInfo>(),
         post(
             CLUSTER_ADMIN,
             "/v1/tenants/{tenant}/restore",
@@ -58,8 +58,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "restoreTenant",
             "Creates a tenant with the identity recorded in a backup.",
         )
-        .takes::<RestoreTenant>()
-        .answers::<TenantInfo>(),
+        .json_body::<RestoreTenant>()
+        .json_response::<TenantInfo>(),
         delete(
             CLUSTER_ADMIN,
             "/v1/tenants/{tenant}",
@@ -67,11 +67,11 @@ pub(super) fn operations() -> Vec<Operation> {
             "removeTenant",
             "Removes a tenant and its access tokens. The tenant must have no fsms.",
         )
-        .answers::<TenantRemoved>(),
+        .json_response::<TenantRemoved>(),
     ]
 }
 
-pub(super) fn given(name: Name) -> Result<String, ApiError> {
+pub(super) fn tenant_name(name: Name) -> Result<String, ApiError> {
     let name = name.map_err(|e| ApiError::new(Code::BadRequest, e.to_string()));
     name.map(|Path(name)| name)
 }
@@ -92,7 +92,9 @@ async fn show(
     headers: HeaderMap,
 ) -> Result<Json<TenantInfo>, ApiError> {
     let time = api.time(&headers)?;
-    let found = api.service().get_tenant(given(name)?, time.deadline());
+    let found = api
+        .service()
+        .get_tenant(tenant_name(name)?, time.deadline());
     time.read(found).await.map(Json)
 }
 
@@ -106,7 +108,7 @@ async fn set(
     let tenant: SetTenant = request::json(&body)?;
     let set = api
         .service()
-        .set_tenant(given(name)?, tenant, time.deadline());
+        .set_tenant(tenant_name(name)?, tenant, time.deadline());
     time.act(set).await.map(Json)
 }
 
@@ -120,7 +122,7 @@ async fn restore(
     let saved: RestoreTenant = request::json(&body)?;
     let restored = api
         .service()
-        .restore_tenant(given(name)?, saved, time.deadline());
+        .restore_tenant(tenant_name(name)?, saved, time.deadline());
     time.act(restored).await.map(Json)
 }
 
@@ -134,7 +136,7 @@ async fn trust(
     let signers: SetSigners = request::json(&body)?;
     let set = api
         .service()
-        .set_signers(given(name)?, signers, time.deadline());
+        .set_signers(tenant_name(name)?, signers, time.deadline());
     time.act(set).await.map(Json)
 }
 
@@ -144,6 +146,8 @@ async fn remove(
     headers: HeaderMap,
 ) -> Result<Json<TenantRemoved>, ApiError> {
     let time = api.time(&headers)?;
-    let removed = api.service().remove_tenant(given(name)?, time.deadline());
+    let removed = api
+        .service()
+        .remove_tenant(tenant_name(name)?, time.deadline());
     time.act(removed).await.map(Json)
 }

@@ -397,10 +397,10 @@ async fn a_large_upload_over_the_limit_still_hears_why() {
 async fn an_upload_reports_its_progress() {
     let server = Server::start(HttpLimits::default()).await;
     let plugin = Bytes::from(vec![7; 200_000]);
-    let (tell, heard) = std::sync::mpsc::channel();
+    let (publish, heard) = std::sync::mpsc::channel();
     let client = server.client();
     let info = client.put_plugin(plugin.clone(), move |sent| {
-        tell.send(sent).expect("test waits");
+        publish.send(sent).expect("test waits");
     });
     let info = info.await.expect("upload");
     let digest = DigestHex(Sha256::digest(&plugin).into());

@@ -11,7 +11,7 @@ use super::operation::{CLUSTER_ADMIN, Operation, post};
 use super::{Api, ApiError};
 
 /// The default timeout for a rewind, which may write an entry in every group.
-const REWIND: Duration = Duration::from_secs(60);
+const REWIND_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
@@ -22,7 +22,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "acceptClocks",
             "Confirms that a clock jump was correct, so that nodes use the new time.",
         )
-        .answers::<ClocksAccepted>(),
+        .json_response::<ClocksAccepted>(),
         post(
             CLUSTER_ADMIN,
             "/v1/time/rewind",
@@ -30,7 +30,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "rewindTime",
             "Sets back the time of every group that is ahead of the clocks. Fsms see time move backwards.",
         )
-        .answers::<Rewound>(),
+        .json_response::<Rewound>(),
     ]
 }
 
@@ -44,7 +44,7 @@ async fn accept(
 }
 
 async fn rewind(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Rewound>, ApiError> {
-    let time = api.time_or(&headers, REWIND)?;
+    let time = api.time_or(&headers, REWIND_TIMEOUT)?;
     let rewound = api.service().rewind(time.deadline());
     time.act(rewound).await.map(Json)
 }

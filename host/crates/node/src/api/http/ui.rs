@@ -28,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::sessions::{Opened, Session, Sessions, ended};
-use super::operation::{ANY_TOKEN, NOTHING, Operation, delete, get, post};
+use super::operation::{ANY_TOKEN, NO_TOKEN, Operation, delete, get, post};
 use super::{Api, request};
 use crate::access;
-use crate::api::admission::{Came, Way};
+use crate::api::admission::{ConnectionInfo, ConnectionSecurity};
 use crate::api::{ApiError, Caller};
 
 /// The header with the secret of a session.
@@ -90,7 +90,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "whoAmI",
             "Returns the principal and permissions of the caller's token.",
         )
-        .answers::<WhoAmI>(),
+        .json_response::<WhoAmI>(),
         // What is done in the session is recorded under its token.
         post(
             ANY_TOKEN,
@@ -99,26 +99,26 @@ pub(super) fn operations() -> Vec<Operation> {
             "createConsoleLink",
             "Creates a single-use sign-in link for the responding node's console.",
         )
-        .unrecorded()
-        .may_take::<CreateConsoleLink>()
-        .answers::<ConsoleLink>(),
+        .unaudited()
+        .optional_json_body::<CreateConsoleLink>()
+        .json_response::<ConsoleLink>(),
         post(
-            NOTHING,
+            NO_TOKEN,
             SESSION,
             enter,
             "signIn",
             "Exchanges a sign-in link for a console session.",
         )
-        .takes::<SignIn>()
-        .answers::<SignedIn>(),
+        .json_body::<SignIn>()
+        .json_response::<SignedIn>(),
         delete(
-            NOTHING,
+            NO_TOKEN,
             SESSION,
             leave,
             "signOut",
             "Ends the current console session.",
         )
-        .answers::<SignedOut>(),
+        .json_response::<SignedOut>(),
     ];
     all.map(Operation::open).into()
 }
@@ -139,8 +139,8 @@ pub(super) async fn recognize(
     for name in [SECRET, COOKIE, AUTHORIZATION] {
         request.headers_mut().remove(name);
     }
-    if let Some(came) = request.extensions_mut().get_mut::<Came>() {
-        came.shown = Some(session.token.0);
+    if let Some(conn) = request.extensions_mut().get_mut::<ConnectionInfo>() {
+        conn.shown = Some(session.token.0);
     }
     request.extensions_mut().insert(session.clone());
     let mut response = next.run(request).await;
@@ -158,13 +158,18 @@ fn session_of(sessions: &Sessions, request: &Request) -> Result<Session, ApiErro
     let headers = request.headers();
     // Other programs on the host may have set cookies that are not UTF-8.
     let cookies = headers.get_all(COOKIE).into_iter();
-    let cookies = cookies.flat_map(|it| it.as_bytes().split(|byte| *byte == b';'));
-    let cookies = cookies.filter_map(|it| str::from_utf8(it.trim_ascii()).ok());
-    let secret = headers.get(SECRET).and_then(|it| it.to_str().ok());
-    let way = request.extensions().get::<Came>().map(|it| it.way);
-    let session = secret.and_then(|it| sessions.find(it, cookies));
+    let cookies = cookies.flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
+    let cookies = cookies.filter_map(|cookie| str::from_utf8(cookie.trim_ascii()).ok());
+    let secret = headers.get(SECRET).and_then(|value| value.to_str().ok());
+    let security = request
+        .extensions()
+        .get::<ConnectionInfo>()
+        .map(|conn| conn.security);
+    let session = secret.and_then(|secret| sessions.find(secret, cookies));
     // A cluster without tokens is open to its own machine only.
-    let session = session.filter(|it| it.token != Caller::LOCAL || way == Some(Way::Local));
+    let session = session.filter(|session| {
+        session.token != Caller::LOCAL || security == Some(ConnectionSecurity::Local)
+    });
     let session =
         session.ok_or_else(|| ended("the console session has ended, or its cookie is missing"))?;
     if request.uri().path() == LINKS {
@@ -201,16 +206,20 @@ fn sign_in(sessions: &Sessions, head: &Parts, body: &[u8]) -> Result<Response, A
         ttl,
     } = sessions.open(&link)?;
     // Requests to the demo console have no connection information.
-    let way = head.extensions.get::<Came>().map(|it| it.way);
+    let security = head
+        .extensions
+        .get::<ConnectionInfo>()
+        .map(|conn| conn.security);
     // A proxy may add TLS or take it away, so the page knows better than the connection.
     let is_encrypted = match head.headers.get(OWN_ORIGIN) {
         Some(origin) => origin.as_bytes().starts_with(b"https://"),
-        None => way == Some(Way::Encrypted),
+        None => security == Some(ConnectionSecurity::Encrypted),
     };
     let secure = if is_encrypted { "; Secure" } else { "" };
     // Browsers speak HTTP/2 with a node, and nginx does not.
-    let own_certificate = way == Some(Way::Encrypted) && head.version == Version::HTTP_2;
-    let (ttl_seconds, demo) = (ttl.as_secs(), way.is_none());
+    let own_certificate =
+        security == Some(ConnectionSecurity::Encrypted) && head.version == Version::HTTP_2;
+    let (ttl_seconds, demo) = (ttl.as_secs(), security.is_none());
     let cookie =
         format!("{cookie}; Max-Age={ttl_seconds}; Path=/; HttpOnly; SameSite=Strict{secure}");
     let headers = [(SET_COOKIE, cookie.as_str()), (CACHE_CONTROL, "no-store")];
@@ -227,7 +236,7 @@ fn sign_in(sessions: &Sessions, head: &Parts, body: &[u8]) -> Result<Response, A
 }
 
 fn sign_out(sessions: &Sessions, session: Option<&Session>) -> Response {
-    let name = session.map(|it| sessions.close(it));
+    let name = session.map(|session| sessions.close(session));
     let cookie = name.map(|name| [(SET_COOKIE, format!("{name}=; Max-Age=0; Path=/"))]);
     (cookie, Json(SignedOut {})).into_response()
 }
@@ -252,6 +261,6 @@ async fn whoami(
     }
     who.token = (token != Caller::LOCAL).then(|| access::id(&token));
     who.expires_ms = access.expires.map(|nanos| nanos / 1_000_000);
-    who.session_seconds = session.map(|it| (it.ends - Instant::now()).as_secs());
+    who.session_seconds = session.map(|session| (session.ends - Instant::now()).as_secs());
     Ok(Json(who))
 }

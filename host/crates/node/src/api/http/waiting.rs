@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use super::gate::{self, Refusal};
 use super::operation::READ;
 use super::{Api, request};
-use crate::api::admission::{Came, Entrance, Permit, Time};
+use crate::api::admission::{AdmissionPolicy, ConnectionInfo, Permit, RequestTimeout};
 use crate::api::exchange::APPLY;
 use crate::api::{ApiError, Applied, Caller, Queried};
 
-pub(super) const WAIT: Entrance = Entrance::of("wait", READ);
+pub(super) const WAIT: AdmissionPolicy = AdmissionPolicy::of("wait", READ);
 
 /// The time between two checks of a waiter's token.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The query parameters of a wait.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Awaited {
+pub(super) struct WaitParams {
     /// The topic to wait for: the `reply` field of the `not-yet` problem.
     topic: String,
     /// The `index` field of the `not-yet` problem.
@@ -41,12 +41,12 @@ pub(super) struct Awaited {
 pub(super) async fn wait(
     State(api): State<Api>,
     name: Result<Path<String>, PathRejection>,
-    awaited: Result<Query<Awaited>, QueryRejection>,
+    awaited: Result<Query<WaitParams>, QueryRejection>,
     request: Request,
 ) -> Result<Json<Woken>, Refusal> {
     let (parts, body) = request.into_parts();
     let (fsm, permit, _) = gate::admit_for_fsm(&api, &parts, name, WAIT, body).await?;
-    let Awaited { topic, index } = request::query_string(awaited)?;
+    let WaitParams { topic, index } = request::query_string(awaited)?;
     if !is_topic(topic.as_bytes()) {
         let detail =
             format!("invalid topic: expected printable text of 1 to {MAX_TOPIC_BYTES} bytes");
@@ -55,7 +55,7 @@ pub(super) async fn wait(
     let until = Instant::now() + request::wait(&parts.headers, &api.limits())?;
     let (caller, time) = permit.leave();
     let mut woken = Woken::default();
-    let who = (gate::came(&parts.extensions), &caller, time);
+    let who = (gate::conn(&parts.extensions), &caller, time);
     woken.woken = wait_for(&api, who, &fsm, (topic, index), (until, 0)).await?;
     Ok(Json(woken))
 }
@@ -66,7 +66,7 @@ pub(super) async fn wait(
 /// one that is still waiting on another node.
 pub(super) async fn apply(
     api: &Api,
-    (came, headers): (&Came, &HeaderMap),
+    (conn, headers): (&ConnectionInfo, &HeaderMap),
     fsm: String,
     mut admitted: (Permit, Bytes),
 ) -> Result<Applied, ApiError> {
@@ -92,7 +92,7 @@ pub(super) async fn apply(
         let tried = tokio::select! {
             biased;
             // The router would otherwise keep retrying, even across an election.
-            () = came.client.hung_up(), if copy.is_some() => {
+            () = conn.client.hung_up(), if copy.is_some() => {
                 let detail = "the connection was closed while the command was being retried";
                 return Err(ApiError::new(Code::OutcomeUnknown, detail));
             }
@@ -114,7 +114,7 @@ pub(super) async fn apply(
         // If this node cannot wait, the error sends the client to another node.
         let waited = wait_for(
             api,
-            (came, &caller, time),
+            (conn, &caller, time),
             &fsm,
             awaited,
             (until, copy.len()),
@@ -122,22 +122,25 @@ pub(super) async fn apply(
         let woken = tokio::select! {
             biased;
             // The client may have disconnected, so the result of another attempt would be lost.
-            () = came.client.hung_up() => return Err(error),
+            () = conn.client.hung_up() => return Err(error),
             woken = waited => woken?,
         };
         if !woken && key.is_none() {
             return Err(error);
         }
-        let applicant = gate::applicant(api, came, headers, APPLY, &scope);
-        admitted = api.admission.admit(applicant, ready(Ok(copy))).await?;
+        let admission_request = gate::admission_request(api, conn, headers, APPLY, &scope);
+        admitted = api
+            .admission
+            .admit(admission_request, ready(Ok(copy)))
+            .await?;
     }
 }
 
 /// Runs an admitted query, retrying until `Coracle-Wait` expires.
 pub(super) async fn query(
     api: &Api,
-    (came, headers): (&Came, &HeaderMap),
-    entrance: Entrance,
+    (conn, headers): (&ConnectionInfo, &HeaderMap),
+    policy: AdmissionPolicy,
     fsm: String,
     mut admitted: (Permit, Bytes),
 ) -> Result<Queried, ApiError> {
@@ -146,10 +149,10 @@ pub(super) async fn query(
     loop {
         let (permit, query) = admitted;
         let (message, time) = (permit.caller.message(query.clone()), permit.time);
-        let asked = api
+        let pending = api
             .service()
             .query(fsm.clone(), message, options, time.deadline());
-        let error = match time.read(asked).await {
+        let error = match time.read(pending).await {
             Ok(queried) => return Ok(queried),
             Err(error) => permit.caller.may_see(&fsm, error),
         };
@@ -162,7 +165,7 @@ pub(super) async fn query(
         let (caller, time) = permit.leave();
         let waited = wait_for(
             api,
-            (came, &caller, time),
+            (conn, &caller, time),
             &fsm,
             awaited,
             (until, copy.len()),
@@ -170,37 +173,41 @@ pub(super) async fn query(
         let woken = tokio::select! {
             biased;
             // A disconnected client must not keep its watcher slot.
-            () = came.client.hung_up() => false,
+            () = conn.client.hung_up() => false,
             woken = Box::pin(waited) => woken?,
         };
         if !woken {
             return Err(error);
         }
         let scope = Scope::Fsm(fsm.clone());
-        let applicant = gate::applicant(api, came, headers, entrance, &scope);
-        admitted = api.admission.admit(applicant, ready(Ok(copy))).await?;
+        let admission_request = gate::admission_request(api, conn, headers, policy, &scope);
+        admitted = api
+            .admission
+            .admit(admission_request, ready(Ok(copy)))
+            .await?;
     }
 }
 
 /// The topic and the index to wait for, if the error says "not yet".
 fn awaited(error: &ApiError) -> Option<(String, u64)> {
-    let problem = Some(error.problem()).filter(|it| it.exact_code() == exact_code::NOT_YET)?;
+    let problem =
+        Some(error.problem()).filter(|problem| problem.exact_code() == exact_code::NOT_YET)?;
     problem.reply.clone().zip(problem.index)
 }
 
 /// Waits for a topic while holding a watcher slot for `bytes`. Returns whether it was woken before `until`.
 async fn wait_for(
     api: &Api,
-    (came, caller, time): (&Came, &Caller, Time),
+    (conn, caller, time): (&ConnectionInfo, &Caller, RequestTimeout),
     fsm: &str,
     awaited: (String, u64),
     (until, bytes): (Instant, usize),
 ) -> Result<bool, ApiError> {
-    let _place = api.admission.watcher_place((came, caller), fsm, bytes)?;
+    let _place = api.admission.watcher_slot((conn, caller), fsm, bytes)?;
     let revoked = async {
         loop {
             tokio::time::sleep(TOKEN_CHECK_INTERVAL).await;
-            if let Err(error) = api.admission.check_again(caller.token).await {
+            if let Err(error) = api.admission.revalidate(caller.token).await {
                 return error;
             }
         }

@@ -1,6 +1,7 @@
 //! `GET /v1/fsms/{fsm}/watch`: the events of an fsm as server-sent events.
 //!
-//! The next page is read only when the client has taken the last one, and heartbeats come from the same reader as events.
+//! The next page is read only when the client has taken the last one, and heartbeats come from the same reader as
+//! events.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -26,7 +27,7 @@ use tokio::time::Instant;
 
 use super::request::{self, bad_request};
 use super::{Api, UNBUFFERED};
-use crate::api::admission::{Came, SOON, Time, WatcherPlace};
+use crate::api::admission::{ConnectionInfo, RequestTimeout, TOKEN_CHECK_TTL, WatcherSlot};
 use crate::api::{ApiError, Caller, Wanted};
 
 /// The idle time after which a heartbeat reports the stream's position.
@@ -38,7 +39,7 @@ const MAX_TOPICS: usize = 32;
 /// The query parameters of a watch.
 #[derive(Debug, Default, JsonSchema)]
 #[schemars(default)]
-pub(super) struct Watched {
+pub(super) struct WatchParams {
     /// Return only events whose topic starts with this prefix. May be repeated.
     topic: Vec<String>,
     /// Resume after the event or heartbeat with this id. The `Last-Event-ID` header takes precedence.
@@ -47,7 +48,7 @@ pub(super) struct Watched {
     index: Option<u64>,
 }
 
-impl Watched {
+impl WatchParams {
     fn read(pairs: Vec<(String, String)>) -> Result<Self, ApiError> {
         let mut watched = Self::default();
         for (name, value) in pairs {
@@ -94,30 +95,30 @@ struct Watcher {
     fsm: String,
     topics: Arc<[String]>,
     next: Cursor,
-    time: Time,
+    time: RequestTimeout,
     token: Digest,
     /// When the token was last validated.
     checked: Instant,
-    _place: WatcherPlace,
+    _place: WatcherSlot,
 }
 
 pub(super) async fn watch(
     State(api): State<Api>,
-    Extension(came): Extension<Came>,
+    Extension(conn): Extension<ConnectionInfo>,
     Extension(caller): Extension<Caller>,
     name: Result<Path<String>, PathRejection>,
     headers: HeaderMap,
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
-    let watched = Watched::read(request::query_string(query)?)?;
+    let watched = WatchParams::read(request::query_string(query)?)?;
     let after = request::single(&headers, header::LAST_EVENT_ID)?.or(watched.after.as_deref());
     let start = match (after.map(str::parse::<Cursor>), watched.index) {
-        (Some(cursor), _) => Start::After(cursor.map_err(|it| bad_request(it.to_string()))?),
+        (Some(cursor), _) => Start::After(cursor.map_err(|error| bad_request(error.to_string()))?),
         (None, Some(index)) => Start::Index(index),
         (None, None) => Start::Now,
     };
-    let place = api.admission.watcher_place((&came, &caller), &fsm, 0)?;
+    let place = api.admission.watcher_slot((&conn, &caller), &fsm, 0)?;
     let page = api
         .service()
         .methods()
@@ -171,15 +172,15 @@ impl Watcher {
             topics: Arc::clone(&self.topics),
             until: Instant::now() + HEARTBEAT,
         };
-        let time = Time(HEARTBEAT + self.time.0);
+        let time = RequestTimeout(HEARTBEAT + self.time.0);
         let page = self
             .api
             .service()
             .methods()
             .events(self.fsm.clone(), wanted, time.deadline());
         let page = time.read(page).await?;
-        if self.checked.elapsed() > SOON {
-            self.api.admission.check_again(self.token).await?;
+        if self.checked.elapsed() > TOKEN_CHECK_TTL {
+            self.api.admission.revalidate(self.token).await?;
             self.checked = Instant::now();
         }
         self.next = page.next;
@@ -211,7 +212,7 @@ fn frames(page: &Page) -> String {
 /// Formats the event's data as a single-line JSON member. Raw line breaks in JSON are always whitespace.
 fn data(event: &Event) -> String {
     let text = str::from_utf8(&event.data).ok();
-    match text.filter(|it| serde_json::from_str::<IgnoredAny>(it).is_ok()) {
+    match text.filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()) {
         Some(json) => format!("\"data\":{}", json.replace(['\n', '\r'], " ")),
         None => format!("\"data_base64\":\"{}\"", BASE64.encode(&event.data)),
     }

@@ -10,7 +10,7 @@ use coracle_client::wire::{Head, PREFACE, Response};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::api::ApiError;
-use crate::api::admission::clients::{Client, Held, PIECE_BYTES};
+use crate::api::admission::clients::{BufferCharge, Client, PIECE_BYTES};
 
 /// The minimum buffer space reserved for a read.
 const READ_BYTES: usize = 8 << 10;
@@ -21,7 +21,7 @@ pub(super) struct Incoming<R> {
     /// The remaining bytes of an oversized frame, which are discarded.
     unwanted: usize,
     client: Arc<Client>,
-    held: Held,
+    held: BufferCharge,
 }
 
 impl<R: AsyncRead + Unpin> Incoming<R> {
@@ -31,7 +31,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             buffer: BytesMut::new(),
             unwanted: 0,
             client: Arc::clone(client),
-            held: Held::new(client, 0),
+            held: BufferCharge::new(client, 0),
         }
     }
 
@@ -57,7 +57,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             if unwanted > 0 {
                 self.buffer.advance(unwanted);
                 self.unwanted -= unwanted;
-                self.let_go(0);
+                self.release_buffer(0);
             }
             match Head::peek(&self.buffer) {
                 Some(Head { length, id }) if length > limit => {
@@ -66,7 +66,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                     return Ok((id, Err(ApiError::new(Code::TooLarge, detail))));
                 }
                 Some(head) if let Some(frame) = head.take(&mut self.buffer) => {
-                    self.let_go(head.length);
+                    self.release_buffer(head.length);
                     return Ok((head.id, Ok(frame)));
                 }
                 // The announced length is untrusted, so reserve at most one chunk.
@@ -83,11 +83,11 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
     }
 
     /// Updates the client's charge, and shrinks the buffer after a large frame.
-    fn let_go(&mut self, frame: usize) {
+    fn release_buffer(&mut self, frame: usize) {
         if frame > PIECE_BYTES {
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
-        self.held = Held::new(&self.client, 0);
+        self.held = BufferCharge::new(&self.client, 0);
         self.held.add(self.buffer.len());
     }
 }
@@ -95,7 +95,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
 pub(super) struct Outgoing<W> {
     to: W,
     /// The queued chunks. Small responses are coalesced.
-    pieces: VecDeque<(Vec<u8>, Held)>,
+    pieces: VecDeque<(Vec<u8>, BufferCharge)>,
     /// How much of the first piece is written.
     written: usize,
     bytes: usize,
@@ -128,7 +128,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
             .pieces
             .pop_back_if(|(piece, _)| piece.len() < PIECE_BYTES);
         let (mut piece, mut held) =
-            last.unwrap_or_else(|| (Vec::new(), Held::new(&self.client, 0)));
+            last.unwrap_or_else(|| (Vec::new(), BufferCharge::new(&self.client, 0)));
         let before = piece.len();
         response.encode(id, &mut piece);
         self.bytes += piece.len() - before;
@@ -148,7 +148,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
             0 => return Err(io::ErrorKind::WriteZero.into()),
             bytes => self.written += bytes,
         }
-        self.client.waits();
+        self.client.stop_idle_timer();
         if self.written == piece.len() {
             self.bytes -= std::mem::take(&mut self.written);
             self.pieces.pop_front();
@@ -158,10 +158,10 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
 
     pub(super) async fn finish(&mut self) -> io::Result<()> {
         while !self.is_done() {
-            self.client.is_waited_for();
+            self.client.start_idle_timer();
             self.write().await?;
         }
-        self.client.is_waited_for();
+        self.client.start_idle_timer();
         self.to.shutdown().await
     }
 }

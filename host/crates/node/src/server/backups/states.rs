@@ -26,7 +26,7 @@ use tracing::warn;
 use self::budget::Budget;
 use crate::api::ApiError;
 use crate::backup::pieces::{self, Kind};
-use crate::backup::whole::{Layers, Whole};
+use crate::backup::whole::{FlatSnapshot, Layers};
 use crate::metrics::Metrics;
 use crate::server::artifacts::ArtifactStore;
 use crate::server::artifacts::disk_space::NoSpace;
@@ -472,7 +472,7 @@ impl States {
                     warn!(%error, "cannot change the thread priority");
                 }
                 let mut pace = Pace::begin(commits.get());
-                let whole = Whole::of(layers, states.artifacts.plugins.engine.store());
+                let whole = FlatSnapshot::of(layers, states.artifacts.plugins.engine.store());
                 let cut = whole.and_then(|whole| {
                     pieces::cut(whole, &mut |piece| {
                         pace.throttle(|| commits.get());

@@ -36,7 +36,7 @@ impl EventPublisher {
 
     /// Publishes an event about the node as a whole.
     pub(crate) fn publish_node_event(&self, event: Happening) {
-        self.stream.tell(None, None, event);
+        self.stream.publish(None, None, event);
     }
 
     /// Publishes the delayed events that can now be named. Call this after the directory has changed.
@@ -48,7 +48,7 @@ impl EventPublisher {
     fn publish_named(&self, mut labeler: MutexGuard<'_, EventLabeler>) {
         let (index, directory) = self.directory.latest();
         for (group, fsm, event) in labeler.take((index, &directory)) {
-            self.stream.tell(Some(group.0), fsm, event);
+            self.stream.publish(Some(group.0), fsm, event);
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Duration, Instant};
 use tracing::warn;
 
-use crate::backup::whole::{Whole, unlinked_bytes};
+use crate::backup::whole::{FlatSnapshot, unlinked_bytes};
 use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
@@ -147,7 +147,7 @@ impl Replays {
                 return Ok((shown, saved.digest, pause));
             }
             let layers = run.scratch[1].0.layers(group, saved.last, &saved.digest)?;
-            let whole = Whole::of(layers, artifacts.plugins.engine.store())?;
+            let whole = FlatSnapshot::of(layers, artifacts.plugins.engine.store())?;
             artifacts.room.check(whole.bytes, 0)?;
             let mut file =
                 artifacts

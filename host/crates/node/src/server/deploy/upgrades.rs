@@ -13,7 +13,7 @@ use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::api::{ApiError, Care};
+use crate::api::{ApiError, UpgradeMode};
 use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
@@ -75,7 +75,7 @@ impl Upgrades {
         by: Author,
         name: String,
         plugin: DigestHex,
-        care: Care,
+        care: UpgradeMode,
         deadline: Instant,
     ) -> Result<Checked<Upgraded>, ApiError> {
         let (group, plugin) = (
@@ -83,7 +83,7 @@ impl Upgrades {
             Digest(plugin.0),
         );
         self.revisions.check_unlocked(group)?;
-        let verification = match care == Care::Forced {
+        let verification = match care == UpgradeMode::Forced {
             true => forced(),
             false => {
                 self.verifier
@@ -98,7 +98,9 @@ impl Upgrades {
         };
         let is_other = self.current_plugin(group) != Some(plugin);
         let probation = match care {
-            Care::Probation(terms) => Some(self.probation(&upgrade, &terms, deadline).await?),
+            UpgradeMode::Probation(terms) => {
+                Some(self.probation(&upgrade, &terms, deadline).await?)
+            }
             _ => None,
         };
         // The leader checks this too, unless it runs an earlier release.

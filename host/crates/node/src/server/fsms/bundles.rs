@@ -15,7 +15,7 @@ use coracle_driver::{LogReader as _, SnapshotStore as _, recording};
 use coracle_log::{Reader, SnapshotFiles, SnapshotInfo};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, NodeId};
 
-use crate::backup::whole::Whole;
+use crate::backup::whole::FlatSnapshot;
 use crate::bundle::{ENTRIES, PLUGIN, REPORT, Report, SNAPSHOT};
 use crate::files::{create_private_folder, private_file, write_private};
 use crate::server::artifacts::disk_space::SpaceChecker;
@@ -141,7 +141,7 @@ impl Bundles {
             let layers = self
                 .files
                 .layers(snapshot.group, snapshot.last, &snapshot.digest)?;
-            let whole = Whole::of(layers, self.plugins.engine.store())?;
+            let whole = FlatSnapshot::of(layers, self.plugins.engine.store())?;
             self.room.check(whole.bytes, 0)?;
             return whole.write(&mut file).map(drop);
         }

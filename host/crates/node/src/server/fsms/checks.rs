@@ -20,7 +20,7 @@ use tokio::sync::{Mutex as AsyncMutex, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::events::Newer;
+use crate::events::ExtendedEvent;
 use crate::metrics::Metrics;
 use crate::server::artifacts::ArtifactStore;
 use crate::server::artifacts::machines::Sandboxes;
@@ -302,13 +302,16 @@ impl Checks {
         finding
     }
 
-    fn publish_event(&self, group: GroupId, event: Newer) {
-        if let Newer::FsmUnexportable { index, .. } = event {
+    fn publish_event(&self, group: GroupId, event: ExtendedEvent) {
+        if let ExtendedEvent::FsmUnexportable { index, .. } = event {
             warn!(%group, index, "an fsm cannot be exported: `coracle status` shows the reason");
         }
         let directory = self.cluster.directory();
         let fsm = directory.fsm_of(group).map(|(name, _)| name.to_owned());
-        self.cluster.events.stream.tell_newer(group.0, fsm, event);
+        self.cluster
+            .events
+            .stream
+            .publish_extended(group.0, fsm, event);
     }
 }
 

@@ -6,7 +6,7 @@ use coracle_driver::fsm::{Finding, RoundTripError, Unverified, WorkerStatus};
 use coracle_proto::Index;
 
 use super::growth::GrowthTracker;
-use crate::events::Newer;
+use crate::events::ExtendedEvent;
 
 /// The idle time that a check waits for, so that it covers a whole burst of commands.
 const QUIET_PERIOD: Duration = Duration::from_secs(6);
@@ -98,7 +98,7 @@ impl CheckRecord {
         state_version: Option<StateVersion>,
         index: Index,
         finding: &Finding,
-    ) -> Option<Newer> {
+    ) -> Option<ExtendedEvent> {
         use Unverified::{Host, NotRunning, Repeated};
         if let Err(RoundTripError::Unverified(Host(_) | NotRunning | Repeated)) = finding {
             // The check was inconclusive, so retry even if the state does not change.
@@ -123,9 +123,9 @@ impl CheckRecord {
             export_problem,
         ) {
             (None, Some(ExportProblem { index, reason })) => {
-                Some(Newer::FsmUnexportable { index, reason })
+                Some(ExtendedEvent::FsmUnexportable { index, reason })
             }
-            (Some(_), None) => Some(Newer::FsmExportable { index }),
+            (Some(_), None) => Some(ExtendedEvent::FsmExportable { index }),
             _ => None,
         }
     }
@@ -207,7 +207,7 @@ mod tests {
         );
         assert!(record.is_due(state_version(2, 3), HOUR, HOUR, then + HOUR));
 
-        let fixed = Some(Newer::FsmExportable { index: 8 });
+        let fixed = Some(ExtendedEvent::FsmExportable { index: 8 });
         assert_eq!(
             record.record_result(Some(state_version(2, 3)), 8, &Ok(())),
             fixed

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::work::WorkProblems;
 use super::{Monitor, SURVEY_TIMEOUT, Survey, availability};
-use crate::metrics::{GroupScene, Metrics, PeerScene, Scene, StoreScene};
+use crate::metrics::{GroupSample, Metrics, NodeSample, PeerSample, StoreSample};
 use crate::server::alarm::Alarm;
 use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
@@ -79,21 +79,21 @@ impl Scraper {
         let tls = &self.settings.file.tls;
         let files = [("node", tls.cert.clone()), ("ca", tls.ca.clone())];
         let on_disk =
-            tokio::task::spawn_blocking(move || (StoreScene::measure(&folder), ends(&files)));
+            tokio::task::spawn_blocking(move || (StoreSample::measure(&folder), ends(&files)));
         let (store, certificates) = on_disk.await.unwrap_or_default();
-        let scene = self.scene(statuses, store, certificates, &survey);
+        let sample = self.sample(statuses, store, certificates, &survey);
         let (directory, now) = (self.cluster.directory(), self.cluster.time.seconds());
-        self.metrics.backups.show(&directory, now);
-        Ok(self.metrics.encode(&scene))
+        self.metrics.backups.update(&directory, now);
+        Ok(self.metrics.encode(&sample))
     }
 
-    fn scene(
+    fn sample(
         &self,
         statuses: Vec<GroupStatus>,
-        store: StoreScene,
+        store: StoreSample,
         certificates: Vec<(&'static str, i64)>,
         survey: &Survey,
-    ) -> Scene {
+    ) -> NodeSample {
         let directory = self.cluster.directory();
         let hosted = statuses.len();
         let quiet = statuses.iter().filter(|status| status.raft.quiet).count();
@@ -107,14 +107,14 @@ impl Scraper {
             .filter(|(_, group)| self.cluster.leaders.is_local(*group));
         let links = led.filter_map(|(_, group)| self.relays.links_here(*group));
         let availability = availability::list(directory.fsms.iter(), survey);
-        let mut groups = self.group_scenes(&directory, statuses, &named);
+        let mut groups = self.group_samples(&directory, statuses, &named);
         for group in &mut groups {
             // Consensus alone does not know that a follower is halted, has a full disk or is the last in its zone.
             if let Some(fsm) = availability.get(&group.fsm) {
                 group.tolerance = group.tolerance.min(fsm.survives);
             }
         }
-        Scene {
+        NodeSample {
             availability,
             work_problems: WorkProblems::of(&directory, survey).counts(),
             links: links.collect(),
@@ -129,7 +129,7 @@ impl Scraper {
             hosted,
             quiet,
             peers: peers
-                .map(|node| PeerScene {
+                .map(|node| PeerSample {
                     node: node.0,
                     connected: self.peers.reaches(node),
                     stats: transport.peer_stats(node).unwrap_or_default(),
@@ -145,12 +145,12 @@ impl Scraper {
     }
 
     /// Collects the metrics of group 0 and of the `named` groups that are hosted here.
-    fn group_scenes(
+    fn group_samples(
         &self,
         directory: &DirectoryState,
         statuses: Vec<GroupStatus>,
         named: &[(String, GroupId)],
-    ) -> Vec<GroupScene> {
+    ) -> Vec<GroupSample> {
         let mut all: BTreeMap<GroupId, GroupStatus> =
             statuses.into_iter().map(|s| (s.group, s)).collect();
         let system = std::iter::once((SYSTEM, GroupId::SYSTEM));
@@ -158,7 +158,7 @@ impl Scraper {
             .chain(named.iter().map(|(name, group)| (name.as_str(), *group)))
             .filter_map(|(name, group)| {
                 let status = all.remove(&group)?;
-                Some(self.group_scene(directory, name, status))
+                Some(self.group_sample(directory, name, status))
             })
             .collect()
     }
@@ -171,12 +171,12 @@ impl Scraper {
         node == self.node || (self.peers.reaches(node) && peer.is_some_and(follows))
     }
 
-    fn group_scene(
+    fn group_sample(
         &self,
         directory: &DirectoryState,
         name: &str,
         status: GroupStatus,
-    ) -> GroupScene {
+    ) -> GroupSample {
         let worker = self.cluster.workers.get(status.group);
         let digest = worker
             .as_ref()
@@ -192,7 +192,7 @@ impl Scraper {
                 digest.to_string(),
             )
         });
-        GroupScene {
+        GroupSample {
             fsm: name.to_owned(),
             state: worker.as_ref().map_or_else(
                 || "starting".into(),

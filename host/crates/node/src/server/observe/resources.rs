@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::survey::Survey;
 use crate::api::observe::{DiskUse, NodeList, NodeRow, Resources};
-use crate::metrics::StoreScene;
+use crate::metrics::StoreSample;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::eligibility::LeaderEligibility;
@@ -115,7 +115,7 @@ impl ResourceMonitor {
 }
 
 fn measure(folder: &Path) -> DiskUse {
-    let sizes = StoreScene::measure(folder);
+    let sizes = StoreSample::measure(folder);
     DiskUse {
         total_bytes: sizes.total,
         free_bytes: sizes.free,

@@ -14,7 +14,7 @@ use crate::api::ApiError;
 use crate::api::admission::clients::Client;
 use crate::api::http::batch::Format;
 use crate::api::http::batch::packed::Packed;
-use crate::api::http::request::{self, SILENCE, bad_request};
+use crate::api::http::request::{self, BODY_IDLE_TIMEOUT, bad_request};
 use crate::text::Lines;
 
 /// The maximum read-ahead for a client that cannot send and receive at the same time.
@@ -85,15 +85,19 @@ impl Commands {
                 Code::SlowRequest,
                 format!(
                     "timed out reading the request body: no data \
-             for {SILENCE:?}"
+             for {BODY_IDLE_TIMEOUT:?}"
                 ),
             )
         };
-        let frame = timeout(SILENCE, self.body.frame()).await.map_err(silent)?;
+        let frame = timeout(BODY_IDLE_TIMEOUT, self.body.frame())
+            .await
+            .map_err(silent)?;
         let broke = |error| bad_request(format!("cannot read the request body: {error}"));
         let frame = frame.transpose().map_err(broke)?;
         self.has_ended = frame.is_none();
-        let piece = frame.and_then(|it| it.into_data().ok()).unwrap_or_default();
+        let piece = frame
+            .and_then(|frame| frame.into_data().ok())
+            .unwrap_or_default();
         self.held += piece.len();
         match &mut self.buffer {
             Buffer::Lines(lines) if self.has_ended => lines.finish(),

@@ -13,13 +13,13 @@ use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::api::ApiError;
-use crate::api::admission::With;
-use crate::api::admission::clients::{Client, Held};
+use crate::api::admission::GuardedBytes;
+use crate::api::admission::clients::{BufferCharge, Client};
 use crate::api::http::batch::Format;
 
 /// The unread response bytes at which a batch pauses. The limit is high, because many clients read nothing until they
 /// have sent the whole body.
-const UNTAKEN_BYTES: usize = 16 << 20;
+const MAX_UNREAD_BYTES: usize = 16 << 20;
 /// The memory overhead charged for each response chunk.
 const PIECE_OVERHEAD: usize = 256;
 
@@ -58,7 +58,7 @@ impl Replies {
                 .poll_recv(context)
                 .map(|piece| piece.map(Ok::<Bytes, Infallible>))
         });
-        let room = Arc::new(Semaphore::new(UNTAKEN_BYTES));
+        let room = Arc::new(Semaphore::new(MAX_UNREAD_BYTES));
         (
             Self {
                 format,
@@ -113,18 +113,18 @@ impl Replies {
     async fn send(&self, mut piece: Vec<u8>) {
         piece.shrink_to_fit();
         let bytes = piece.len() + PIECE_OVERHEAD;
-        if self.room.available_permits() < UNTAKEN_BYTES / 2 {
+        if self.room.available_permits() < MAX_UNREAD_BYTES / 2 {
             // A client that does not read counts as idle, even if it keeps sending.
-            self.client.is_waited_for();
+            self.client.start_idle_timer();
         }
-        let held = Held::new(&self.client, bytes);
+        let held = BufferCharge::new(&self.client, bytes);
         let room = Arc::clone(&self.room)
-            .acquire_many_owned(bytes.min(UNTAKEN_BYTES) as u32)
+            .acquire_many_owned(bytes.min(MAX_UNREAD_BYTES) as u32)
             .await;
         // If the client has gone, the batch ends by itself.
         let _ = self
             .pieces
-            .send(Bytes::from_owner(With(piece.into(), (held, room))));
+            .send(Bytes::from_owner(GuardedBytes(piece.into(), (held, room))));
     }
 }
 

@@ -5,7 +5,7 @@ use coracle_driver::directory::Role;
 use super::super::operations;
 use super::fake::SNAPSHOT_BYTES;
 use super::*;
-use crate::api::admission::Needs;
+use crate::api::admission::Permission;
 
 /// The answer's status; the rest may never end.
 async fn status(server: &Server, who: &str, method: &str, path: &str) -> String {
@@ -26,29 +26,29 @@ fn bearer(token: &str) -> String {
 async fn each_role_may_do_its_operations_and_no_others() {
     let server = Server::start(HttpLimits::default()).await;
     for operation in operations() {
-        let (method, needs) = (operation.method, operation.entrance.needs);
+        let (method, needs) = (operation.method, operation.policy.needs);
         let path = operation
             .path
             .replace("{fsm}", "kv")
             .replace("{tenant}", "shop")
             .replace(['{', '}'], "");
         let unknown = status(&server, "", method, &path).await;
-        let open = needs == Needs::Nothing;
+        let open = needs == Permission::Nothing;
         assert_eq!(unknown != "401", open, "nobody: {method} {path}");
         for role in Role::ALL {
             let allowed = match needs {
-                Needs::Nothing => true,
-                Needs::Role(least) | Needs::Cluster(least) | Needs::Somewhere(least) => {
-                    role >= least
-                }
+                Permission::Nothing => true,
+                Permission::Role(least)
+                | Permission::Cluster(least)
+                | Permission::InAnyScope(least) => role >= least,
             };
             let got = status(&server, &bearer(role.word()), method, &path).await;
             assert_eq!(got != "403", allowed, "{role:?}: {method} {path}: {got}");
             assert_ne!(got, "401", "{role:?}: {method} {path}");
             let there = |name| match needs {
-                Needs::Nothing | Needs::Somewhere(_) => true,
-                Needs::Cluster(_) => false,
-                Needs::Role(_) => operation.path.contains(name),
+                Permission::Nothing | Permission::InAnyScope(_) => true,
+                Permission::Cluster(_) => false,
+                Permission::Role(_) => operation.path.contains(name),
             };
             for (place, there) in [("kv", there("{fsm}")), ("shop", there("{tenant}"))] {
                 let who = bearer(&format!("{}-{place}", role.word()));
@@ -65,14 +65,14 @@ fn a_monitor_only_looks_and_at_no_fsm() {
     let is_open = |needs| {
         matches!(
             needs,
-            Needs::Role(Role::Monitor) | Needs::Somewhere(Role::Monitor)
+            Permission::Role(Role::Monitor) | Permission::InAnyScope(Role::Monitor)
         )
     };
     let open = operations()
         .into_iter()
-        .filter(|it| is_open(it.entrance.needs));
+        .filter(|operation| is_open(operation.policy.needs));
     let mut open: Vec<_> = open
-        .map(|it| format!("{} {}", it.method, it.path))
+        .map(|operation| format!("{} {}", operation.method, operation.path))
         .collect();
     open.sort();
     let wanted = [

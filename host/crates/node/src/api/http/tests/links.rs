@@ -110,7 +110,7 @@ async fn each_method_of_the_client_reaches_the_service_with_whole_names() {
     ];
     assert_eq!(
         server.service.links.take(),
-        asked.map(|it| format!("{fsm} {it}"))
+        asked.map(|call| format!("{fsm} {call}"))
     );
 }
 
@@ -164,7 +164,7 @@ async fn a_token_for_one_fsm_learns_no_more_of_others_than_its_log_would_tell() 
     ] {
         let answer = ask(&server, token, "GET /v1/fsms/kv/links", "").await;
         assert_eq!(answer.status(), "200");
-        let seen = ["vault", "till", "overdrawn"].map(|it| answer.body().contains(it));
+        let seen = ["vault", "till", "overdrawn"].map(|text| answer.body().contains(text));
         assert_eq!(seen, sees, "{token}");
     }
 }

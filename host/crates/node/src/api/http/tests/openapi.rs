@@ -40,14 +40,17 @@ async fn the_page_about_http_names_each_path_of_the_description() {
     let paths = described["paths"].as_object().expect("paths");
     let is_former = |path: &Value| {
         let mut operations = path.as_object().expect("methods").values();
-        operations.all(|it| it["deprecated"] == true)
+        operations.all(|operation| operation["deprecated"] == true)
     };
     let missing: Vec<&String> = paths
         .keys()
         .filter(|path| !is_former(&paths[*path]))
         .filter(|path| !page.contains(path.as_str()))
         .collect();
-    assert!(missing.is_empty(), "docs/reference/http.md lacks {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "docs/reference/http.md lacks {missing:?}"
+    );
 }
 
 /// What they would leave out otherwise, or make wrong programs of.

@@ -73,17 +73,17 @@ async fn events_are_streamed_and_resumed_and_a_bad_filter_is_refused() {
     let server = Server::start(HttpLimits::default()).await;
     let client = server.client();
     let taken = |index| Happening::SnapshotTaken { index };
-    let tell = |index| {
+    let publish = |index| {
         let events = &server.service.events;
-        events.tell(Some(3), Some("kv".into()), taken(index));
+        events.publish(Some(3), Some("kv".into()), taken(index));
     };
     let filter = EventFilter::default();
     let mut stream = client.events(&filter, None).await.expect("stream");
-    tell(1);
+    publish(1);
     let first = stream.next().await.expect("event").expect("one");
     assert_eq!(first.what, taken(1));
     drop(stream);
-    tell(2);
+    publish(2);
     let mut stream = client.events(&filter, Some(first.id)).await.expect("back");
     let second = stream.next().await.expect("event").expect("one");
     assert_eq!(second.what, taken(2));

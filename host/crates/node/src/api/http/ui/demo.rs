@@ -29,7 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::sessions::{Session, Sessions, ended};
 use super::{MAX_SESSION_TIME, SESSION, SESSION_TIME, files, recognize, sign_in, sign_out};
 use crate::access;
-use crate::api::admission::Way;
+use crate::api::admission::ConnectionSecurity;
 use crate::api::http::{page, request};
 use crate::api::{ApiError, Caller};
 
@@ -96,13 +96,14 @@ impl DemoConsole {
         let enter = |demo: Demo, head: Parts, body: Bytes| async move {
             sign_in(&demo.sessions, &head, &body)
         };
-        let leave =
-            |demo: Demo, it: InSession| async move { sign_out(&demo.sessions, it.as_deref()) };
+        let leave = |demo: Demo, session: InSession| async move {
+            sign_out(&demo.sessions, session.as_deref())
+        };
         let routes = files::routes()
             .route(SESSION, post(enter).delete(leave))
             .route("/v1/demo", get(show))
             .route("/v1/demo/nodes/{node}/{action}", post(order))
-            .fallback(pass_on)
+            .fallback(proxy)
             .layer(from_fn_with_state(Arc::clone(&demo.sessions), recognize))
             .layer(from_fn(refuse_other_sites))
             .with_state(Arc::clone(&demo));
@@ -130,14 +131,14 @@ impl DemoConsole {
         let mut running = self
             .nodes
             .iter()
-            .filter(|it| it.running.load(Ordering::SeqCst));
+            .filter(|node| node.running.load(Ordering::SeqCst));
         if let Some(node) = request::parsed::<u64>(headers, NODE, "the id of a node")? {
             return running
-                .find(|it| it.node == node)
+                .find(|candidate| candidate.node == node)
                 .ok_or_else(|| down(format!("n{node} is not running")));
         }
         let current = self.current.load(Ordering::SeqCst);
-        let next = running.min_by_key(|it| it.node != current);
+        let next = running.min_by_key(|node| node.node != current);
         let next =
             next.ok_or_else(|| down("no node is running".into()).with_hint("restart a node"))?;
         self.current.store(next.node, Ordering::SeqCst);
@@ -146,7 +147,7 @@ impl DemoConsole {
 }
 
 async fn refuse_other_sites(request: Request, next: Next) -> Result<Response, ApiError> {
-    match page::check(Way::Local, &request, |_| false) {
+    match page::check(ConnectionSecurity::Local, &request, |_| false) {
         Ok(()) => Ok(next.run(request).await),
         Err(error) => Err(request::refuse(request, error).await),
     }
@@ -162,7 +163,8 @@ fn check(session: &InSession) -> Result<(), ApiError> {
 async fn show(demo: Demo, session: InSession) -> Result<Json<Value>, ApiError> {
     check(&session)?;
     let nodes = demo.nodes.iter();
-    let nodes = nodes.map(|it| json!({ "node": it.node, "http": it.http, "running": *it.running }));
+    let nodes =
+        nodes.map(|node| json!({ "node": node.node, "http": node.http, "running": *node.running }));
     Ok(Json(json!({ "nodes": nodes.collect::<Value>() })))
 }
 
@@ -172,7 +174,7 @@ async fn order(
     path: Result<Path<(u64, String)>, PathRejection>,
 ) -> Result<Json<Value>, ApiError> {
     check(&session)?;
-    let Path((node, action)) = path.map_err(|it| request::bad_request(it.to_string()))?;
+    let Path((node, action)) = path.map_err(|error| request::bad_request(error.to_string()))?;
     let is_kill = match action.as_str() {
         "kill" => true,
         "restart" => false,
@@ -196,15 +198,16 @@ async fn order(
 }
 
 /// Proxies a request to a node. Without a session it keeps its credentials, so that the page's `curl` examples work.
-async fn pass_on(demo: Demo, session: InSession, mut asked: Request) -> Result<Response, ApiError> {
+async fn proxy(demo: Demo, session: InSession, mut asked: Request) -> Result<Response, ApiError> {
     let node = match demo.node_for(asked.headers()) {
         Ok(node) => node,
         Err(error) => return Err(request::refuse(asked, error).await),
     };
-    let path = asked.uri().path_and_query().map(|it| it.as_str());
-    let path = path.filter(|it| it.starts_with('/')).unwrap_or("/");
+    let path = asked.uri().path_and_query().map(|path| path.as_str());
+    let path = path.filter(|path| path.starts_with('/')).unwrap_or("/");
     let uri = format!("{}{path}", node.http).parse();
-    *asked.uri_mut() = uri.map_err(|it| request::bad_request(format!("invalid path: {it}")))?;
+    *asked.uri_mut() =
+        uri.map_err(|error| request::bad_request(format!("invalid path: {error}")))?;
     *asked.version_mut() = Version::HTTP_11;
     if session.is_some()
         && let Ok(bearer) = format!("Bearer {}", demo.token).parse()

@@ -58,7 +58,9 @@ fn content(path: &str) -> Option<Bytes> {
     // Lets developers edit the pages without rebuilding.
     #[cfg(debug_assertions)]
     if let Ok(folder) = std::env::var("CORACLE_UI_DIR") {
-        let name = path.strip_prefix("/ui/").filter(|it| !it.contains(".."))?;
+        let name = path
+            .strip_prefix("/ui/")
+            .filter(|name| !name.contains(".."))?;
         return std::fs::read(format!("{folder}/{name}"))
             .ok()
             .map(Bytes::from);

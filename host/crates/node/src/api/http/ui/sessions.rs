@@ -19,11 +19,11 @@ use crate::api::{ApiError, Caller};
 const MAX_CONSOLE_SESSIONS: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(in crate::api::http) struct Sessions(Mutex<BTreeMap<Digest, Kept>>);
+pub(in crate::api::http) struct Sessions(Mutex<BTreeMap<Digest, SessionEntry>>);
 
 /// A link or session, keyed by the digest of its code or secret.
 #[derive(Debug)]
-struct Kept {
+struct SessionEntry {
     token: Digest,
     /// The token charged for this entry. Child tokens share their parent's allowance.
     owner: Digest,
@@ -73,17 +73,17 @@ impl Sessions {
         within: Duration,
         ttl: Duration,
     ) -> Result<ConsoleLink, ApiError> {
-        let (code, now) = (draw()?, Instant::now());
-        let kept = Kept {
+        let (code, now) = (random_secret()?, Instant::now());
+        let kept = SessionEntry {
             token: caller.token,
             owner: caller.access.parent.unwrap_or(caller.token),
             ends: now + within,
             stage: Stage::Link { ttl },
         };
         let mut all = self.all();
-        all.retain(|_, it| it.ends > now);
+        all.retain(|_, entry| entry.ends > now);
         if all.len() >= MAX_CONSOLE_SESSIONS {
-            make_room(&mut all);
+            evict_one(&mut all);
         }
         all.insert(digest(&code), kept);
         let mut link = ConsoleLink::default();
@@ -95,12 +95,12 @@ impl Sessions {
 
     /// Consumes a link and opens its session.
     pub(super) fn open(&self, code: &str) -> Result<Opened, ApiError> {
-        let (secret, now) = (draw()?, Instant::now());
+        let (secret, now) = (random_secret()?, Instant::now());
         let (link, key) = (digest(code), digest(&secret));
-        let cookie = format!("{}={}", cookie_name(&key), draw()?);
+        let cookie = format!("{}={}", cookie_name(&key), random_secret()?);
         let mut all = self.all();
-        let found = all.get(&link).filter(|it| it.ends > now);
-        let Some(&Kept {
+        let found = all.get(&link).filter(|entry| entry.ends > now);
+        let Some(&SessionEntry {
             token,
             owner,
             stage: Stage::Link { ttl },
@@ -118,7 +118,7 @@ impl Sessions {
         };
         all.insert(
             key,
-            Kept {
+            SessionEntry {
                 token,
                 owner,
                 ends: now + ttl,
@@ -141,11 +141,11 @@ impl Sessions {
         let key = digest(secret);
         let name = cookie_name(&key);
         let shown: Vec<_> = cookies
-            .filter(|it| it.starts_with(&name))
+            .filter(|cookie| cookie.starts_with(&name))
             .map(digest)
             .collect();
         let all = self.all();
-        let kept = all.get(&key).filter(|it| it.ends > Instant::now())?;
+        let kept = all.get(&key).filter(|entry| entry.ends > Instant::now())?;
         match &kept.stage {
             Stage::Open { cookie, alive } if shown.contains(cookie) => Some(Session {
                 key,
@@ -163,20 +163,25 @@ impl Sessions {
         cookie_name(&session.key)
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Digest, Kept>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Digest, SessionEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Evicts the earliest-expiring entry of the owner with the most entries.
-fn make_room(all: &mut BTreeMap<Digest, Kept>) {
+fn evict_one(all: &mut BTreeMap<Digest, SessionEntry>) {
     let mut counts: BTreeMap<Digest, usize> = BTreeMap::new();
     for kept in all.values() {
         *counts.entry(kept.owner).or_default() += 1;
     }
-    let most = counts.into_iter().max_by_key(|it| it.1).map(|it| it.0);
-    let theirs = all.iter().filter(|(_, it)| Some(it.owner) == most);
-    if let Some((&key, _)) = theirs.min_by_key(|(_, it)| it.ends) {
+    let largest_owner = counts
+        .into_iter()
+        .max_by_key(|entry| entry.1)
+        .map(|entry| entry.0);
+    let candidates = all
+        .iter()
+        .filter(|(_, entry)| Some(entry.owner) == largest_owner);
+    if let Some((&key, _)) = candidates.min_by_key(|(_, entry)| entry.ends) {
         all.remove(&key);
     }
 }
@@ -186,7 +191,7 @@ fn cookie_name(key: &Digest) -> String {
     format!("coracle-{}", access::id(key))
 }
 
-fn draw() -> Result<String, ApiError> {
+fn random_secret() -> Result<String, ApiError> {
     random_key().map_err(|error| ApiError::new(Code::Internal, error.to_string()))
 }
 
@@ -235,6 +240,6 @@ mod tests {
             code(&sessions, &child.to_string(), Some(digest("shop")), HOUR);
         }
         assert_eq!(sessions.all().len(), MAX_CONSOLE_SESSIONS);
-        assert!(admins.iter().all(|it| sessions.open(it).is_ok()));
+        assert!(admins.iter().all(|link| sessions.open(link).is_ok()));
     }
 }

@@ -17,7 +17,7 @@ use coracle_proto::{GroupId, Index, LogId};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::backup::whole::Whole;
+use crate::backup::whole::FlatSnapshot;
 use crate::server::artifacts::ArtifactStore;
 use crate::server::artifacts::transfers::{Transfers, blocking};
 use crate::server::components::Components;
@@ -105,7 +105,7 @@ impl Downloads {
         let (artifacts, digest) = (Arc::clone(&self.artifacts), Digest(snapshot.digest.0));
         // Open the files before waiting for the lock, so that a checkpoint cannot delete them.
         let whole = blocking(move || {
-            Whole::of(
+            FlatSnapshot::of(
                 artifacts.files.layers(place.0, last, &digest)?,
                 artifacts.plugins.engine.store(),
             )
@@ -160,7 +160,11 @@ impl Downloads {
         }
     }
 
-    async fn write(self: &Arc<Self>, whole: Whole, mut info: SnapshotInfo) -> Result<(), String> {
+    async fn write(
+        self: &Arc<Self>,
+        whole: FlatSnapshot,
+        mut info: SnapshotInfo,
+    ) -> Result<(), String> {
         let (place, source) = ((GroupId(info.group), info.index), info.digest);
         let folder = self.folder.clone();
         let copy = blocking(move || {

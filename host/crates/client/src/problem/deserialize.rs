@@ -7,7 +7,7 @@ use crate::nearest;
 
 /// A [`Problem`] whose code has not been parsed.
 #[derive(Deserialize)]
-struct Heard {
+struct RawProblem {
     #[serde(rename = "type")]
     kind: String,
     title: String,
@@ -27,7 +27,7 @@ struct Heard {
     reply_base64: Option<String>,
 }
 
-impl Heard {
+impl RawProblem {
     /// Returns the most specific known code that matches the outcome and status. Never returns `OutOfOrder` or
     /// `SessionEnded`, which trigger special handling in sessions.
     fn nearest_code(&self) -> Code {
@@ -52,26 +52,26 @@ impl Heard {
 
 impl<'de> Deserialize<'de> for Problem {
     fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let heard = Heard::deserialize(from)?;
-        let (code, kind) = match nearest::known(&heard.code) {
-            Some(code) => (code, heard.kind),
-            None => (heard.nearest_code(), format!("{URN}{}", heard.code)),
+        let raw = RawProblem::deserialize(from)?;
+        let (code, kind) = match nearest::known(&raw.code) {
+            Some(code) => (code, raw.kind),
+            None => (raw.nearest_code(), format!("{URN}{}", raw.code)),
         };
         Ok(Self {
             kind,
-            title: heard.title,
-            status: heard.status,
-            detail: heard.detail,
+            title: raw.title,
+            status: raw.status,
+            detail: raw.detail,
             code,
-            outcome: heard.outcome,
-            retryable: heard.retryable,
-            retry_after: heard.retry_after,
-            hint: heard.hint,
-            leader: heard.leader,
-            index: heard.index,
-            details: heard.details,
-            reply: heard.reply,
-            reply_base64: heard.reply_base64,
+            outcome: raw.outcome,
+            retryable: raw.retryable,
+            retry_after: raw.retry_after,
+            hint: raw.hint,
+            leader: raw.leader,
+            index: raw.index,
+            details: raw.details,
+            reply: raw.reply,
+            reply_base64: raw.reply_base64,
         })
     }
 }

@@ -16,9 +16,9 @@ use crate::server::row_store::ROWS;
 
 /// The state of a node at one moment.
 #[derive(Debug, Default)]
-pub(crate) struct Scene {
+pub(crate) struct NodeSample {
     /// Groups that are shown, by name.
-    pub(crate) groups: Vec<GroupScene>,
+    pub(crate) groups: Vec<GroupSample>,
     /// The fsms that have series of their own, also those that run elsewhere.
     pub(crate) named: Vec<(String, GroupId)>,
     /// The links of the fsms in `named` that this node leads.
@@ -34,13 +34,13 @@ pub(crate) struct Scene {
     /// The number of quiesced groups.
     pub(crate) quiet: usize,
     /// Other nodes.
-    pub(crate) peers: Vec<PeerScene>,
+    pub(crate) peers: Vec<PeerSample>,
     /// Counters of the transport.
     pub(crate) transport: Stats,
     /// The expiry time of each certificate, in seconds since the Unix epoch.
     pub(crate) certificates: Vec<(&'static str, i64)>,
     /// The disk.
-    pub(crate) store: StoreScene,
+    pub(crate) store: StoreSample,
     /// The used guest memory and its limit.
     pub(crate) guest_memory: (u64, u64),
     /// Whether the node has failed and stops.
@@ -51,7 +51,7 @@ pub(crate) struct Scene {
 
 /// The state of one group.
 #[derive(Debug)]
-pub(crate) struct GroupScene {
+pub(crate) struct GroupSample {
     /// The fsm's name, or `_system` for group 0.
     pub(crate) fsm: String,
     /// The consensus status.
@@ -74,7 +74,7 @@ pub(crate) struct GroupScene {
 
 /// Another node.
 #[derive(Debug)]
-pub(crate) struct PeerScene {
+pub(crate) struct PeerSample {
     pub(crate) node: u64,
     pub(crate) connected: bool,
     /// The traffic statistics of the peer's connections.
@@ -83,7 +83,7 @@ pub(crate) struct PeerScene {
 
 /// Sizes on the disk.
 #[derive(Debug, Default)]
-pub(crate) struct StoreScene {
+pub(crate) struct StoreSample {
     /// Bytes of the log's file.
     pub(crate) log: u64,
     /// Bytes of the files that tables use now.
@@ -98,7 +98,7 @@ pub(crate) struct StoreScene {
     pub(crate) total: u64,
 }
 
-impl StoreScene {
+impl StoreSample {
     /// Measures a data directory by visiting every file. Blocks.
     pub(crate) fn measure(folder: &Path) -> Self {
         let volumes = coracle_log::Volumes::of_log_and_states(folder);
@@ -153,7 +153,7 @@ mod tests {
         fs::write(at("rows/0"), [0; 100]).unwrap();
         fs::write(at("snapshots/own"), [0; 7]).unwrap();
         fs::hard_link(at("rows/0"), at("snapshots/0")).unwrap();
-        let sizes = StoreScene::measure(data.path());
+        let sizes = StoreSample::measure(data.path());
         assert_eq!((sizes.rows, sizes.snapshots), (100, 7));
     }
 }

@@ -14,7 +14,7 @@ pub(super) const BACKOFF: (Duration, Duration) =
     (Duration::from_millis(20), Duration::from_millis(500));
 /// An attempt that can be retried gets the timeout divided by this number, but at least [`MIN_ATTEMPT`]. A hung node
 /// therefore cannot use up the whole timeout.
-const ATTEMPT_SHARE: u32 = 3;
+const ATTEMPT_DIVISOR: u32 = 3;
 const MIN_ATTEMPT: Duration = Duration::from_secs(1);
 /// How long the client waits beyond the timeout that it sends to the node, so that the node's error can arrive.
 pub(super) const GRACE: Duration = Duration::from_millis(500);
@@ -30,8 +30,8 @@ const MAX_BEGIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Inner {
     /// Returns the timeout for starting a watch or wait on a node.
-    pub(super) fn time_to_begin(&self) -> Duration {
-        (self.timeout / ATTEMPT_SHARE).clamp(MIN_ATTEMPT, MAX_BEGIN_TIMEOUT)
+    pub(super) fn start_timeout(&self) -> Duration {
+        (self.timeout / ATTEMPT_DIVISOR).clamp(MIN_ATTEMPT, MAX_BEGIN_TIMEOUT)
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Failed {
 
 impl Failed {
     /// Returns whether the request may have been applied despite the failure.
-    pub(super) fn leaves_doubt(&self) -> bool {
+    pub(super) fn may_have_applied(&self) -> bool {
         match self {
             Self::NotSent(_) => false,
             Self::Lost(_) | Self::Protocol(_) => true,
@@ -56,7 +56,7 @@ impl Failed {
 }
 
 /// The retry state of one request.
-pub(super) struct Tries<'a> {
+pub(super) struct RetryState<'a> {
     client: &'a Inner,
     began: Instant,
     deadline: Instant,
@@ -70,9 +70,9 @@ pub(super) struct Tries<'a> {
     /// The end of the caller's wait. Until this time, an expired deadline is extended.
     pub(super) waits_until: Option<Instant>,
     /// Whether the deadline has been extended because of `waits_until`.
-    pub(super) is_prolonged: bool,
+    pub(super) is_extended: bool,
     /// Whether an earlier attempt may have been applied.
-    pub(super) in_doubt: bool,
+    pub(super) outcome_unknown: bool,
     /// Whether the request is idempotent.
     pub(super) repeatable: bool,
     /// Whether a single attempt may use the whole remaining timeout.
@@ -80,7 +80,7 @@ pub(super) struct Tries<'a> {
     pub(super) read_only: bool,
 }
 
-impl<'a> Tries<'a> {
+impl<'a> RetryState<'a> {
     pub(super) fn new(client: &'a Inner, deadline: Instant) -> Self {
         client.is_busy.store(true, Ordering::Relaxed);
         Self {
@@ -93,8 +93,8 @@ impl<'a> Tries<'a> {
             unreachable: 0,
             failures: 0,
             waits_until: None,
-            is_prolonged: false,
-            in_doubt: false,
+            is_extended: false,
+            outcome_unknown: false,
             repeatable: true,
             long: false,
             read_only: false,
@@ -102,61 +102,72 @@ impl<'a> Tries<'a> {
     }
 
     /// Resets the deadline and the backoff after part of the request has succeeded.
-    pub(super) fn go_on_until(&mut self, deadline: Instant) {
+    pub(super) fn extend_deadline(&mut self, deadline: Instant) {
         (self.began, self.deadline, self.pause) = (Instant::now(), deadline, BACKOFF.0);
     }
 
     /// Returns the timeout for the next attempt.
     pub(super) fn limit(&self) -> Duration {
         let remaining = self.deadline - Instant::now();
-        let may_move = self.repeatable && !self.long && self.client.retries;
+        let may_retry = self.repeatable && !self.long && self.client.retries;
         // Reserve time for a retry even with one endpoint: a reused connection may be dead while a new one works.
-        let links = &self.client.links;
-        match may_move && (links.count() > 1 || self.failures == 0 && links.has_answered()) {
-            true => remaining.min(((self.deadline - self.began) / ATTEMPT_SHARE).max(MIN_ATTEMPT)),
+        let connections = &self.client.connections;
+        match may_retry
+            && (connections.count() > 1 || self.failures == 0 && connections.has_responded())
+        {
+            true => {
+                remaining.min(((self.deadline - self.began) / ATTEMPT_DIVISOR).max(MIN_ATTEMPT))
+            }
             false => remaining,
         }
     }
 
     /// Handles a failed attempt at the endpoint with index `at`. Sleeps until the next attempt is due, or returns the
     /// final error.
-    pub(super) async fn again(&mut self, at: usize, failed: Failed) -> Result<(), ClientError> {
-        let (next, problem) = self.judge(at, failed)?;
-        if problem.as_ref().is_none_or(|it| it.retryable) {
+    pub(super) async fn wait_to_retry(
+        &mut self,
+        at: usize,
+        failed: Failed,
+    ) -> Result<(), ClientError> {
+        let (next, problem) = self.record_failure(at, failed)?;
+        if problem.as_ref().is_none_or(|problem| problem.retryable) {
             // Record the failure even if no retry follows, or the next request would go to the same leader.
-            self.client.links.shun(at);
+            self.client.connections.mark_failed(at);
         }
         // After every endpoint has refused a connection, give up early instead of waiting for the deadline.
-        let nobody = self.unreachable >= self.client.links.count();
-        let exhausted =
-            nobody && (!self.client.retries || self.began.elapsed() >= UNREACHABLE_TIMEOUT);
-        if nobody {
+        let all_unreachable = self.unreachable >= self.client.connections.count();
+        let exhausted = all_unreachable
+            && (!self.client.retries || self.began.elapsed() >= UNREACHABLE_TIMEOUT);
+        if all_unreachable {
             self.unreachable = 0;
         }
         self.failures += 1;
         // Try each endpoint once without delay. Back off after that, or if a node returned a retryable error.
-        let wait =
-            match next == Next::Backoff || nobody || self.failures > self.client.links.count() {
-                true => self.pause,
-                false => Duration::ZERO,
-            };
+        let wait = match next == Next::Backoff
+            || all_unreachable
+            || self.failures > self.client.connections.count()
+        {
+            true => self.pause,
+            false => Duration::ZERO,
+        };
         // Retry a long-running request only if there is time to finish. A timeout would replace the node's definite
         // error with an unknown outcome.
-        let needed = match self.long && problem.is_some() && !self.in_doubt {
+        let needed = match self.long && problem.is_some() && !self.outcome_unknown {
             true => 2 * self.attempted.elapsed() + GRACE,
             false => Duration::ZERO,
         };
         let too_late = Instant::now() + wait + needed >= self.deadline;
-        let waits = self.client.retries && self.waits_until.is_some_and(|it| Instant::now() < it);
+        let waits =
+            self.client.retries && self.waits_until.is_some_and(|until| Instant::now() < until);
         if next == Next::GiveUp || (exhausted || too_late) && !waits {
             return Err(self.give_up(problem));
         }
         if exhausted || too_late {
             // The caller is still waiting on "not yet", so start a new timeout period.
             self.began = Instant::now() + wait;
-            (self.deadline, self.is_prolonged) = (self.began + self.client.timeout, true);
+            (self.deadline, self.is_extended) = (self.began + self.client.timeout, true);
         }
-        self.client.move_on(at);
+        self.client.fail_over(at);
         sleep(wait).await;
         self.attempted = Instant::now();
         self.pause = (self.pause * 2).min(BACKOFF.1);
@@ -164,7 +175,7 @@ impl<'a> Tries<'a> {
     }
 
     /// Records a failure, and returns the next action and the node's error, if any.
-    pub(super) fn judge(
+    pub(super) fn record_failure(
         &mut self,
         at: usize,
         failed: Failed,
@@ -172,23 +183,23 @@ impl<'a> Tries<'a> {
         let repeatable = self.repeatable && self.client.retries;
         match failed {
             Failed::NotSent(attempt) => {
-                self.note(attempt);
+                self.record_attempt(attempt);
                 self.unreachable += 1;
                 Ok((policy::next(&Failure::NotSent, repeatable), None))
             }
             Failed::Lost(attempt) => {
-                self.note(attempt);
+                self.record_attempt(attempt);
                 self.unreachable = 0;
-                self.in_doubt = true;
+                self.outcome_unknown = true;
                 Ok((policy::next(&Failure::Lost, repeatable), None))
             }
             Failed::Problem(problem) => {
-                self.note(AttemptError {
-                    endpoint: self.client.links.endpoint(at),
+                self.record_attempt(AttemptError {
+                    endpoint: self.client.connections.endpoint(at),
                     reason: format!("{}: {}", problem.title, problem.detail),
                 });
                 self.unreachable = 0;
-                self.in_doubt |= problem.outcome == Outcome::Unknown && problem.retryable;
+                self.outcome_unknown |= problem.outcome == Outcome::Unknown && problem.retryable;
                 let next = match policy::next(&Failure::Problem(&problem), repeatable) {
                     Next::Backoff if !self.client.retries => Next::GiveUp,
                     next => next,
@@ -200,7 +211,7 @@ impl<'a> Tries<'a> {
     }
 
     /// Records a failed attempt. Keeps only the last error per endpoint, because an endpoint may be tried many times.
-    fn note(&mut self, attempt: AttemptError) {
+    fn record_attempt(&mut self, attempt: AttemptError) {
         self.attempts.retain(|a| a.endpoint != attempt.endpoint);
         if self.attempts.len() == MAX_ATTEMPTS_REPORTED {
             self.attempts.remove(0);
@@ -213,8 +224,8 @@ impl<'a> Tries<'a> {
         match last {
             Some(problem) if policy::settles(&problem) => ClientError::Problem(problem),
             Some(problem) if problem.outcome == Outcome::Unknown => ClientError::Problem(problem),
-            _ if self.in_doubt && self.read_only => ClientError::NoAnswer(attempts),
-            _ if self.in_doubt => ClientError::Unknown(attempts),
+            _ if self.outcome_unknown && self.read_only => ClientError::NoAnswer(attempts),
+            _ if self.outcome_unknown => ClientError::Unknown(attempts),
             Some(problem) => ClientError::Problem(problem),
             None => ClientError::Unreachable(attempts),
         }

@@ -8,35 +8,35 @@ use rustls::ClientConfig;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::connection::{self, Asked, Heard};
+use super::connection::{self, QueuedRequest, ResponseResult};
 use crate::client::https::CONNECT_TIMEOUT;
-use crate::client::tries::{Failed, GRACE, Tries};
+use crate::client::retry::{Failed, GRACE, RetryState};
 use crate::client::{Inner, Token};
 use crate::wire::{ALPN, Ask, Request, Response};
 use crate::{AttemptError, ClientError, Endpoint};
 
 /// The minimum interval between connection attempts to discover an endpoint's node id.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to treat an endpoint as HTTP-only before checking whether its node has been upgraded.
-const HTTP_ONLY: Duration = Duration::from_secs(60);
+const HTTP_ONLY_TTL: Duration = Duration::from_secs(60);
 /// How long after a failure a node is not preferred, even if it is the leader.
-const SHUNNED: Duration = Duration::from_secs(10);
+const FAILURE_COOLDOWN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(in crate::client) struct Links {
+pub(in crate::client) struct Connections {
     /// The endpoints, which are never empty. An index may refer to a different endpoint after a membership change,
     /// which wastes at most one attempt.
-    all: Mutex<Vec<Arc<Link>>>,
+    all: Mutex<Vec<Arc<EndpointState>>>,
     tls: Arc<ClientConfig>,
     token: Option<Token>,
-    has_answered: AtomicBool,
+    has_responded: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Link {
+struct EndpointState {
     target: Arc<Target>,
     /// The channel to the connection task, and the task's start time.
-    connection: Mutex<Option<(mpsc::UnboundedSender<Asked>, Instant)>>,
+    connection: Mutex<Option<(mpsc::UnboundedSender<QueuedRequest>, Instant)>>,
     failed: Mutex<Option<Instant>>,
 }
 
@@ -48,8 +48,8 @@ pub(super) struct Target {
     pub(super) token: Option<Token>,
     /// The node's id, or 0 if the id is unknown or the node has not responded recently.
     pub(super) node: AtomicU64,
-    pub(super) has_welcomed: AtomicBool,
-    spoke_http: Mutex<Option<Instant>>,
+    pub(super) has_completed_handshake: AtomicBool,
+    http_only_since: Mutex<Option<Instant>>,
 }
 
 /// A request in flight.
@@ -61,9 +61,9 @@ pub(super) struct Pending {
     limit: Duration,
     /// The number of commands or queries in the request, which bounds the number of answers.
     bodies: usize,
-    heard: oneshot::Receiver<Heard>,
+    received: oneshot::Receiver<ResponseResult>,
     /// Keeps the connection open.
-    connection: Option<mpsc::UnboundedSender<Asked>>,
+    connection: Option<mpsc::UnboundedSender<QueuedRequest>>,
 }
 
 impl Target {
@@ -74,41 +74,51 @@ impl Target {
         }
     }
 
-    pub(super) fn speaks_only_http(&self) {
-        *lock(&self.spoke_http) = Some(Instant::now());
+    pub(super) fn mark_http_only(&self) {
+        *lock(&self.http_only_since) = Some(Instant::now());
     }
 }
 
-impl Link {
+impl EndpointState {
     fn node(&self) -> u64 {
         self.target.node.load(Ordering::Relaxed)
     }
 
     fn forget_node_if_closed(&self) {
         let connection = lock(&self.connection);
-        if connection.as_ref().is_none_or(|(it, _)| it.is_closed()) {
+        if connection
+            .as_ref()
+            .is_none_or(|(sender, _)| sender.is_closed())
+        {
             self.target.node.store(0, Ordering::Relaxed);
         }
     }
 
     /// Returns the channel to the connection task, starting the task if necessary. Returns `None` if the endpoint
     /// supports only HTTP.
-    fn connect(&self, patience: Duration) -> Option<mpsc::UnboundedSender<Asked>> {
+    fn connect(&self, handshake_timeout: Duration) -> Option<mpsc::UnboundedSender<QueuedRequest>> {
         let mut connection = lock(&self.connection);
-        if let Some((open, _)) = connection.as_ref().filter(|(it, _)| !it.is_closed()) {
+        if let Some((open, _)) = connection
+            .as_ref()
+            .filter(|(sender, _)| !sender.is_closed())
+        {
             return Some(open.clone());
         }
-        if lock(&self.target.spoke_http).is_some_and(|then| then.elapsed() < HTTP_ONLY) {
+        if lock(&self.target.http_only_since).is_some_and(|then| then.elapsed() < HTTP_ONLY_TTL) {
             return None;
         }
         let (open, asked) = mpsc::unbounded_channel();
-        tokio::spawn(connection::run(Arc::clone(&self.target), patience, asked));
+        tokio::spawn(connection::run(
+            Arc::clone(&self.target),
+            handshake_timeout,
+            asked,
+        ));
         *connection = Some((open.clone(), Instant::now()));
         Some(open)
     }
 }
 
-impl Links {
+impl Connections {
     pub(in crate::client) fn new(
         endpoints: &[Endpoint],
         mut tls: ClientConfig,
@@ -117,55 +127,55 @@ impl Links {
         // Also offer HTTP/1.1. A server that supports no offered protocol aborts the handshake and would seem
         // unreachable.
         tls.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
-        let links = Self {
+        let connections = Self {
             all: Mutex::default(),
             tls: Arc::new(tls),
             token: token.cloned(),
-            has_answered: AtomicBool::new(false),
+            has_responded: AtomicBool::new(false),
         };
-        links.replace(endpoints);
-        links
+        connections.replace(endpoints);
+        connections
     }
 
     /// Replaces the endpoints, which must not be empty. Unchanged endpoints keep their connections.
     pub(in crate::client) fn replace(&self, endpoints: &[Endpoint]) {
         let mut all = lock(&self.all);
-        let link = |endpoint: &Endpoint| {
-            let known = all.iter().find(|it| it.target.endpoint == *endpoint);
-            known.map_or_else(|| self.new_link(endpoint), Arc::clone)
+        let state = |endpoint: &Endpoint| {
+            let known = all.iter().find(|state| state.target.endpoint == *endpoint);
+            known.map_or_else(|| self.new_state(endpoint), Arc::clone)
         };
-        let links = endpoints.iter().map(link).collect();
-        *all = links;
+        let connections = endpoints.iter().map(state).collect();
+        *all = connections;
     }
 
-    fn new_link(&self, endpoint: &Endpoint) -> Arc<Link> {
-        Arc::new(Link {
+    fn new_state(&self, endpoint: &Endpoint) -> Arc<EndpointState> {
+        Arc::new(EndpointState {
             target: Arc::new(Target {
                 endpoint: endpoint.clone(),
                 tls: Arc::clone(&self.tls),
                 token: self.token.clone(),
                 node: AtomicU64::new(0),
-                has_welcomed: AtomicBool::new(false),
-                spoke_http: Mutex::default(),
+                has_completed_handshake: AtomicBool::new(false),
+                http_only_since: Mutex::default(),
             }),
             connection: Mutex::default(),
             failed: Mutex::default(),
         })
     }
 
-    fn get(&self, at: usize) -> Arc<Link> {
+    fn get(&self, at: usize) -> Arc<EndpointState> {
         let all = lock(&self.all);
         Arc::clone(&all[at % all.len()])
     }
 
     /// Returns whether any node has responded, in which case the next request may reuse a connection.
-    pub(in crate::client) fn has_answered(&self) -> bool {
-        self.has_answered.load(Ordering::Relaxed)
+    pub(in crate::client) fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
     }
 
-    pub(in crate::client) fn note_answer(&self) {
-        if !self.has_answered() {
-            self.has_answered.store(true, Ordering::Relaxed);
+    pub(in crate::client) fn record_response(&self) {
+        if !self.has_responded() {
+            self.has_responded.store(true, Ordering::Relaxed);
         }
     }
 
@@ -184,34 +194,36 @@ impl Links {
     /// Returns the index of `node`'s endpoint. If that is unknown, connects to unidentified endpoints in the background
     /// so that a later call can succeed.
     pub(super) fn find(&self, node: u64) -> Option<usize> {
-        let is = |link: &Link, node| link.node() == node;
+        let is = |state: &EndpointState, node| state.node() == node;
         let all = lock(&self.all);
-        let found = all.iter().position(|link| is(link, node));
-        for link in all.iter().filter(|link| found.is_none() && is(link, 0)) {
-            let began = lock(&link.connection).as_ref().map(|(_, began)| *began);
-            if began.is_none_or(|began| began.elapsed() >= LOOK_INTERVAL) {
-                link.connect(CONNECT_TIMEOUT);
+        let found = all.iter().position(|state| is(state, node));
+        for state in all.iter().filter(|state| found.is_none() && is(state, 0)) {
+            let began = lock(&state.connection).as_ref().map(|(_, began)| *began);
+            if began.is_none_or(|began| began.elapsed() >= PROBE_INTERVAL) {
+                state.connect(CONNECT_TIMEOUT);
             }
         }
         found
     }
 
     /// Returns the index of `node`'s endpoint, unless the endpoint failed recently. Connects to unidentified endpoints
-    /// only if `may_look` is set.
-    pub(in crate::client) fn find_sound(&self, node: u64, may_look: bool) -> Option<usize> {
-        let at = match may_look {
+    /// only if `may_probe` is set.
+    pub(in crate::client) fn find_healthy(&self, node: u64, may_probe: bool) -> Option<usize> {
+        let at = match may_probe {
             true => self.find(node),
-            false => lock(&self.all).iter().position(|link| link.node() == node),
+            false => lock(&self.all)
+                .iter()
+                .position(|state| state.node() == node),
         }?;
         let failed = *lock(&self.get(at).failed);
-        let is_sound = failed.is_none_or(|then| then.elapsed() >= SHUNNED);
-        is_sound.then_some(at)
+        let is_healthy = failed.is_none_or(|then| then.elapsed() >= FAILURE_COOLDOWN);
+        is_healthy.then_some(at)
     }
 
-    pub(in crate::client) fn shun(&self, at: usize) {
-        let link = self.get(at);
-        *lock(&link.failed) = Some(Instant::now());
-        link.forget_node_if_closed();
+    pub(in crate::client) fn mark_failed(&self, at: usize) {
+        let state = self.get(at);
+        *lock(&state.failed) = Some(Instant::now());
+        state.forget_node_if_closed();
     }
 
     /// Queues a request for the endpoint with index `at`. Requests to one endpoint are sent in order.
@@ -226,7 +238,7 @@ impl Links {
             subject: fsm.to_owned(),
             ask,
         };
-        let (caller, heard) = oneshot::channel();
+        let (caller, received) = oneshot::channel();
         let connection = self.get(at).connect(limit + GRACE / 2);
         let _waits = match connection.as_ref() {
             None => caller.send(Ok(None)),
@@ -240,41 +252,45 @@ impl Links {
             sent: Instant::now(),
             limit,
             bodies,
-            heard,
+            received,
             connection,
         }
     }
 
     /// Waits for the response and checks that it matches the request. This method is cancel safe.
-    pub(super) async fn hear(&self, pending: &mut Pending) -> Heard {
-        let (link, limit) = (self.get(pending.at), pending.limit);
-        let heard = timeout_at(pending.sent + limit + GRACE, &mut pending.heard).await;
-        let heard = heard.ok().and_then(Result::ok).unwrap_or_else(|| {
+    pub(super) async fn receive(&self, pending: &mut Pending) -> ResponseResult {
+        let (state, limit) = (self.get(pending.at), pending.limit);
+        let received = timeout_at(pending.sent + limit + GRACE, &mut pending.received).await;
+        let received = received.ok().and_then(Result::ok).unwrap_or_else(|| {
             // A live node responds in time, if only with a timeout error. Use a new connection for later requests.
             let used = pending.connection.as_ref();
-            lock(&link.connection)
-                .take_if(|(it, _)| used.is_some_and(|used| used.same_channel(it)));
+            lock(&state.connection)
+                .take_if(|(sender, _)| used.is_some_and(|used| used.same_channel(sender)));
             Err(Failed::Lost(
-                link.target
+                state
+                    .target
                     .attempt(format!("no response within {limit:.1?}")),
             ))
         });
-        if matches!(heard, Ok(Some(_))) {
-            self.note_answer();
+        if matches!(received, Ok(Some(_))) {
+            self.record_response();
         }
-        let fits = match &heard {
+        let fits = match &received {
             Ok(Some(Response::Problem(problem))) => return Err(Failed::Problem(problem.clone())),
-            Ok(Some(Response::Answers(it))) => (1..=pending.bodies).contains(&it.each.len()),
+            Ok(Some(Response::Answers(answers))) => {
+                (1..=pending.bodies).contains(&answers.each.len())
+            }
             Ok(Some(other)) => matches!(other, Response::Opened(_)) && pending.bodies == 0,
             Ok(None) | Err(_) => {
-                link.forget_node_if_closed();
+                state.forget_node_if_closed();
                 true
             }
         };
         match fits {
-            true => heard,
+            true => received,
             false => Err(Failed::Protocol(
-                link.target
+                state
+                    .target
                     .attempt("the response does not match the request"),
             )),
         }
@@ -289,23 +305,23 @@ impl Inner {
         ask: &Ask,
         deadline: Instant,
     ) -> Result<Option<Response>, ClientError> {
-        let mut tries = Tries::new(self, deadline);
-        tries.read_only = true;
+        let mut retry = RetryState::new(self, deadline);
+        retry.read_only = true;
         let stays = matches!(ask, Ask::Query(options, _) if !options.prefers_leader());
         loop {
             let at = self.route((!stays).then_some(fsm));
-            let mut pending = self.links.send(at, fsm, ask.clone(), tries.limit());
-            match self.links.hear(&mut pending).await {
+            let mut pending = self.connections.send(at, fsm, ask.clone(), retry.limit());
+            match self.connections.receive(&mut pending).await {
                 Ok(response) => {
                     if let Some(Response::Answers(answers)) = &response {
                         // If another node's state was read, the query was forwarded, so that node is the leader.
-                        let asked = self.links.get(at).node();
-                        let leader = answers.node.filter(|it| *it != asked);
+                        let asked = self.connections.get(at).node();
+                        let leader = answers.node.filter(|node| *node != asked);
                         self.leaders.note(fsm, leader);
                     }
                     return Ok(response);
                 }
-                Err(failed) => tries.again(pending.at, failed).await?,
+                Err(failed) => retry.wait_to_retry(pending.at, failed).await?,
             }
         }
     }

@@ -20,9 +20,9 @@ struct Envelope {
     _type: String,
 }
 
-struct Fields;
+struct EventVisitor;
 
-impl<'de> Visitor<'de> for Fields {
+impl<'de> Visitor<'de> for EventVisitor {
     type Value = Event;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -54,6 +54,6 @@ impl<'de> Visitor<'de> for Fields {
 
 impl<'de> Deserialize<'de> for Event {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Fields)
+        from.deserialize_map(EventVisitor)
     }
 }
