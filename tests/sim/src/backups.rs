@@ -7,7 +7,7 @@ mod repository;
 
 use std::num::NonZeroU32;
 
-use coracle_driver::backups::{Catalog, Listing, Report, Scheduler, VerificationStatus, Step};
+use coracle_driver::backups::{Catalog, Listing, Report, Scheduler, Step, VerificationStatus};
 use coracle_driver::directory::{
     BackupOutcome, BackupSchedule, BackupStep, DirectoryCommand, DirectoryState, Lineage, Scope,
     Verification,
@@ -169,7 +169,9 @@ impl World {
             (22..24, _) => cluster.now -= 86_400,
             (24..26, _) => cluster.schedule(1 + any % 4),
             (26..32, Some(at)) => all[at].is_damaged = true,
-            (32..36, Some(at)) if all[at].is_damaged => all[at].listing.soundness = VerificationStatus::Hurt,
+            (32..36, Some(at)) if all[at].is_damaged => {
+                all[at].listing.soundness = VerificationStatus::Hurt
+            }
             (36..38, Some(at)) => self.repository.copy(at),
             (38..42, _) => self.repository.room = any.is_multiple_of(2).then_some(all.len()),
             (42..46, _) => drop(self.take(at, false)),
@@ -283,9 +285,10 @@ impl World {
     /// A restore without flags takes the last backup of the one cluster that all others have ended in.
     fn check_newest(&self) -> Outcome {
         let all = self.repository.backups.iter();
-        let all = Vec::from_iter(
-            all.filter(|it| !it.listing.is_copy || it.listing.soundness != VerificationStatus::Hurt),
-        );
+        let all =
+            Vec::from_iter(all.filter(|it| {
+                !it.listing.is_copy || it.listing.soundness != VerificationStatus::Hurt
+            }));
         let last = |cluster, all: &mut dyn Iterator<Item = &Stored>| {
             all.filter(|it| it.cluster == cluster)
                 .map(|it| it.number)

@@ -195,7 +195,9 @@ impl World {
                 is_refused,
             )),
             27 => Step::Ask(Request::Restore(random.chance(500))),
-            28 => Step::Ask(Request::RollBack(*random.pick(&[RollbackOption::Code, RollbackOption::Replay]))),
+            28 => Step::Ask(Request::RollBack(
+                *random.pick(&[RollbackOption::Code, RollbackOption::Replay]),
+            )),
             29..=42 => Step::Apply(any),
             43..=48 => Step::Learn(any),
             49..=69 => Step::Work(node, luck),

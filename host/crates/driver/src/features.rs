@@ -302,7 +302,8 @@ pub(crate) mod tests {
         let refused = FeatureSupport::take(&mixed(), [], advertised).first_use(FEATURE);
         assert_eq!(
             refused.expect_err("three lack it").to_string(),
-            "cannot enable the feature tokenless until every node is reachable and supports it: upgrade n2, n4; start or remove n3 (unreachable)"
+            "cannot enable the feature tokenless until every node is reachable and supports it: \
+             upgrade n2, n4; start or remove n3 (unreachable)"
         );
     }
 

@@ -5,7 +5,7 @@ use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, MoveReason, NewFsm,
     NewNode, NodeRole, Placement, PlacementStep, Plugin,
 };
-use coracle_driver::features::{FeatureSupport, Feature};
+use coracle_driver::features::{Feature, FeatureSupport};
 use coracle_driver::tokenless::{Entry, LocalAccess, came_by_migration, entry};
 use coracle_proto::{GroupId, Index, NodeId, ReplicaId};
 

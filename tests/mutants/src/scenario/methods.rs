@@ -1,6 +1,6 @@
 //! Machines with methods: undo, timers, events and waiting.
 
-use coracle_driver::events::{Start, FeedError};
+use coracle_driver::events::{FeedError, Start};
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Outcome as Ended, Task, WaiterId};
 use coracle_driver::wakeups::{WAVE, Wakeups};

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use coracle_contract::Digest;
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::fsm::{Totals, WorkerState, WorkerStatus};
-use coracle_driver::steward::{ReconcileTask, Peer, Reconciler, ReconcilerConfig, View, ReconcileAction};
+use coracle_driver::steward::{
+    Peer, ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, View,
+};
 use coracle_driver::{Event, GroupStatus};
 use coracle_proto::{
     Configuration, GroupId, HardState, Index, Instant, LogId, NodeId, PeerStatus, ProgressState,
@@ -186,8 +188,7 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
 pub(super) fn retiring_not_hosted() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
     rig.retires();
-    let hosted =
-        |wish: &ReconcileAction| matches!(wish, ReconcileAction::Tell(Event::Host { group: of, .. }) if *of == group);
+    let hosted = |wish: &ReconcileAction| matches!(wish, ReconcileAction::Tell(Event::Host { group: of, .. }) if *of == group);
     match rig.wishes().iter().any(hosted) {
         true => Ok(()),
         false => Err("steward: an fsm that is to be removed has no majority to say so".into()),

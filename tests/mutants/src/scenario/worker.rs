@@ -9,7 +9,7 @@ use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
 use coracle_doubles::store::MemoryStore;
-use coracle_driver::events::{Page, Start, FeedError};
+use coracle_driver::events::{FeedError, Page, Start};
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
 use coracle_driver::payload::{Body, encode_commands, encode_host, encode_proposals};
 use coracle_driver::task::{Answer, Command, Outcome, Progress, Report, Task, WaiterId};

@@ -111,8 +111,10 @@ impl Repository {
                     .filter(|other| other.number > it.number && wanted(other.listing.soundness))
                     .count()
             };
-            let (is_verified, has_failed) =
-                (|it| it == VerificationStatus::Verified, |it| it == VerificationStatus::Failed);
+            let (is_verified, has_failed) = (
+                |it| it == VerificationStatus::Verified,
+                |it| it == VerificationStatus::Failed,
+            );
             let was = it.listing.soundness;
             let rules = [
                 (it.is_of(cluster), "it is not its own"),
@@ -129,7 +131,9 @@ impl Repository {
                     "it is the newest that is known to restore",
                 ),
                 (
-                    was != VerificationStatus::Untried || newer(&has_failed) == 0 || newer(&is_verified) > 0,
+                    was != VerificationStatus::Untried
+                        || newer(&has_failed) == 0
+                        || newer(&is_verified) > 0,
                     "it may be the last sound one",
                 ),
             ];

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coracle_contract::{Digest, MachineSpec};
 use coracle_doubles::kv::DEAF_PLUGIN;
 use coracle_driver::events::Start;
-use coracle_driver::links::{OutboxRelay, LinkView};
+use coracle_driver::links::{LinkView, OutboxRelay};
 use coracle_driver::payload::{Body, encode_commands, encode_host};
 use coracle_driver::task::{Answer, Command, Outcome, Task, WaiterId};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, Term};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coracle_driver::links::{Action, OutboxRelay, LinkResponse};
+use coracle_driver::links::{Action, LinkResponse, OutboxRelay};
 use coracle_driver::payload::Body;
 use coracle_driver::task::Answer;
 use coracle_proto::{GroupId, Instant};

@@ -7,7 +7,7 @@ use coracle_driver::directory::DirectoryState;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::operations::{OperationAction, OperationKind, Preparation, member_step};
 use coracle_driver::payload::{Attachment, Body};
-use coracle_driver::steward::{ReconcileTask, Reconciler, ReconcilerConfig, View, ReconcileAction};
+use coracle_driver::steward::{ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, View};
 use coracle_driver::{Event, GroupStatus};
 use coracle_proto::{GroupId, HardState, Instant, LogId, NodeId, ReplicaId, Role, Status};
 
@@ -88,7 +88,9 @@ impl Engine {
         let mut proposals = Vec::new();
         for wish in steward.turn(now, view) {
             match wish {
-                ReconcileAction::Begin(errand) => proposals.extend(proposal_of(errand, &view.directory.1)),
+                ReconcileAction::Begin(errand) => {
+                    proposals.extend(proposal_of(errand, &view.directory.1))
+                }
                 ReconcileAction::Tell(Event::Host {
                     group,
                     create: Some(spec),

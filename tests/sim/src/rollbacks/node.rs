@@ -7,10 +7,12 @@ use coracle_driver::directory::{
     Author, DirectoryState, HistoryStep, Probation, Revision, RevisionKind,
 };
 use coracle_driver::payload::Attachment;
-use coracle_driver::rollback::probations::{ProbationTaskKind, ProbationTask, Probations, ProbationTaskError};
-use coracle_driver::rollback::retention::{RetentionTask, LocalRevisions, Retention};
-use coracle_driver::rollback::revising::{ProposalOutcome, PendingRevision, settle};
-use coracle_driver::rollback::trials::{Trial, Trials, TrialResult};
+use coracle_driver::rollback::probations::{
+    ProbationTask, ProbationTaskError, ProbationTaskKind, Probations,
+};
+use coracle_driver::rollback::retention::{LocalRevisions, Retention, RetentionTask};
+use coracle_driver::rollback::revising::{PendingRevision, ProposalOutcome, settle};
+use coracle_driver::rollback::trials::{Trial, TrialResult, Trials};
 use coracle_driver::rollback::{Replica, RollbackOption, undoable};
 use coracle_proto::Index;
 
@@ -296,7 +298,9 @@ impl World {
                     self.apply(node);
                     true
                 }
-                ProbationTaskKind::RollBack(_) if luck == Luck::Fine && self.nodes[node].change.is_none() => {
+                ProbationTaskKind::RollBack(_)
+                    if luck == Luck::Fine && self.nodes[node].change.is_none() =>
+                {
                     self.nodes[node].change = Some(Change {
                         request: Request::RollBack(RollbackOption::Code),
                         errand: Some(errand),

@@ -3,7 +3,7 @@
 use coracle_driver::directory::{
     Author, History, HistoryStep, MAX_REVISIONS, ProbationEnd, Release, Revision, RevisionKind,
 };
-use coracle_driver::rollback::probations::{ProbationTaskKind, ProbationTask};
+use coracle_driver::rollback::probations::{ProbationTask, ProbationTaskKind};
 use coracle_driver::rollback::retention::RetentionTask;
 use coracle_driver::rollback::trials::TrialResult;
 use coracle_proto::Index;

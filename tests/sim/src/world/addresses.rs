@@ -36,7 +36,11 @@ struct Machine {
 
 impl Machine {
     fn new(at: Entry, configured: Vec<Entry>) -> Self {
-        let book = AddressBook::new(NodeId(at.id), StoredAddresses::default(), configured.clone());
+        let book = AddressBook::new(
+            NodeId(at.id),
+            StoredAddresses::default(),
+            configured.clone(),
+        );
         Self {
             at,
             configured,

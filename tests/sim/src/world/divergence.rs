@@ -6,7 +6,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_driver::divergence::{Finding, ChainVerdict, ChainReports, compared_nodes, judge, trust};
+use coracle_driver::divergence::{
+    ChainReports, ChainVerdict, Finding, compared_nodes, judge, trust,
+};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Command, Task};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coracle_driver::Event;
 use coracle_driver::payload::Body;
-use coracle_driver::steward::{TaskOutcome, ReconcileTask};
+use coracle_driver::steward::{ReconcileTask, TaskOutcome};
 use coracle_driver::task::{Answer, Outcome};
 use coracle_proto::NodeId;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use coracle_contract::Digest;
 use coracle_driver::Event;
-use coracle_driver::events::{Page, Start, FeedError};
+use coracle_driver::events::{FeedError, Page, Start};
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::task::{Task, WaiterId};
 use coracle_proto::{GroupId, Index, NodeId};

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 
 use coracle_contract::{Digest, Reply};
-use coracle_driver::steward::{Stop, View, ReconcileAction};
+use coracle_driver::steward::{ReconcileAction, Stop, View};
 use coracle_driver::task::{Answer, Outcome, Task, WaiterId};
 use coracle_driver::{Event, Outbox, WriteKind};
 use coracle_proto::{AppendOutcome, EntryKind, GroupId, Message, NodeId, ReplicaId};
@@ -122,7 +122,11 @@ pub(super) fn turned(node: NodeId, out: &mut Outbox) {
 }
 
 /// What a steward wants done, or what the liar's wants.
-pub(super) fn wished(node: NodeId, view: &View, mut wishes: Vec<ReconcileAction>) -> Vec<ReconcileAction> {
+pub(super) fn wished(
+    node: NodeId,
+    view: &View,
+    mut wishes: Vec<ReconcileAction>,
+) -> Vec<ReconcileAction> {
     if is(Lie::NoWish) {
         wishes.clear();
     }

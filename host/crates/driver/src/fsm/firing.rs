@@ -157,7 +157,8 @@ impl TimerExecution<'_> {
             Err(failure) => self.effects.add_failure(ordinal, failure),
         }
         if let Some(Verdict::Applied(outcome)) = &self.effects.verdicts[ordinal] {
-            let is_blocked = matches!(outcome, Outcome::NotYet(topic) if topic.starts_with(LINK_TOPIC_PREFIX.as_bytes()));
+            let is_blocked = matches!(outcome, Outcome::NotYet(topic)
+                if topic.starts_with(LINK_TOPIC_PREFIX.as_bytes()));
             if matches!(outcome, Outcome::BadCall(_)) || (self.has_links && is_blocked) {
                 // The timer remains, as dormant.
                 self.draft.put(command, true);

@@ -561,7 +561,7 @@ proptest! {
         rig.start(4..=zones.len() as u64);
         rig.remove(2);
         rig.settle();
-        let spanned = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|node| rig.zones[node.0 as usize - 1])).len();
+        let spanned = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|id| rig.zones[id.0 as usize - 1])).len();
         let staying = Vec::from_iter(rig.reports.keys().copied().filter(|node| node.0 != 2));
         for set in rig.state.fsms.values().filter_map(|fsm| fsm.replica_set()) {
             prop_assert!(!set.nodes.contains(&NodeId(2)));

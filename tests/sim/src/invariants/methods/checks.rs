@@ -1,6 +1,6 @@
 //! What replicas show, clients are told and watchers hear, against what the history means.
 
-use coracle_driver::events::{Page, Start, FeedError};
+use coracle_driver::events::{FeedError, Page, Start};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::task::Outcome;
 use coracle_proto::{Index, NodeId};

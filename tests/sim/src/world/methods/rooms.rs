@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_driver::events::{Start, FeedError};
+use coracle_driver::events::{FeedError, Start};
 use coracle_driver::task::WaiterId;
 use coracle_driver::wakeups::{self, WAVE};
 use coracle_proto::{GroupId, Index, Instant, NodeId};
@@ -126,7 +126,9 @@ impl World {
                     room.real.take_gap(now, read);
                 }
                 // The head and the review each get their turn.
-                Some((Err(FeedError::Behind(_) | FeedError::Asleep), _)) if holds == 0 => holds += 1,
+                Some((Err(FeedError::Behind(_) | FeedError::Asleep), _)) if holds == 0 => {
+                    holds += 1
+                }
                 Some((Err(FeedError::Behind(_) | FeedError::Asleep), _)) => return Ok(Reads::Held),
                 Some((Err(FeedError::NoMethods), _)) | None => return Ok(Reads::Failed),
             }

@@ -1,6 +1,6 @@
 //! Watchers. Each goes on from where it was, at any node, and some stay away for so long that their events are gone.
 
-use coracle_driver::events::{Start, FeedError};
+use coracle_driver::events::{FeedError, Start};
 use coracle_proto::{GroupId, NodeId};
 
 use crate::invariants::Check;
