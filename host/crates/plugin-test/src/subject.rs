@@ -280,7 +280,7 @@ impl Subject {
                 class: FailureClass::Memory,
                 detail: Explanation {
                     limit: Some(limit),
-                    .."the fsm has no room for another timer".into()
+                    .."the fsm's timers would exceed their size limit".into()
                 },
             });
         }
