@@ -143,21 +143,21 @@ pub(crate) fn install_target(target: &str) -> Result<(), Failure> {
     step(&format!("installing the target {target}"), &mut add)
 }
 
-/// The folders of `plugins/`, which are the names of the packages.
+/// Returns the package names of all example and test plugins, sorted. Each package is named after its directory.
 pub(crate) fn names() -> Result<Vec<String>, Failure> {
-    let folder = root().join("plugins");
-    let read = || -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&folder)? {
-            let entry = entry?;
+    let mut names = Vec::new();
+    for parent in ["plugins", "tests/plugins"] {
+        let parent = root().join(parent);
+        let failed = |error| Failure::io(format_args!("list {}", parent.display()), &error);
+        for entry in fs::read_dir(&parent).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
             if entry.path().join("Cargo.toml").is_file() {
                 names.push(entry.file_name().to_string_lossy().into_owned());
             }
         }
-        names.sort();
-        Ok(names)
-    };
-    read().map_err(|error| Failure::io(format_args!("list {}", folder.display()), &error))
+    }
+    names.sort();
+    Ok(names)
 }
 
 /// Copies what changed, in one step, so that a test that runs meanwhile sees a whole file.

@@ -88,6 +88,7 @@ pub(crate) const EXTENDED: Tier = Tier {
         ("tests/languages", "schema::rust_"),
         ("tests/matrix", ""),
         ("tests/mutants", ""),
+        ("tests/plugins/", ""),
         ("tests/releases", "folder_642a4fd::the_backup_"),
         ("tests/sim", ""),
         ("tests/sim", "seeds::a_few_seeds_with_methods"),

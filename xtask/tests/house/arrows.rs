@@ -246,7 +246,7 @@ const IMPURE: &[&str] = &[
 ];
 
 fn is_plugin(package: &Package) -> bool {
-    package.folder.starts_with("plugins/")
+    package.folder.starts_with("plugins/") || package.folder.starts_with("tests/plugins/")
 }
 
 #[test]

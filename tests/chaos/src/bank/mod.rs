@@ -1,4 +1,4 @@
-//! An application beside the load: `plugins/bank`, used through the libraries for Rust and Python.
+//! An application beside the load: `tests/plugins/bank`, used through the libraries for Rust and Python.
 //! Its clients note all that they are told, and [`check`] holds that against the manual.
 
 pub mod check; // what the manual promises

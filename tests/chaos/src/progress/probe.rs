@@ -25,9 +25,9 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(15);
 /// What an fsm does besides commands.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Role {
-    /// A `plugins/teller` that pays another one and a webhook.
+    /// A `tests/plugins/teller` that pays another one and a webhook.
     Sender { receiver: &'static str },
-    /// A `plugins/probe` that sets a timer for this method whenever the previous timer has fired.
+    /// A `tests/plugins/probe` that sets a timer for this method whenever the previous timer has fired.
     Clock { method: &'static str },
 }
 
