@@ -1,4 +1,4 @@
-//! The counter on a native host.
+//! Tests the counter natively, without a WebAssembly runtime.
 
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 

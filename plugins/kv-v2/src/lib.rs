@@ -1,13 +1,13 @@
-//! The next version of `kv`: the same commands, and each key counts its writes. It restores the
-//! snapshots of `kv` as well as its own, so a running fsm can be upgraded to it.
+//! Version 2 of `kv`, which also counts the writes to each key. It can restore the snapshots of `kv`, so a running fsm
+//! can be upgraded to this version.
 //!
-//! `ver KEY` (a query, and a command as well) answers how often the key was written since it was
-//! made, or since the upgrade.
+//! `ver KEY`, as a query or a command, returns the number of writes to the key. Keys that existed before the upgrade
+//! start at 1.
 
-// The file of kv itself: a plugin cannot depend on another, whose exports it would have as well.
+// Shares the source file with `kv`. Depending on that crate would also link its component exports into this plugin.
 #[path = "../../kv/src/command.rs"]
 mod command;
-mod snapshot; // the state as bytes, kv's layout and this one's
+mod snapshot;
 
 use std::{
     collections::BTreeMap,
@@ -22,16 +22,16 @@ use command::{Command, Read, Scan};
 const USAGE: &str =
     "put KEY VALUE | get KEY | del KEY | cas KEY OLD NEW | scan FROM TO N | ver KEY";
 
-/// Bytes of a scan's answer, well below the host's default limit for a reply.
-const SCAN_BYTES: usize = 512 << 10;
+/// The maximum size of a scan result, well below the host's default reply limit.
+const MAX_SCAN_BYTES: usize = 512 << 10;
 
-/// The keys with their values and versions.
+/// A key-value store in which each value has a version.
 #[derive(Debug, Default)]
 pub struct KvV2 {
     values: BTreeMap<Vec<u8>, Versioned>,
 }
 
-/// A value and how often its key was written.
+/// A value and the number of writes to its key.
 #[derive(Debug)]
 struct Versioned {
     version: u64,
@@ -106,11 +106,11 @@ impl KvV2 {
         self.values
             .remove(key)
             .map(drop)
-            .ok_or_else(|| missing(key))
+            .ok_or_else(|| no_such_key(key))
     }
 
     fn cas(&mut self, key: &[u8], old: &[u8], new: &[u8]) -> Result<(), String> {
-        let current = self.values.get_mut(key).ok_or_else(|| missing(key))?;
+        let current = self.values.get_mut(key).ok_or_else(|| no_such_key(key))?;
         if current.value != old {
             return Err(command::cas_failed(key, &current.value, old));
         }
@@ -126,23 +126,23 @@ impl KvV2 {
     }
 
     fn get(&self, key: &[u8]) -> Result<&Versioned, String> {
-        self.values.get(key).ok_or_else(|| missing(key))
+        self.values.get(key).ok_or_else(|| no_such_key(key))
     }
 
     fn scan(&self, scan: Scan<'_>) -> Result<Vec<u8>, String> {
         let from = scan.from.map_or(Bound::Unbounded, Bound::Included);
         let to = scan.to.map_or(Bound::Unbounded, Bound::Excluded);
         let mut lines = Vec::new();
-        for (key, held) in self.values.range::<[u8], _>((from, to)).take(scan.count) {
+        for (key, entry) in self.values.range::<[u8], _>((from, to)).take(scan.count) {
             if !lines.is_empty() {
                 lines.push(b'\n');
             }
             lines.extend_from_slice(key);
             lines.push(b' ');
-            lines.extend_from_slice(&held.value);
-            if lines.len() > SCAN_BYTES {
+            lines.extend_from_slice(&entry.value);
+            if lines.len() > MAX_SCAN_BYTES {
                 return Err(format!(
-                    "scan answers more than {SCAN_BYTES} bytes: ask for less than {} keys",
+                    "scan answers more than {MAX_SCAN_BYTES} bytes: ask for less than {} keys",
                     scan.count
                 ));
             }
@@ -158,8 +158,8 @@ impl Versioned {
     }
 }
 
-fn missing(key: &[u8]) -> String {
-    format!("no such key: {}", command::shown(key))
+fn no_such_key(key: &[u8]) -> String {
+    format!("no such key: {}", command::quote(key))
 }
 
 coracle_guest::export!(KvV2);

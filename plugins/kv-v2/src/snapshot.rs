@@ -1,5 +1,5 @@
-//! The state as bytes: kv's header with format 2, the number of keys, then each key, its version
-//! and its value, in order. Format 1 is kv's own, without versions.
+//! Encodes and decodes snapshots. Format 2 is a header, the number of keys, and then each key, version and value in key
+//! order. Format 1, which `kv` writes, has no versions.
 
 use std::{
     collections::BTreeMap,
@@ -19,10 +19,10 @@ const MAGIC: &[u8; 8] = b"coraclkv";
 const KV_FORMAT: u32 = 1;
 const FORMAT: u32 = 2;
 
-/// Bytes of one key or value; the host's limit for a command is far below.
-const FIELD_BYTES: usize = 64 << 20;
+/// The maximum size of a key or value in a snapshot, far above the host's command size limit.
+const MAX_FIELD_BYTES: usize = 64 << 20;
 
-/// What a key that comes from kv, which does not count, begins with.
+/// The version of keys that are restored from a `kv` snapshot.
 const FIRST_VERSION: u64 = 1;
 
 pub(crate) fn write(
@@ -31,10 +31,10 @@ pub(crate) fn write(
 ) -> Result<(), Error> {
     write_header(sink, MAGIC, FORMAT)?;
     write_u64(sink, values.len() as u64)?;
-    for (key, held) in values {
+    for (key, entry) in values {
         write_bytes(sink, key)?;
-        write_u64(sink, held.version)?;
-        write_bytes(sink, &held.value)?;
+        write_u64(sink, entry.version)?;
+        write_bytes(sink, &entry.value)?;
     }
     Ok(())
 }
@@ -46,13 +46,13 @@ pub(crate) fn read(source: &mut impl BufRead) -> Result<BTreeMap<Vec<u8>, Versio
     }
     let mut values = BTreeMap::new();
     for _ in 0..read_u64(source)? {
-        let key = read_bytes(source, FIELD_BYTES)?;
+        let key = read_bytes(source, MAX_FIELD_BYTES)?;
         let version = if format == KV_FORMAT {
             FIRST_VERSION
         } else {
             read_u64(source)?
         };
-        let value = read_bytes(source, FIELD_BYTES)?;
+        let value = read_bytes(source, MAX_FIELD_BYTES)?;
         if values
             .last_key_value()
             .is_some_and(|(last, _)| *last >= key)

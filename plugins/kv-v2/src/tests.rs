@@ -1,11 +1,11 @@
-//! The plugin as a cluster sees it, and the upgrade from kv.
+//! Tests commands, snapshots and the upgrade from `kv`.
 
 use coracle_guest::{TestHost, check_restore};
 use kv::Kv;
 
 use super::KvV2;
 
-fn after<M: coracle_guest::StateMachine>(commands: &[&str]) -> TestHost<M> {
+fn host_after<M: coracle_guest::StateMachine>(commands: &[&str]) -> TestHost<M> {
     let mut host = TestHost::new().unwrap();
     for outcome in host.apply_group(commands) {
         outcome.unwrap();
@@ -15,7 +15,7 @@ fn after<M: coracle_guest::StateMachine>(commands: &[&str]) -> TestHost<M> {
 
 #[test]
 fn ver_counts_the_writes_of_a_key() {
-    let mut host = after::<KvV2>(&["put k a", "put k b", "cas k b c"]);
+    let mut host = host_after::<KvV2>(&["put k a", "put k b", "cas k b c"]);
     assert_eq!(host.query("ver k"), Ok(b"3".to_vec()));
     host.apply("cas k wrong d").unwrap_err();
     assert_eq!(host.apply("ver k"), Ok(b"3".to_vec()));
@@ -41,7 +41,7 @@ fn kv_commands_answer_as_they_do_in_kv() {
         "del b",
         "scan a z 1",
     ];
-    let (mut old, mut new) = (after::<Kv>(&[]), after::<KvV2>(&[]));
+    let (mut old, mut new) = (host_after::<Kv>(&[]), host_after::<KvV2>(&[]));
     for command in commands {
         assert_eq!(old.apply(command), new.apply(command), "{command}");
         assert_eq!(old.query(command), new.query(command), "query {command}");
@@ -50,7 +50,7 @@ fn kv_commands_answer_as_they_do_in_kv() {
 
 #[test]
 fn kv_snapshot_is_restored_and_counting_begins() {
-    let old = after::<Kv>(&["put a 1", "put a 2", "put b two words"]);
+    let old = host_after::<Kv>(&["put a 1", "put a 2", "put b two words"]);
     let mut new = TestHost::<KvV2>::restore(&old.snapshot().unwrap()).unwrap();
     assert_eq!(new.query("scan * * 9"), Ok(b"a 2\nb two words".to_vec()));
     assert_eq!(new.query("ver a"), Ok(b"1".to_vec()));
@@ -60,7 +60,7 @@ fn kv_snapshot_is_restored_and_counting_begins() {
 
 #[test]
 fn kv_refuses_the_new_layout() {
-    let new = after::<KvV2>(&["put a 1"]);
+    let new = host_after::<KvV2>(&["put a 1"]);
     let error = TestHost::<Kv>::restore(&new.snapshot().unwrap()).unwrap_err();
     assert_eq!(
         error.to_string(),
@@ -78,7 +78,9 @@ fn kv_v2_goes_on_after_restore() {
 
 #[test]
 fn damaged_snapshots_are_refused_with_a_reason() {
-    let good = after::<KvV2>(&["put a 1", "put b 2"]).snapshot().unwrap();
+    let good = host_after::<KvV2>(&["put a 1", "put b 2"])
+        .snapshot()
+        .unwrap();
     for end in 0..good.len() {
         let error = TestHost::<KvV2>::restore(&good[..end]).unwrap_err();
         assert_eq!(error.to_string(), "snapshot ends too soon", "cut at {end}");

@@ -1,9 +1,9 @@
-//! The text of a command.
+//! Parses commands and formats refusals.
 
 use crate::USAGE;
 
-/// Bytes of a key or value that a refusal shows.
-const SHOWN_BYTES: usize = 64;
+/// The maximum number of bytes of a key or value that a refusal quotes.
+const MAX_QUOTED_BYTES: usize = 64;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Command<'a> {
@@ -22,14 +22,14 @@ pub(crate) enum Command<'a> {
     Read(Read<'a>),
 }
 
-/// What changes nothing.
+/// A read-only command, which is also valid as a query.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Read<'a> {
     Get { key: &'a [u8] },
     Scan(Scan<'a>),
 }
 
-/// `None` is no bound.
+/// A scan of up to `count` keys in the range `from..to`. A bound of `None` leaves that end open.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Scan<'a> {
     pub(crate) from: Option<&'a [u8]>,
@@ -39,7 +39,7 @@ pub(crate) struct Scan<'a> {
 
 impl<'a> Command<'a> {
     pub(crate) fn parse(line: &'a [u8]) -> Result<Self, String> {
-        let (verb, rest) = word(line);
+        let (verb, rest) = split_word(line);
         let fields = Fields { verb, rest };
         match verb {
             b"put" => {
@@ -61,7 +61,7 @@ impl<'a> Command<'a> {
             b"scan" => {
                 Scan::parse(fields.words("FROM TO N")?).map(|scan| Self::Read(Read::Scan(scan)))
             }
-            _ => Err(format!("unknown command {}: {USAGE}", shown(verb))),
+            _ => Err(format!("unknown command {}: {USAGE}", quote(verb))),
         }
     }
 }
@@ -73,12 +73,12 @@ impl<'a> Scan<'a> {
         if let (Some(from), Some(to)) = (from, to)
             && from > to
         {
-            return Err(format!("scan from {} is after {}", shown(from), shown(to)));
+            return Err(format!("scan from {} is after {}", quote(from), quote(to)));
         }
         let count = std::str::from_utf8(count)
             .ok()
             .and_then(|count| count.parse().ok())
-            .ok_or_else(|| format!("scan takes a number of keys, not {}", shown(count)))?;
+            .ok_or_else(|| format!("scan takes a number of keys, not {}", quote(count)))?;
         Ok(Self { from, to, count })
     }
 }
@@ -89,32 +89,32 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Exactly N words.
-    fn words<const N: usize>(self, takes: &str) -> Result<[&'a [u8]; N], String> {
+    /// Parses exactly `N` words.
+    fn words<const N: usize>(self, usage: &str) -> Result<[&'a [u8]; N], String> {
         let mut rest = self.rest;
         let words = take_words(&mut rest).filter(|_| rest.is_none());
-        words.ok_or_else(|| self.takes(takes))
+        words.ok_or_else(|| self.usage_error(usage))
     }
 
-    /// N words, a space, and all that follows, which may be empty.
+    /// Parses `N` words followed by a space. Also returns the rest of the line, which may be empty.
     fn words_then_rest<const N: usize>(
         self,
-        takes: &str,
+        usage: &str,
     ) -> Result<([&'a [u8]; N], &'a [u8]), String> {
         let mut rest = self.rest;
         let words = take_words(&mut rest);
-        words.zip(rest).ok_or_else(|| self.takes(takes))
+        words.zip(rest).ok_or_else(|| self.usage_error(usage))
     }
 
-    fn takes(&self, takes: &str) -> String {
-        format!("{} takes {takes}", self.verb.escape_ascii())
+    fn usage_error(&self, usage: &str) -> String {
+        format!("{} takes {usage}", self.verb.escape_ascii())
     }
 }
 
 fn take_words<'a, const N: usize>(rest: &mut Option<&'a [u8]>) -> Option<[&'a [u8]; N]> {
     let mut words = [&b""[..]; N];
     for slot in &mut words {
-        let (word, after) = word((*rest)?);
+        let (word, after) = split_word((*rest)?);
         if word.is_empty() {
             return None;
         }
@@ -123,17 +123,17 @@ fn take_words<'a, const N: usize>(rest: &mut Option<&'a [u8]>) -> Option<[&'a [u
     Some(words)
 }
 
-/// The bytes before the first space, and those after it if there is one.
-fn word(line: &[u8]) -> (&[u8], Option<&[u8]>) {
+/// Splits a line at its first space. The second part is `None` if there is no space.
+fn split_word(line: &[u8]) -> (&[u8], Option<&[u8]>) {
     match line.iter().position(|&byte| byte == b' ') {
         Some(space) => (&line[..space], Some(&line[space + 1..])),
         None => (line, None),
     }
 }
 
-/// A key or value in a refusal.
-pub(crate) fn shown(bytes: &[u8]) -> String {
-    match bytes.get(..SHOWN_BYTES) {
+/// Quotes a key or value for a refusal, truncating long input.
+pub(crate) fn quote(bytes: &[u8]) -> String {
+    match bytes.get(..MAX_QUOTED_BYTES) {
         Some(head) => format!("\"{}...\" ({} bytes)", head.escape_ascii(), bytes.len()),
         None => format!("\"{}\"", bytes.escape_ascii()),
     }
@@ -142,9 +142,9 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
 pub(crate) fn cas_failed(key: &[u8], current: &[u8], old: &[u8]) -> String {
     format!(
         "cas failed: {} is {}, not {}",
-        shown(key),
-        shown(current),
-        shown(old)
+        quote(key),
+        quote(current),
+        quote(old)
     )
 }
 
@@ -193,8 +193,8 @@ mod tests {
 
     #[test]
     fn long_values_are_cut_in_a_refusal() {
-        assert_eq!(shown(b"\"\x01"), r#""\"\x01""#);
-        let long = shown(&[b'x'; 100]);
+        assert_eq!(quote(b"\"\x01"), r#""\"\x01""#);
+        let long = quote(&[b'x'; 100]);
         assert_eq!(long, format!("\"{}...\" (100 bytes)", "x".repeat(64)));
     }
 }

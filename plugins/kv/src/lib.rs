@@ -1,18 +1,18 @@
-//! An ordered map of keys and values, with commands that a person can type.
+//! An ordered key-value store with plain-text commands.
 //!
-//! | command | answer | refused |
+//! | command | result | refused if |
 //! |---|---|---|
 //! | `put KEY VALUE` | `ok` | |
 //! | `get KEY` | the value, exactly | no such key |
 //! | `del KEY` | `ok` | no such key |
-//! | `cas KEY OLD NEW` | `ok` | no such key, another value |
-//! | `scan FROM TO N` | up to N lines `KEY VALUE`, from FROM to before TO; `*` is no bound | FROM after TO, too much |
+//! | `cas KEY OLD NEW` | `ok` | no such key, or the value is not OLD |
+//! | `scan FROM TO N` | up to N lines `KEY VALUE`, in the range FROM..TO | FROM > TO, or the result is too large |
 //!
-//! A key is one word. `VALUE` and `NEW` are the rest of the line and may hold spaces, or any bytes.
-//! `get` and `scan` are queries, and commands as well.
+//! A key is one word. `VALUE` and `NEW` are the rest of the line and may contain any bytes, including spaces.
+//! `get` and `scan` work as both queries and commands. In a scan, `*` leaves that end of the range open.
 
-mod command; // the text of a command
-mod snapshot; // the state as bytes
+mod command;
+mod snapshot;
 
 use std::{
     collections::BTreeMap,
@@ -26,10 +26,10 @@ use command::{Command, Read, Scan};
 
 const USAGE: &str = "put KEY VALUE | get KEY | del KEY | cas KEY OLD NEW | scan FROM TO N";
 
-/// Bytes of a scan's answer, well below the host's default limit for a reply.
-const SCAN_BYTES: usize = 512 << 10;
+/// The maximum size of a scan result, well below the host's default reply limit.
+const MAX_SCAN_BYTES: usize = 512 << 10;
 
-/// The keys and their values.
+/// An ordered key-value store.
 #[derive(Debug, Default)]
 pub struct Kv {
     values: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -90,11 +90,11 @@ impl Kv {
         self.values
             .remove(key)
             .map(drop)
-            .ok_or_else(|| missing(key))
+            .ok_or_else(|| no_such_key(key))
     }
 
     fn cas(&mut self, key: &[u8], old: &[u8], new: &[u8]) -> Result<(), String> {
-        let current = self.values.get_mut(key).ok_or_else(|| missing(key))?;
+        let current = self.values.get_mut(key).ok_or_else(|| no_such_key(key))?;
         if current != old {
             return Err(command::cas_failed(key, current, old));
         }
@@ -104,7 +104,11 @@ impl Kv {
 
     fn read(&self, read: Read<'_>) -> Result<Vec<u8>, String> {
         match read {
-            Read::Get { key } => self.values.get(key).cloned().ok_or_else(|| missing(key)),
+            Read::Get { key } => self
+                .values
+                .get(key)
+                .cloned()
+                .ok_or_else(|| no_such_key(key)),
             Read::Scan(scan) => self.scan(scan),
         }
     }
@@ -120,9 +124,9 @@ impl Kv {
             lines.extend_from_slice(key);
             lines.push(b' ');
             lines.extend_from_slice(value);
-            if lines.len() > SCAN_BYTES {
+            if lines.len() > MAX_SCAN_BYTES {
                 return Err(format!(
-                    "scan answers more than {SCAN_BYTES} bytes: ask for less than {} keys",
+                    "scan answers more than {MAX_SCAN_BYTES} bytes: ask for less than {} keys",
                     scan.count
                 ));
             }
@@ -131,8 +135,8 @@ impl Kv {
     }
 }
 
-fn missing(key: &[u8]) -> String {
-    format!("no such key: {}", command::shown(key))
+fn no_such_key(key: &[u8]) -> String {
+    format!("no such key: {}", command::quote(key))
 }
 
 coracle_guest::export!(Kv);

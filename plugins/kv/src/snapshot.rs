@@ -1,4 +1,4 @@
-//! The state as bytes: a header, the number of keys, then each key and value, in order.
+//! Encodes and decodes snapshots: a header, the number of keys, and then each key and value in key order.
 
 use std::{
     collections::BTreeMap,
@@ -15,8 +15,8 @@ use coracle_guest::{
 const MAGIC: &[u8; 8] = b"coraclkv";
 const FORMAT: u32 = 1;
 
-/// Bytes of one key or value; the host's limit for a command is far below.
-const FIELD_BYTES: usize = 64 << 20;
+/// The maximum size of a key or value in a snapshot, far above the host's command size limit.
+const MAX_FIELD_BYTES: usize = 64 << 20;
 
 pub(crate) fn write(
     values: &BTreeMap<Vec<u8>, Vec<u8>>,
@@ -38,8 +38,8 @@ pub(crate) fn read(source: &mut impl BufRead) -> Result<BTreeMap<Vec<u8>, Vec<u8
     }
     let mut values = BTreeMap::new();
     for _ in 0..read_u64(source)? {
-        let key = read_bytes(source, FIELD_BYTES)?;
-        let value = read_bytes(source, FIELD_BYTES)?;
+        let key = read_bytes(source, MAX_FIELD_BYTES)?;
+        let value = read_bytes(source, MAX_FIELD_BYTES)?;
         if values
             .last_key_value()
             .is_some_and(|(last, _)| *last >= key)

@@ -1,4 +1,4 @@
-//! The plugin as a cluster sees it: bytes in, bytes out.
+//! Tests commands and snapshots through the byte interface that the host uses.
 
 use coracle_guest::{TestHost, check_restore};
 

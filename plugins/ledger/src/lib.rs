@@ -1,13 +1,13 @@
-//! Accounts that only their owner can debit. Whose account it is follows from the access token that a command comes
-//! with, so no command can claim to be somebody else's.
+//! Accounts that only their owner can debit. The caller's access token identifies the account, so a command cannot
+//! impersonate another owner.
 //!
-//! | command | answer | refused |
+//! | command | result | refused if |
 //! |---|---|---|
-//! | `issue OWNER AMOUNT` | the balance of OWNER | unless the bank gives it, whom the setting `bank` names |
-//! | `pay OWNER AMOUNT` | what is left to whoever pays | not enough |
-//! | `balance` (a query) | that of whoever asks | |
+//! | `issue OWNER AMOUNT` | the balance of OWNER | the caller is not the token named by the `bank` setting |
+//! | `pay OWNER AMOUNT` | the caller's remaining balance | the caller has insufficient funds |
+//! | `balance` (a query) | the caller's balance | |
 //!
-//! Owners are called as `coracle token list` shows them.
+//! Owners are token names, as shown by `coracle token list`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,10 +16,10 @@ use std::str::FromStr;
 
 use coracle_guest::{Environment, Error, Malformed, StateMachine, Text, state};
 
-/// The bank of a ledger whose settings name none.
-const BANK: &str = "admin";
+/// The token that may issue money if the `bank` setting is absent.
+const DEFAULT_BANK: &str = "admin";
 
-/// What everybody has.
+/// The balance of each owner.
 #[derive(Debug, Default)]
 pub struct Ledger {
     balances: BTreeMap<String, u64>,
@@ -50,18 +50,18 @@ impl FromStr for Command {
     }
 }
 
-/// Why a command or query is refused.
+/// The reason for refusing a command or query.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The command came before the ledger asked for names.
+    /// The caller is unknown, because the command was logged before the fsm began to record callers.
     Nobody,
-    /// Somebody else than the bank issues money.
+    /// The named caller tried to issue money, but is not the bank.
     NoBank(String),
-    /// The payer has less than that.
+    /// The payer has insufficient funds. Contains the payer's balance.
     NotEnough(u64),
-    /// An account cannot hold so much.
+    /// The recipient's balance would overflow.
     TooMuch,
-    /// It cannot be read.
+    /// The command or query cannot be parsed.
     Malformed(Malformed),
 }
 
@@ -69,17 +69,17 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nobody => f.write_str("nobody knows who gives this command"),
-            Self::NoBank(who) => write!(f, "{who} is not the bank"),
+            Self::NoBank(caller) => write!(f, "{caller} is not the bank"),
             Self::NotEnough(balance) => write!(f, "not enough: the balance is {balance}"),
             Self::TooMuch => f.write_str("an account cannot hold so much"),
-            Self::Malformed(why) => why.fmt(f),
+            Self::Malformed(error) => error.fmt(f),
         }
     }
 }
 
 impl From<Malformed> for Refusal {
-    fn from(why: Malformed) -> Self {
-        Self::Malformed(why)
+    fn from(error: Malformed) -> Self {
+        Self::Malformed(error)
     }
 }
 
@@ -102,18 +102,18 @@ impl StateMachine for Ledger {
         match command {
             Command::Issue { to, amount } => {
                 let bank = environment.config("bank");
-                if caller != bank.as_deref().unwrap_or(BANK) {
+                if caller != bank.as_deref().unwrap_or(DEFAULT_BANK) {
                     return Err(Refusal::NoBank(caller));
                 }
                 self.credit(to, amount)
             }
             Command::Pay { to, amount } => {
                 let balance = self.balance(&caller);
-                let left = balance.checked_sub(amount);
-                let left = left.ok_or(Refusal::NotEnough(balance))?;
+                let remaining = balance.checked_sub(amount);
+                let remaining = remaining.ok_or(Refusal::NotEnough(balance))?;
                 if to != caller {
                     self.credit(to, amount)?;
-                    self.balances.insert(caller.clone(), left);
+                    self.balances.insert(caller.clone(), remaining);
                 }
                 Ok(self.balance(&caller))
             }
@@ -159,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// Alice has 100.
+    /// Returns a ledger in which Alice has a balance of 100.
     fn host() -> TestHost<Ledger> {
         let mut host = TestHost::<Ledger>::new().unwrap();
         assert_eq!(

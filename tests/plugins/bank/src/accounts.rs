@@ -1,7 +1,7 @@
-//! The accounts in a table. Each is the sum of several padded rows, so that most of the money is on disk at any time.
+//! Stores the accounts in a table. Each balance is the sum of several padded rows, so most of the data is on disk.
 //!
 //! The second version adds a field and replaces the index, so upgrades and code rollbacks convert the table. Balances
-//! are read through the index, so a lost row or entry shows as lost money.
+//! are read through the index, so a lost row or index entry shows up as lost money.
 
 use coracle_guest::Table;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ const INDEX: &str = if cfg!(feature = "second") {
     "account"
 };
 
-/// All rows together are larger than the smallest `store.flush_bytes`.
+/// The number of rows per account, chosen so that the table exceeds the smallest `store.flush_bytes`.
 const ROWS_PER_ACCOUNT: usize = 16;
 const ROW_BYTES: usize = 384;
 

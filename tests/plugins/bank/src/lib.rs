@@ -1,5 +1,5 @@
-//! The application that `tests/chaos` runs. Every command and timer moves money, and writes into a journal what the host
-//! has shown it. The bank judges nothing and repairs nothing: it takes the same order twice, and believes every timer.
+//! The application that `tests/chaos` runs. Every command and timer moves money, and records the index, time and caller
+//! in a journal. The bank neither deduplicates commands nor validates timers, so that host faults stay visible.
 
 #[cfg(feature = "tables")]
 mod accounts;
@@ -10,23 +10,23 @@ use std::collections::BTreeMap;
 use coracle_guest::{Context, Refusal, Wait, methods};
 use serde::{Deserialize, Serialize};
 
-/// The account that gets the charges, and holds the money of cheques.
-const HOUSE: usize = 0;
+/// The account that receives charges and holds the money for uncashed cheques.
+const BANK_ACCOUNT: usize = 0;
 
-/// Between two charges of a subscription, in nanoseconds. Every election takes several.
+/// The interval between a subscription's charges, in nanoseconds. An election lasts several intervals.
 const PERIOD: u64 = 150_000_000;
 
-/// A subscription is closed after five charges and a half.
+/// The lifetime of a subscription, in nanoseconds.
 const TERM: u64 = 5 * PERIOD + PERIOD / 2;
 
-/// Entries in one answer, which must stay below `reply_bytes`.
-const PAGE: usize = 1_000;
+/// The maximum number of journal entries per reply, which keeps the reply below `reply_bytes`.
+const MAX_PAGE_ENTRIES: usize = 1_000;
 
-/// What each account has gained since the beginning.
+/// The balance of each account. All balances start at zero.
 type Balances = [i64; 4];
 
-/// An account may lose so much by transfers.
-const CREDIT: i64 = 100;
+/// The maximum overdraft that a transfer may cause.
+const CREDIT_LIMIT: i64 = 100;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Entry {
@@ -60,33 +60,33 @@ macro_rules! bank { ($($fields:tt)*) => { methods! {
         $($fields)*
         journal: Vec<Entry>,
         cheques: BTreeMap<String, i64>,
-        /// When the next timer of each subscription is due, and when its last.
+        /// The due times of each subscription's next timer and closing timer.
         subscriptions: BTreeMap<String, (u64, u64)>,
-        /// The length of the journal when a query first wrote here.
+        /// The length of the journal when a query first modified the state.
         scribbled_at: Cell<Option<usize>>,
     }
 
     impl Bank {
-        /// Moves money. It looks at the credit only afterwards, so that a refusal has much to undo.
+        /// Moves money. Checks the credit limit last, so that the host has changes to undo after a refusal.
         #[command]
         fn transfer(&mut self, id: String, from: usize, to: usize, amount: i64, context: &Context) -> Result<Entry, Refusal> {
             let entry = self.book("transfer", &id, (from, to, amount), context);
-            if self.balances()[from] < -CREDIT {
-                self.litter(&id, context);
+            if self.balances()[from] < -CREDIT_LIMIT {
+                self.make_changes_to_undo(&id, context);
                 return Err("no credit".into());
             }
             Ok(entry)
         }
 
-        /// Begins a transfer, and has a bug.
+        /// Starts a transfer and then traps.
         #[command]
         fn crash(&mut self, id: String, from: usize, to: usize, amount: i64, context: &Context) {
             self.book("crash", &id, (from, to, amount), context);
-            self.litter(&id, context);
+            self.make_changes_to_undo(&id, context);
             panic!("{id} crashes, as it was asked to");
         }
 
-        /// Has an account charged again and again, until another timer ends that.
+        /// Charges an account periodically until the `close` timer fires.
         #[command]
         fn subscribe(&mut self, id: String, from: usize, context: &Context) -> Entry {
             let (first, last) = (context.time() + PERIOD, context.time() + TERM);
@@ -94,7 +94,7 @@ macro_rules! bank { ($($fields:tt)*) => { methods! {
             context.at(last, "close", (&id, from));
             context.at(first + PERIOD / 2, "bounce", [&id]);
             self.subscriptions.insert(id.clone(), (first, last));
-            self.book("subscribe", &id, (from, HOUSE, 0), context)
+            self.book("subscribe", &id, (from, BANK_ACCOUNT, 0), context)
         }
 
         #[timer]
@@ -104,46 +104,46 @@ macro_rules! bank { ($($fields:tt)*) => { methods! {
                 context.at(due, "charge", (&id, from));
                 *next = due.min(*last);
             }
-            self.book("charge", &id, (from, HOUSE, 1), context);
+            self.book("charge", &id, (from, BANK_ACCOUNT, 1), context);
         }
 
         #[timer]
         fn close(&mut self, id: String, from: usize, context: &Context) {
             context.cancel("charge", (&id, from));
             self.subscriptions.remove(&id);
-            self.book("close", &id, (HOUSE, from, 5), context);
+            self.book("close", &id, (BANK_ACCOUNT, from, 5), context);
         }
 
-        /// A timer that refuses, between others that do not.
+        /// Changes the state and then refuses. Fires between timers that succeed.
         #[timer]
         fn bounce(&mut self, id: String, context: &Context) -> Result<(), Refusal> {
-            self.book("bounce", &id, (HOUSE, HOUSE, 0), context);
-            self.litter(&id, context);
+            self.book("bounce", &id, (BANK_ACCOUNT, BANK_ACCOUNT, 0), context);
+            self.make_changes_to_undo(&id, context);
             Err("bounced".into())
         }
 
-        /// Only what is undone sets this timer.
+        /// Must never fire: only calls that the host must undo set this timer.
         #[timer]
         fn stray(&mut self, id: String, context: &Context) {
-            self.book("stray", &id, (HOUSE, HOUSE, 0), context);
+            self.book("stray", &id, (BANK_ACCOUNT, BANK_ACCOUNT, 0), context);
         }
 
-        /// Writes a cheque. Each has a topic of its own, so that no later event makes up for one that was missed.
+        /// Writes a cheque. Each cheque has its own topic, so that a later event cannot hide a missed event.
         #[command]
         fn send(&mut self, id: String, cheque: String, from: usize, amount: i64, context: &Context) -> Entry {
             context.emit(format!("cheque/{cheque}"), amount);
             *self.cheques.entry(cheque).or_default() += amount;
-            self.book("send", &id, (from, HOUSE, amount), context)
+            self.book("send", &id, (from, BANK_ACCOUNT, amount), context)
         }
 
-        /// Cashes the cheque that has the name of this command, or waits for it.
+        /// Cashes the cheque named `id`, or waits until that cheque exists.
         #[command(checks_first)]
         fn collect(&mut self, id: String, to: usize, context: &Context) -> Result<Entry, Refusal> {
             let amount = self.cheques.remove(&id).ok_or_else(|| Wait(format!("cheque/{id}")))?;
-            Ok(self.book("collect", &id, (HOUSE, to, amount), context))
+            Ok(self.book("collect", &id, (BANK_ACCOUNT, to, amount), context))
         }
 
-        /// How things stand. With `scribble` it writes into the state, as no query should.
+        /// Returns a summary of the state. With `scribble`, also modifies the state, which a query must not do.
         #[query]
         fn statement(&self, scribble: bool, context: &Context) -> Statement {
             let scribbled_at = self.scribbled_at.get();
@@ -160,10 +160,10 @@ macro_rules! bank { ($($fields:tt)*) => { methods! {
             }
         }
 
-        /// The length of the journal, and a page behind its first so many entries.
+        /// Returns the length of the journal, and a page that skips the first `after` entries.
         #[query]
         fn journal(&self, after: usize) -> (usize, Vec<Entry>) {
-            (self.journal.len(), self.journal.iter().skip(after).take(PAGE).cloned().collect())
+            (self.journal.len(), self.journal.iter().skip(after).take(MAX_PAGE_ENTRIES).cloned().collect())
         }
     }
 
@@ -226,9 +226,9 @@ impl Bank {
         entry
     }
 
-    /// Makes money and sets a timer, before something that must undo both.
-    fn litter(&mut self, id: &str, context: &Context) {
-        self.add(HOUSE, 1);
+    /// Creates money and sets a timer. The caller then refuses or traps, so the host must undo both changes.
+    fn make_changes_to_undo(&mut self, id: &str, context: &Context) {
+        self.add(BANK_ACCOUNT, 1);
         context.at(context.time(), "stray", [id]);
     }
 }

@@ -6,7 +6,8 @@ use coracle_guest::messages::Answer;
 use coracle_guest::{Table, methods};
 use serde::{Deserialize, Serialize};
 
-/// The work for each converted row. A slow conversion lets tests interrupt the upgrade of a small table.
+/// The number of busy-loop iterations per converted row. A slow conversion lets tests interrupt the upgrade of a small
+/// table.
 const DEFAULT_ROUNDS: u64 = 1_000_000;
 
 #[derive(Serialize, Deserialize)]

@@ -1,5 +1,5 @@
-//! A plugin whose `describe` traps, for tests of the host. It is apart from `hostile`, because a
-//! plugin has no settings when it is described.
+//! A plugin whose `describe` traps, for tests of the host. This cannot be a setting of `hostile`, because settings are
+//! not available during `describe`.
 #![cfg(target_family = "wasm")]
 
 use coracle_guest::guest::bindings::exports::coracle::fsm::machine::{

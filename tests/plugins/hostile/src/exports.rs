@@ -1,4 +1,4 @@
-//! The contract, broken: answers that the SDK would never give.
+//! Handwritten exports that violate the contract by returning frames that the SDK would never produce.
 
 use coracle_guest::{
     commands,
@@ -51,11 +51,11 @@ impl Guest for Component {
 
 coracle_guest::export_component!(Component);
 
-/// An answer of which only the length is there: the host must notice before it reads.
+/// Returns a huge vector with no memory behind it. The host must reject the length before reading any bytes.
 #[expect(unsafe_code, reason = "a guest may do whatever the sandbox lets it")]
 fn giant() -> Vec<u8> {
     const LENGTH: usize = isize::MAX as usize;
-    // SAFETY: none; it is a lie that ends in a trap. Length and capacity are equal, so that the
-    // glue passes it on without touching the bytes.
+    // SAFETY: deliberately unsound; the call ends in a trap. Length and capacity are equal, so the generated bindings
+    // pass the vector on without touching its bytes.
     unsafe { Vec::from_raw_parts(std::ptr::dangling_mut(), LENGTH, LENGTH) }
 }

@@ -1,32 +1,32 @@
 //! A plugin that misbehaves on purpose, for tests of the host.
 //!
-//! Every command counts itself before it does what its name says, so that the query `count` shows
-//! whether a failed one left an effect.
+//! Commands first increment a counter, so the query `count` shows whether a failed command changed the state.
 //!
-//! | command | what it does |
+//! | command | behaviour |
 //! |---|---|
-//! | `ok` | answers `ok` |
-//! | `refuse` | is refused, without an effect |
+//! | `ok` | returns `ok` |
+//! | `refuse` | refuses without changing the state |
 //! | `panic` | panics |
-//! | `spin` | never ends |
-//! | `alloc` | takes memory without end |
-//! | `recurse` | recurses without end, each call with a frame on the shadow stack |
-//! | `recurse-bare` | recurses without end, using no memory at all |
-//! | `large` | answers 2 MiB, well-formed |
-//! | `giant` | answers 2 GiB that are not there |
-//! | `miscount` | answers no outcome for the whole group |
-//! | `time`, `clock` | answers the environment's time; that of `std` |
-//! | `random`, `hash` | answers 16 random bytes in hex; the order of a `std` hash set |
-//! | `log` | writes a line into the host's log, prints another, and answers `ok` |
+//! | `spin` | loops forever |
+//! | `alloc` | allocates until memory runs out |
+//! | `recurse` | recurses forever, with a frame on the shadow stack for each call |
+//! | `recurse-bare` | recurses forever without using linear memory |
+//! | `large` | returns a well-formed result of 2 MiB |
+//! | `giant` | returns a length of 2 GiB with no memory behind it |
+//! | `miscount` | returns zero outcomes for the whole batch |
+//! | `time`, `clock` | return the time from the environment and from `std`, respectively |
+//! | `random` | returns 16 random bytes in hex |
+//! | `hash` | returns the iteration order of a `std` hash set |
+//! | `log` | logs one line, prints another, and returns `ok` |
 //!
-//! Queries: `ok`, `count`, `spin`, `time`, `clock`. A setting with the value `true` does this: `start-spin` (in `init`),
-//! `init-err`, `snapshot-trap`, `snapshot-endless`, `restore-trap`, `query-trap`, `query-spin`.
-//! There are no settings when `describe` is called; the plugin `hostile-describe-trap` traps there.
+//! The queries are `ok`, `count`, `spin`, `time` and `clock`. These settings enable a fault when set to `true`:
+//! `start-spin` (in `init`), `init-err`, `snapshot-trap`, `snapshot-endless`, `restore-trap`, `query-trap` and
+//! `query-spin`. For a trap in `describe`, which cannot read settings, use the plugin `hostile-describe-trap`.
 
 #[cfg(target_family = "wasm")]
-mod exports; // the contract, broken
-mod misdeed; // what never ends well
-mod probe; // what a machine sees of the world
+mod exports;
+mod misdeed;
+mod probe;
 
 use std::io::{BufRead, Write};
 
@@ -38,7 +38,7 @@ use coracle_guest::{
 const MAGIC: &[u8; 8] = b"hostile\0";
 const FORMAT: u32 = 1;
 
-/// Bytes of the answer to `large`; the host's default limit is 1 MiB.
+/// The size of the result of `large`. The host's default limit is 1 MiB.
 const LARGE_BYTES: usize = 2 << 20;
 
 /// Counts the commands that succeeded.

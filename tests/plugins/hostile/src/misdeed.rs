@@ -1,11 +1,11 @@
-//! What never ends well.
+//! Functions that exhaust fuel, memory or the stack.
 
 use std::{hint::black_box, mem};
 
-/// Bytes taken at a time.
+/// The size of each allocation.
 const ALLOC_BYTES: usize = 1 << 20;
 
-/// Numbers in a frame on the shadow stack.
+/// The number of 64-bit words in each frame on the shadow stack.
 const FRAME_WORDS: usize = 8;
 
 pub(crate) fn spin() -> ! {
@@ -16,12 +16,12 @@ pub(crate) fn spin() -> ! {
 
 pub(crate) fn alloc() -> ! {
     loop {
-        // Not written to, for filling memory would use up the fuel before the memory.
+        // Leave the memory untouched: filling it would exhaust the fuel before the memory.
         mem::forget(black_box(Vec::<u8>::with_capacity(ALLOC_BYTES)));
     }
 }
 
-/// Each call keeps an array whose address escapes, so it needs a frame in memory.
+/// Overflows the shadow stack. Each call has an array whose address escapes, which forces a frame in linear memory.
 #[inline(never)]
 pub(crate) fn recurse(depth: u64) -> u64 {
     let frame = [depth; FRAME_WORDS];
@@ -31,8 +31,8 @@ pub(crate) fn recurse(depth: u64) -> u64 {
     recurse(depth + 1) ^ black_box(&frame)[1]
 }
 
-/// Needs the result of the deeper call for arithmetic that is not associative, so that it is no
-/// loop; and keeps everything in locals, so that it uses no memory. It ends, but not in our time.
+/// Overflows the call stack without using linear memory. The arithmetic is not associative, so the compiler cannot turn
+/// the recursion into a loop. The base case is never reached in practice.
 #[inline(never)]
 pub(crate) fn recurse_bare(depth: u64) -> u64 {
     if depth == u64::MAX {

@@ -1,13 +1,13 @@
-//! What a machine sees of the world, by the contract and by `std`.
+//! Exercises time, randomness and logging, through both the contract and `std`.
 
 use std::{collections::HashSet, fmt::Write, time::SystemTime};
 
 use coracle_guest::{Environment, Level};
 
-/// Elements of the set whose order is shown.
+/// The size of the set in `hash_order`.
 const ELEMENTS: u8 = 16;
 
-/// Nanoseconds since the Unix epoch as `std` has them.
+/// Returns the time according to `std`, in nanoseconds since the Unix epoch.
 pub(crate) fn clock() -> String {
     match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
         Ok(since) => since.as_nanos().to_string(),
@@ -24,7 +24,7 @@ pub(crate) fn random(environment: &Environment) -> String {
     })
 }
 
-/// Depends on the seed that `std` takes for its hash sets.
+/// Returns the iteration order of a hash set, which depends on the random seed of `std`.
 pub(crate) fn hash_order() -> String {
     let set: HashSet<u8> = (0..ELEMENTS).collect();
     let order: Vec<String> = set.iter().map(u8::to_string).collect();

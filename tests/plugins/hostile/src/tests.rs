@@ -1,4 +1,4 @@
-//! What can be tested without a sandbox around it.
+//! Tests the behaviour that is safe to run natively, outside the sandbox.
 
 use coracle_guest::{Environment, TestHost, check_restore};
 

@@ -1,17 +1,18 @@
-//! A machine for tests of what a node must get right around a plugin: callers, the order of timers, and queries that write.
+//! A plugin for tests of caller identity, timer order and queries that write to memory.
 //!
-//! It can take the state of `counter` over, which never asks who calls.
+//! An fsm can be upgraded to this plugin from `counter`, which does not use the caller's identity.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_guest::methods;
 
-/// Outside the state, since the SDK lets no query change that. To the host it is all the same memory.
-static SCRIBBLES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+/// The bytes that queries have written. This is a global because the SDK gives queries read-only access to the state.
+/// The host treats all guest memory alike.
+static QUERY_WRITES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-fn scribbles() -> MutexGuard<'static, Vec<u8>> {
-    SCRIBBLES.lock().unwrap_or_else(PoisonError::into_inner)
+fn query_writes() -> MutexGuard<'static, Vec<u8>> {
+    QUERY_WRITES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 methods! {
@@ -21,7 +22,7 @@ methods! {
     }
 
     impl Meter {
-        /// Begins a new bill, with a charge after each period and a close after five and a half.
+        /// Starts a new bill that is charged after each period and closed after five and a half periods.
         #[command]
         fn rent(&mut self, period_ms: u32, context: &Context) -> u32 {
             let period = Duration::from_millis(period_ms.into());
@@ -44,39 +45,39 @@ methods! {
             context.cancel("charge", [period_ms]);
         }
 
-        /// The timers that have fired since `rent`.
+        /// Returns the names of the timers that have fired since `rent`.
         #[query]
         fn bill(&self) -> Vec<String> {
             self.bill.clone()
         }
 
-        /// Answers who calls.
+        /// Returns the caller of this command.
         #[command]
         fn whoami(&mut self, context: &Context) -> Option<String> {
             context.caller()
         }
 
-        /// Answers who asks.
+        /// Returns the caller of this query.
         #[query]
         fn asker(&self, context: &Context) -> Option<String> {
             context.caller()
         }
 
-        /// Writes so many bytes, which no query should, and then traps if it is told to.
+        /// Writes `bytes` bytes to memory, which a query must not do. Then traps if `trap` is set.
         #[query]
         fn scribble(&self, bytes: usize, trap: bool = false) {
-            scribbles().extend(std::iter::repeat_n(1, bytes));
+            query_writes().extend(std::iter::repeat_n(1, bytes));
             assert!(!trap, "scribble was told to trap");
         }
 
-        /// Adds 1 to the total, and 1 for each byte that queries have written. Answers the total.
+        /// Adds 1 to the total, plus 1 for each byte that queries have written. Returns the total.
         #[command]
         fn count_up(&mut self) -> u64 {
-            self.total += 1 + scribbles().len() as u64;
+            self.total += 1 + query_writes().len() as u64;
             self.total
         }
 
-        /// The total.
+        /// Returns the total.
         #[query]
         fn total(&self) -> u64 {
             self.total

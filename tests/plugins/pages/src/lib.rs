@@ -5,10 +5,10 @@
 use coracle_guest::guest::bindings::coracle::fsm::rows::{self, Index, Selection};
 use coracle_guest::{methods, store};
 
-/// The version that the queries ask for.
+/// The row version for reads and writes.
 const VERSION: u32 = 1;
 
-/// The fields of a page, in their order.
+/// The fields of the WIT record `page`, in declaration order.
 type Page = (String, String, String, String, bool, Option<String>);
 
 fn latin1(text: &str) -> Vec<u8> {
@@ -64,7 +64,7 @@ methods! {
             rows::get_text(&table, &key, VERSION)
         }
 
-        /// Scans `t`, through the index `t.i` if it has a number of fields.
+        /// Scans the table `t`. If `fields` is given, scans through the index `t.i`.
         #[query]
         fn page(&self, fields: Option<u32>, start: String, end: String, reverse: bool, limit: u32) -> Page {
             let index = fields.map(|fields| Index { table: "t.i".into(), fields });

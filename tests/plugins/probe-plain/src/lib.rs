@@ -1,4 +1,5 @@
-//! The `put` and `get` of the plugin `probe` in a machine with one `apply`, without the event. `probe` can take its state over.
+//! Implements `put` and `get` of the plugin `probe` without methods or events. An fsm can be upgraded from this plugin
+//! to `probe`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
@@ -8,7 +9,7 @@ use coracle_guest::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Keys and their values.
+/// A key-value store.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Plain {
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! A machine for tests and benchmarks: each of its methods shows one thing that a machine with methods can do.
+//! A plugin for tests and benchmarks. Each method exercises one feature, such as timers, events or waiting.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use coracle_guest::{Refusal, Value, Wait, methods};
 use serde::{Deserialize, Serialize};
 
-/// The ids of `ring` that are kept.
-const MAX_RANG: usize = 100;
+/// The maximum number of ids that `ring` records.
+const MAX_RING_IDS: usize = 100;
 
-/// What `wait_for` adds before it looks, so that a wait that is not undone shows.
-const STAKE: i64 = 1000;
+/// The amount that `wait_for` adds before checking the total, so that tests can detect a wait that was not undone.
+const UNDO_MARKER: i64 = 1000;
 
 const MILLISECOND: u64 = 1_000_000;
 
@@ -50,7 +50,7 @@ methods! {
     }
 
     impl Probe {
-        /// Adds to the total, emits it and answers it.
+        /// Adds `n` to the total, then emits and returns the new total.
         #[command]
         fn add(&mut self, n: i64, context: &Context) -> i64 {
             self.total = self.total.wrapping_add(n);
@@ -65,7 +65,7 @@ methods! {
             self.values.insert(key, value);
         }
 
-        /// Emits the same event so many times.
+        /// Emits the same event `times` times.
         #[command]
         fn emit(&mut self, topic: String, data: Value, times: u64 = 1, context: &Context) {
             for _ in 0..times {
@@ -73,7 +73,7 @@ methods! {
             }
         }
 
-        /// Adds, emits, sets the timer `ring` for now, and then refuses.
+        /// Adds `n`, emits the total, sets the timer `ring` with no delay, and then refuses.
         #[command]
         fn refuse(&mut self, n: i64, context: &Context) -> Result<(), Refusal> {
             self.add(n, context);
@@ -81,18 +81,18 @@ methods! {
             Err("no".into())
         }
 
-        /// Refuses, with nothing to undo.
+        /// Refuses without changing the state.
         #[command(checks_first)]
         fn refuse_first(&mut self) -> Result<(), Refusal> {
             Err("no".into())
         }
 
-        /// Waits until the total is at least this, and answers it. Changes the total before it looks.
+        /// Waits until the total reaches `total`, and returns the total. Modifies the state before checking.
         #[command]
         fn wait_for(&mut self, total: i64) -> Result<i64, Refusal> {
             let earlier = self.total;
-            self.total = earlier.wrapping_add(STAKE);
-            // Keeps the compiler from moving the change behind the test.
+            self.total = earlier.wrapping_add(UNDO_MARKER);
+            // Prevents the compiler from moving the write after the check.
             std::hint::black_box(&mut self.total);
             if earlier < total {
                 return Err(Wait("total").into());
@@ -107,7 +107,7 @@ methods! {
             panic!("trap was called");
         }
 
-        /// Draws a random number, keeps it and answers it.
+        /// Records and returns a random number.
         #[command]
         fn roll(&mut self, context: &Context) -> u32 {
             let number = context.random_u64() as u32;
@@ -115,19 +115,19 @@ methods! {
             number
         }
 
-        /// Answers who calls.
+        /// Returns the caller of this command.
         #[command]
         fn whoami(&mut self, context: &Context) -> Option<String> {
             context.caller()
         }
 
-        /// Makes the state larger by so many MiB.
+        /// Grows the state by `mib` MiB.
         #[command]
         fn grow(&mut self, mib: u32) {
             self.ballast.extend((0..mib).map(|_| "x".repeat(1 << 20)));
         }
 
-        /// Sets timers for a method, with the ids from `id` on, `ms` milliseconds from now.
+        /// Sets `count` timers for `method`, due in `ms` milliseconds, with consecutive ids starting at `id`.
         #[command]
         fn schedule(&mut self, method: String, id: i64, ms: u64, count: u32 = 1, context: &Context) {
             for id in id..id.saturating_add(count.into()) {
@@ -141,11 +141,11 @@ methods! {
             context.cancel(&method, [id]);
         }
 
-        /// Counts, keeps the id and emits how late it is.
+        /// Increments `fired`, records the id and emits the timer's delay.
         #[timer]
         fn ring(&mut self, id: i64, context: &Context) {
             self.fired += 1;
-            if self.rang.len() == MAX_RANG {
+            if self.rang.len() == MAX_RING_IDS {
                 self.rang.pop_front();
             }
             self.rang.push_back(id);
@@ -154,13 +154,13 @@ methods! {
             context.emit("rang", Rang { due_ms: due / MILLISECOND, id, late_ms: late / MILLISECOND });
         }
 
-        /// Only counts.
+        /// Increments `fired`.
         #[timer]
         fn tick(&mut self, _id: i64) {
             self.fired += 1;
         }
 
-        /// Counts, and sets itself again at once.
+        /// Increments `fired` and reschedules itself with no delay.
         #[timer]
         fn again(&mut self, id: i64, context: &Context) {
             self.fired += 1;
@@ -190,14 +190,14 @@ methods! {
             context.emit("members", Members { index, learners, voters, witnesses });
         }
 
-        /// All but the keys and the ballast.
+        /// Returns the state without `values` and `ballast`.
         #[query]
         fn state(&self) -> State {
             let Self { fired, starts, total, .. } = *self;
             State { fired, rang: self.rang.clone(), rolls: self.rolls.clone(), starts, total }
         }
 
-        /// Waits until the total is at least this, and answers it.
+        /// Waits until the total reaches `total`, and returns the total.
         #[query]
         fn reached(&self, total: i64) -> Result<i64, Refusal> {
             match self.total < total {
@@ -206,7 +206,7 @@ methods! {
             }
         }
 
-        /// The value of a key.
+        /// Returns the value of a key.
         #[query]
         fn get(&self, key: String) -> Option<String> {
             self.values.get(&key).cloned()

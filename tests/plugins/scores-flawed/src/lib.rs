@@ -1,4 +1,4 @@
-//! A bad upgrade of scores: it has one more field for each player, and adds wrongly.
+//! A faulty upgrade of `scores`, for rollback tests. It adds a field to each player and sums points incorrectly.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ coracle_guest::machine! {
         }
 
         fn query(&self, _: String) -> Result<u64, String> {
-            Ok(self.players.values().map(|it| it.points).sum())
+            Ok(self.players.values().map(|player| player.points).sum())
         }
     }
 }

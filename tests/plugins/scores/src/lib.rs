@@ -1,4 +1,4 @@
-//! Adds up the points of players, to roll back to.
+//! Sums the points of each player. Rollback tests return to this plugin from `scores-flawed`.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ coracle_guest::machine! {
         }
 
         fn query(&self, _: String) -> Result<u64, String> {
-            Ok(self.players.values().map(|it| it.points).sum())
+            Ok(self.players.values().map(|player| player.points).sum())
         }
     }
 }

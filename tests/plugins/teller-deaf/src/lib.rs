@@ -1,4 +1,4 @@
-//! The teller without the methods that take answers, as an upgrade that would strand them.
+//! A version of `teller` without callbacks, for tests of upgrades that would leave pending answers undeliverable.
 
 #[path = "../../teller/src/state.rs"]
 mod state;

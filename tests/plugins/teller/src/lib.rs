@@ -1,8 +1,8 @@
-//! A bank that sends messages, for tests of links and hooks.
+//! A bank that sends messages, for tests of links and webhooks.
 //!
-//! Settings make it differ: a transfer sends `fee` less, a deposit adds `bonus` more, and `mark` adds `stamp`. With
-//! `closed=true` it refuses deposits, and with `stubborn=true` answers. An upgrade keeps the settings, so the build
-//! `teller-v2` prefers those that begin with `v2_`, such as `v2_fee`.
+//! Settings change its behaviour: `fee` is deducted from each transfer, `bonus` is added to each deposit, and `stamp`
+//! is the increment of `mark`. `closed=true` refuses deposits, and `stubborn=true` makes callbacks refuse. An upgrade
+//! keeps the settings, so `teller-v2` prefers settings with the prefix `v2_`, such as `v2_fee`.
 
 mod state;
 
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use state::Books;
 pub use state::Teller;
 
-/// So many of the latest answers are remembered.
+/// The maximum number of recent answers that the state keeps.
 const MAX_ANSWERS: usize = 256;
 
 fn setting<T: FromStr>(context: &Context, key: &str) -> Option<T> {
@@ -38,7 +38,7 @@ coracle_guest::methods! {
                 return Err("closed".into());
             }
             *self.accounts.get_mut(&id).ok_or("no such account")? += amount + setting(context, "bonus").unwrap_or(0);
-            if context.caller().is_some_and(|it| it.starts_with("fsm:")) {
+            if context.caller().is_some_and(|caller| caller.starts_with("fsm:")) {
                 self.books.received += amount;
             }
             self.count_caller(context);
@@ -62,13 +62,13 @@ coracle_guest::methods! {
             Ok(())
         }
 
-        /// Sends any call, and remembers its answer.
+        /// Sends an arbitrary call and records its answer.
         #[command]
         fn ask(&mut self, link: String, method: String, arguments: Option<Value>, context: &Context) {
             context.send(&link, &method, arguments).then("note", ());
         }
 
-        /// Has the receiver do the same, with one hop less.
+        /// Sends `fanout` messages that call `relay` with one hop fewer, unless `hops` is zero.
         #[command]
         fn relay(&mut self, link: String, hops: u64, fanout: u32 = 1, context: &Context) {
             self.count_caller(context);
@@ -92,7 +92,7 @@ coracle_guest::methods! {
             self.count_caller(context);
         }
 
-        /// Changes the state and no message.
+        /// Changes the state without sending a message.
         #[command]
         fn mark(&mut self, context: &Context) -> u64 {
             self.books.marks += setting(context, "stamp").unwrap_or(1);

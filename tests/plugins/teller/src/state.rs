@@ -1,25 +1,25 @@
-//! What the teller keeps, also in the version that takes no answers.
+//! The state that `teller` and `teller-deaf` share.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use coracle_guest::Value;
 use serde::{Deserialize, Serialize};
 
-/// Sums since the creation, from which a test tells how much money is under way.
+/// Running totals since the fsm was created. Tests use them to compute the amount in transit.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Books {
-    /// Of the balances. Only the query fills it in.
+    /// The sum of all balances. Set only in the result of the `books` query.
     pub(crate) total: u64,
-    /// By transfers.
+    /// The amount sent by transfers.
     pub(crate) sent: u64,
-    /// By deposits of other fsms.
+    /// The amount deposited by other fsms.
     pub(crate) received: u64,
     pub(crate) refunded: u64,
-    /// Answered `unknown`.
+    /// The amount in messages whose outcome is `unknown`.
     pub(crate) doubtful: u64,
-    /// Sent to a hook.
+    /// The amount sent to webhooks.
     pub(crate) charged: u64,
-    /// Taken by a hook.
+    /// The amount that webhooks accepted.
     pub(crate) spent: u64,
     pub(crate) marks: u64,
 }
