@@ -10,6 +10,7 @@ import of_go
 import of_headers
 import of_python
 import of_typescript
+from completeness import missing_names
 from of_rust import Crate
 from pages import FOLDER, NOTICE, ROOT, Part, library_page, read
 
@@ -17,12 +18,12 @@ SDKS, CLIENTS = ROOT / "guest-sdk", ROOT / "clients"
 
 
 def sdk(title: str, guide: str, language: str, parts: list[Part]) -> tuple[str, str]:
-    lead = f"All that a machine can use. [A state machine in {title}](../authors/{guide}.md) shows how."
+    lead = f"The public API of the SDK. For an introduction, see [the guide](../authors/{guide}.md)."
     return f"{guide}-sdk.md", library_page(f"The SDK for {title}", lead, language, parts)
 
 
 def client(title: str, guide: str, language: str, parts: list[Part]) -> tuple[str, str]:
-    lead = f"All that a program can use to call a cluster. [The guide](../authors/{guide}.md) shows how."
+    lead = f"The public API of the client library. For an introduction, see [the guide](../authors/{guide}.md)."
     return f"{title.lower()}-client.md", library_page(f"The client library for {title}", lead, language, parts)
 
 
@@ -66,13 +67,17 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, help="a build of coracle; without it, the pages of commands stay as they are")
     parser.add_argument("--check", action="store_true", help="write nothing, and fail if a page is outdated")
-    asked = parser.parse_args()
-    pages = libraries() | (of_commands.pages(asked.program.resolve()) if asked.program else {})
-    present = {str(it.relative_to(FOLDER)): read(it) for it in FOLDER.glob("**/*.md" if asked.program else "*.md")}
+    options = parser.parse_args()
+    pages = libraries()
+    if missing := list(missing_names(pages)):
+        sys.exit("\n  ".join(["the references lack these public names; export them, or fix the generator:", *missing]))
+    if options.program:
+        pages |= of_commands.pages(options.program.resolve())
+    present = {str(it.relative_to(FOLDER)): read(it) for it in FOLDER.glob("**/*.md" if options.program else "*.md")}
     # The directory also contains handwritten pages, which must not be removed.
     present = {name: text for name, text in present.items() if NOTICE in text}
     outdated = sorted(name for name in pages | present if pages.get(name) != present.get(name))
-    if asked.check and outdated:
+    if options.check and outdated:
         sys.exit(f"outdated in docs/reference: {', '.join(outdated)}\nrun `cargo xtask reference`")
     for name in outdated:
         file = FOLDER / name

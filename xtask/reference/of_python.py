@@ -1,6 +1,7 @@
 """The public names of a package in Python, as a stub file would have them."""
 
 import ast
+import re
 import textwrap
 from collections.abc import Iterator
 from functools import cache
@@ -10,7 +11,8 @@ from typing import NamedTuple
 from pages import Entry, Part, gathered, read
 
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
-PROTOCOLS = {f"__{it}__" for it in ["init", "call", "enter", "exit", "aenter", "aexit", "iter", "next", "aiter", "anext"]}
+# The special methods that are part of a class's interface.
+PROTOCOLS = re.compile(r"__(init|call|a?(enter|exit|iter|next)|(get|set|del)item|contains|len|reversed|bool)__")
 
 
 class Module(NamedTuple):
@@ -30,7 +32,7 @@ def file_of(path: Path) -> Path:
 
 
 def name_of(node: ast.stmt) -> str:
-    """What a statement defines, if anything."""
+    """Returns the name that a statement defines, or an empty string."""
     if isinstance(node, DEFINITIONS):
         return node.name
     if isinstance(node, (ast.Assign, ast.AnnAssign)):
@@ -39,14 +41,16 @@ def name_of(node: ast.stmt) -> str:
 
 
 def is_public(name: str) -> bool:
-    return name in PROTOCOLS or (name.isidentifier() and not name.startswith("_"))
+    return bool(PROTOCOLS.fullmatch(name)) or (name.isidentifier() and not name.startswith("_"))
 
 
 def exported(source: Module) -> list[str]:
-    for node in source.tree.body:
-        if isinstance(node, ast.Assign) and name_of(node) == "__all__":
-            return list(ast.literal_eval(node.value))
-    return [name for name in map(name_of, source.tree.body) if is_public(name)]
+    """Returns the names in `__all__`, including conditional additions, or else all public definitions."""
+    names: list[str] = []
+    for node in ast.walk(source.tree):
+        if isinstance(node, (ast.Assign, ast.AugAssign)) and ast.unparse(node).startswith("__all__ "):
+            names += ast.literal_eval(node.value)
+    return sorted(names) or [name for name in map(name_of, source.tree.body) if is_public(name)]
 
 
 def definitions(source: Module, name: str) -> Iterator[tuple[Module, ast.stmt]]:
@@ -75,7 +79,7 @@ def head(source: Module, node: ast.FunctionDef | ast.AsyncFunctionDef | ast.Clas
 
 
 def statement(source: Module, node: ast.stmt) -> list[str]:
-    """Its lines, with the comment above."""
+    """Returns a statement's lines and the comment above them."""
     begin = node.lineno - 1
     while source.lines[begin - 1].lstrip().startswith("#"):
         begin -= 1
@@ -83,7 +87,7 @@ def statement(source: Module, node: ast.stmt) -> list[str]:
 
 
 def attributes(source: Module, constructor: ast.FunctionDef) -> Iterator[str]:
-    """What a constructor gives its instance, with the type of the parameter that it comes from."""
+    """Yields the public attributes that a constructor sets, typed by their annotations or source parameters."""
     types = {it.arg: it.annotation for it in ast.walk(constructor.args) if isinstance(it, ast.arg)}
     for node in constructor.body:
         owner, _, name = name_of(node).partition(".")
@@ -94,7 +98,7 @@ def attributes(source: Module, constructor: ast.FunctionDef) -> Iterator[str]:
 
 
 def members(source: Module, node: ast.ClassDef, names: list[str]) -> dict[str, list[str]]:
-    """Its public members, with those of the base classes that are not among `names`."""
+    """Returns a class's public members, including those inherited from classes that are not in `names`."""
     found: dict[str, list[str]] = {}
     for base in (ast.unparse(it).partition("[")[0] for it in node.bases):
         for origin, parent in definitions(source, base):

@@ -1,4 +1,4 @@
-"""What a crate exports, with the methods and traits of its types."""
+"""Extracts the exports of a Rust crate, with the methods and traits of its types."""
 
 import re
 from collections.abc import Iterator
@@ -11,6 +11,7 @@ from pages import Entry, Part, gathered, read
 ITEM = re.compile(r"pub (?:(?:const |async |unsafe )*(fn)|(struct|enum|trait|type|const|static|mod)) (\w+)")
 TYPE = re.compile(r"(?:pub\S* )?(?:struct|enum|trait|type) (\w+)")
 USE = re.compile(r"pub use ([\w:]+)::(?:\{(.*)\}|(\w+|\*));", re.DOTALL)
+RENAMED = re.compile(r"\w+ as (\w+)")
 KEPT_ABOVE = ("///", "#[derive", "#[non_exhaustive", "#[deprecated", "#[cfg(")
 UNSEEN = ("#[doc(hidden)]", "#[cfg(test)]", '#[cfg(feature = "fuzzing")]')
 
@@ -38,7 +39,7 @@ def comments(lines: list[str]) -> list[str]:
 def shown(item: Declaration, lines: list[str] | None = None) -> str:
     above, is_kept = [], False
     for line in item.above:
-        # Any other line goes on with an attribute.
+        # Any other line continues a multi-line attribute.
         if line.lstrip().startswith(("//", "#")):
             is_kept = line.lstrip().startswith(KEPT_ABOVE)
         if is_kept:
@@ -95,14 +96,14 @@ class Crate:
         return file.with_suffix("").parts
 
     def follow(self, file: Path, path: str) -> Path:
-        """The file of a module that `file` names. It does not exist if that is another crate's."""
+        """Resolves a module path in `file`. For a module of another crate, the returned file does not exist."""
         folder = file.parent if file == self.top else file.with_suffix("")
         for step in path.split("::"):
             folder = {"crate": self.top.parent, "self": folder, "super": folder.parent}.get(step, folder / step)
         return self.top if folder == self.top.parent else folder.with_suffix(".rs")
 
     def blocks(self, home: Path, name: str) -> Iterator[str]:
-        """The `impl` blocks of a type. A file that has another type of that name has none."""
+        """Yields the `impl` blocks of a type, skipping files that define another type with the same name."""
         methods, traits = [], []
         for file in [home, *(it for it in self.files if it != home)]:
             if file != home and any((kind := TYPE.match(it.first)) and kind[1] == name for it in source(file)):
@@ -132,9 +133,12 @@ class Crate:
 
     def exports(self, file: Path) -> Iterator[Entry]:
         for item in source(file):
-            if used := USE.match("\n".join(item.lines)):
+            text = "\n".join(item.lines)
+            if text.startswith("pub use "):
+                yield from (Entry(alias, shown(item)) for alias in RENAMED.findall(text))
+            if used := USE.match(text):
                 origin = self.follow(file, used[1])
-                names = re.findall(r"[\w*]+", used[2] or used[3])
+                names = re.findall(r"[\w*]+", RENAMED.sub("", used[2] or used[3]))
                 if origin.exists():
                     yield from (it for it in self.exports(origin) if it.name in names or "*" in names)
                     yield from (it for name in names for it in self.made_by_macro(origin, name))

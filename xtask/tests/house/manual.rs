@@ -111,6 +111,7 @@ fn the_packaged_manual_holds_all_that_it_links_to() {
     none(dead_links(folder.path(), &packaged));
 }
 
+/// Also fails if a page lacks a public name; see `xtask/reference/completeness.py`.
 #[test]
 fn the_references_of_sdks_and_libraries_are_those_of_the_code() {
     python("xtask/reference/generate.py", "--check");
