@@ -21,47 +21,49 @@ import (
 )
 
 const (
-	firstPause     = 20 * time.Millisecond
-	longestPause   = 500 * time.Millisecond
+	minBackoff     = 20 * time.Millisecond
+	maxBackoff     = 500 * time.Millisecond
 	connectTimeout = 2 * time.Second
-	// An attempt gets a share of the time, so that a node that hangs does not use it all up.
-	attemptShare   = 3
-	minAttempt     = time.Second
-	longestAttempt = 5 * time.Minute
-	// The node gives up so much before the client does, so that its answer arrives.
+	// Each attempt gets a fraction of the timeout, so that an unresponsive node cannot consume all of it.
+	attemptShare = 3
+	minAttempt   = time.Second
+	maxAttempt   = 5 * time.Minute
+	// The node's timeout is shorter than the client's by this margin, so that its response can still arrive.
 	grace = 500 * time.Millisecond
-	// A node has failed if its caller gives up after so long. Callers with less time than an attempt would never leave it.
+	// A node counts as failed if the caller cancels after waiting at least this long. Otherwise, callers whose deadline
+	// is shorter than an attempt would never switch to another node.
 	slowAttempt = 50 * time.Millisecond
-	// Unused connections that are kept for each node.
+	// The maximum number of idle connections for each node.
 	maxIdle = 256
-	// The time for which an unused connection is kept. A firewall may forget it, which only a failed attempt shows.
+	// How long an idle connection is kept. A firewall may drop it silently, which would cost a failed attempt.
 	idleTimeout = 4 * time.Second
-	// The most that a node waits for one request.
-	longestWait = 10 * time.Minute
-	// More than any reply has, also in base64.
+	// The maximum time for which a node holds one request.
+	maxNodeWait = 10 * time.Minute
+	// An upper bound on the size of a reply, including base64 encoding.
 	maxReplyBytes = 32 << 20
 )
 
-// Client is a cluster. Share one among goroutines: calls that are made at the same time are gathered.
+// A Client connects to a cluster. Share one Client among goroutines, because it batches concurrent calls.
 type Client struct {
 	settings
-	// single has no pool: it is for attempts that are too long to be spent on a dead connection.
-	transport, single *http.Transport
-	nodes             *nodes
-	// life ends with Close.
-	life context.Context
-	end  context.CancelFunc
-	fsms sync.Map
+	// unpooled opens a new connection for each long attempt, which must not be wasted on a dead pooled connection.
+	transport, unpooled *http.Transport
+	nodes               *nodes
+	// lifetime is cancelled by Close.
+	lifetime context.Context
+	end      context.CancelFunc
+	fsms     sync.Map
 }
 
-// Connect makes a client of the cluster that the options, the variables or the context name. It asks no node yet.
+// Connect creates a client from the options, the environment variables or the selected context. It does not contact any
+// node.
 func Connect(options Options) (*Client, error) {
 	found, err := findSettings(options)
 	if err != nil {
 		return nil, err
 	}
 	c := &Client{settings: found, nodes: newNodes(found.endpoints)}
-	c.life, c.end = context.WithCancel(context.Background())
+	c.lifetime, c.end = context.WithCancel(context.Background())
 	c.transport = &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
 		TLSClientConfig:     &tls.Config{RootCAs: found.roots, MinVersion: tls.VersionTLS13},
@@ -70,23 +72,24 @@ func Connect(options Options) (*Client, error) {
 		IdleConnTimeout:     idleTimeout,
 		DisableCompression:  true,
 	}
-	c.single = c.transport.Clone()
-	c.single.DisableKeepAlives = true
+	c.unpooled = c.transport.Clone()
+	c.unpooled.DisableKeepAlives = true
 	maintainLater(weak.Make(c))
 	return c, nil
 }
 
-// maintainLater looks after a client for as long as that is neither closed nor garbage.
+// maintainLater periodically refreshes the member list and evicts idle Fsm handles, until the client is closed or
+// garbage collected.
 func maintainLater(client weak.Pointer[Client]) {
 	time.AfterFunc(membersInterval, func() {
 		c := client.Value()
-		if c == nil || c.life.Err() != nil {
+		if c == nil || c.lifetime.Err() != nil {
 			return
 		}
-		c.follow()
+		c.pollMembers()
 		c.fsms.Range(func(name, fsm any) bool {
-			// Whoever still has it can go on using it.
-			if it := fsm.(*Fsm); it.lane.isIdle() && it.waiting.isIdle() {
+			// An evicted handle remains usable by callers that still hold it.
+			if handle := fsm.(*Fsm); handle.lane.isIdle() && handle.waiting.isIdle() {
 				c.fsms.Delete(name)
 			}
 			return true
@@ -95,7 +98,7 @@ func maintainLater(client weak.Pointer[Client]) {
 	})
 }
 
-// Fsm gives the methods and events of one fsm.
+// Fsm returns a handle for calling and watching the replicated state machine with this name.
 func (c *Client) Fsm(name string) *Fsm {
 	if fsm, ok := c.fsms.Load(name); ok {
 		return fsm.(*Fsm)
@@ -108,7 +111,7 @@ func (c *Client) Fsm(name string) *Fsm {
 
 func fsmPath(name string) string { return "/v1/fsms/" + url.PathEscape(name) }
 
-// Close ends the calls and watches that are on their way. The error is always nil.
+// Close cancels all calls and watches in progress. It always returns nil.
 func (c *Client) Close() error {
 	c.end()
 	c.transport.CloseIdleConnections()
@@ -118,50 +121,51 @@ func (c *Client) Close() error {
 // attempt is one request to one node.
 type attempt struct {
 	endpoint, path string
-	// The path of the fsm whose leader is to be asked.
+	// The URL path of the fsm whose leader should receive the request.
 	fsm string
-	// GET if it is empty.
+	// The HTTP method. The default is GET.
 	method   string
 	body     []byte
 	headers  map[string]string
 	deadline time.Time
-	// The time for which the node may hold the request on purpose.
+	// How long the node may hold the request in a long poll.
 	held time.Duration
-	// How many the response may have, if more than one.
+	// The maximum number of replies in the response, if more than one.
 	replies int
-	// Until then the node itself tries again what says "not yet".
+	// The time until which the node itself retries a command that returns "not yet".
 	until time.Time
-	// A node works at it for long, and another one would begin again.
+	// Whether the operation is slow, so that failing over to another node would restart the work.
 	isLong bool
 }
 
-// exchange is a response whose head has come. It ends when its timer fires, its caller gives up or the client is closed.
+// An exchange is a response whose headers have arrived. It is aborted when its timer fires, the caller cancels, or the
+// client is closed.
 type exchange struct {
 	*http.Response
 	timer *time.Timer
 	end   func()
 }
 
-// answer has what came before its problem, if there is one.
-type answer struct {
+// An attemptResult is the response to an attempt. After an error, it also contains whatever was received.
+type attemptResult struct {
 	status  int
 	header  http.Header
 	body    []byte
 	problem *problem
-	// An attempt may have had its effect, whatever problem says of the last one.
+	// Whether any attempt may have taken effect, regardless of the error from the last attempt.
 	inDoubt bool
 }
 
-// number is 0 without the header, and no node or entry has that.
-func (a answer) number(header string) uint64 {
+// number parses a numeric header. It returns 0, which is never a node ID or log index, if the header is missing.
+func (a attemptResult) number(header string) uint64 {
 	number, _ := strconv.ParseUint(a.header.Get(header), 10, 64)
 	return number
 }
 
-func (a answer) index() uint64 { return a.number("Coracle-Index") }
+func (a attemptResult) index() uint64 { return a.number("Coracle-Index") }
 
-// isRelayed tells whether a proxy has put its name to it, as no node does.
-func (a answer) isRelayed() bool {
+// isRelayed reports whether the response has a header that proxies add and nodes never send.
+func (a attemptResult) isRelayed() bool {
 	return a.header.Get("Server") != "" || a.header.Get("Via") != ""
 }
 
@@ -169,9 +173,9 @@ func duration(d time.Duration) string {
 	return fmt.Sprintf("%dms", max(1, d.Milliseconds()))
 }
 
-// stopped says why no more attempts are wanted, if that is so.
+// stopped returns a problem if the client is closed or ctx is done, and nil otherwise.
 func (c *Client) stopped(ctx context.Context) *problem {
-	if c.life.Err() != nil {
+	if c.lifetime.Err() != nil {
 		return closed
 	}
 	if err := ctx.Err(); err != nil {
@@ -184,7 +188,7 @@ func (c *Client) sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
-	case <-c.life.Done():
+	case <-c.lifetime.Done():
 	}
 }
 
@@ -192,14 +196,14 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 	if p := c.stopped(ctx); p != nil {
 		return nil, p
 	}
-	limit := max(0, min(max(c.timeout/attemptShare, minAttempt), longestAttempt, time.Until(a.deadline)))
+	limit := max(0, min(max(c.timeout/attemptShare, minAttempt), maxAttempt, time.Until(a.deadline)))
 	transport, timeout := c.transport, min(a.held+limit, time.Until(a.deadline))+grace
 	if a.isLong {
-		transport, limit, timeout = c.single, longestAttempt, longestAttempt+grace
+		transport, limit, timeout = c.unpooled, maxAttempt, maxAttempt+grace
 	}
 	var isConnected, isReused atomic.Bool
 	live, cancel := context.WithCancel(ctx)
-	timer, detach := time.AfterFunc(timeout, cancel), context.AfterFunc(c.life, cancel)
+	timer, detach := time.AfterFunc(timeout, cancel), context.AfterFunc(c.lifetime, cancel)
 	end := func() {
 		timer.Stop()
 		detach()
@@ -222,7 +226,7 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 			request.Header.Set(name, value)
 		}
 		if key := a.headers[keyHeader]; key != "" {
-			// With the usual spelling the transport sends it again by itself, and does not say that an answer was lost.
+			// With the canonical header name, net/http would retry by itself and hide that a response was lost.
 			request.Header.Del(keyHeader)
 			request.Header[strings.ToLower(keyHeader)] = []string{key}
 		}
@@ -233,11 +237,11 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 	}
 	end()
 	if isReused.Load() && ctx.Err() == nil {
-		// The others may be as dead, and each would cost an attempt.
+		// The other pooled connections may be dead too, and each would cost an attempt.
 		transport.CloseIdleConnections()
 	}
 	if isConnected.Load() {
-		return nil, lost("%s gave no answer: %v", a.endpoint, err)
+		return nil, noResponse("%s gave no answer: %v", a.endpoint, err)
 	}
 	return nil, &problem{code: "unreachable", detail: fmt.Sprintf("%s cannot be reached: %v", a.endpoint, err), retryable: true}
 }
@@ -247,71 +251,71 @@ func (e *exchange) close() {
 	e.end()
 }
 
-// finish reads the rest.
-func (e *exchange) finish(replies int) answer {
+// finish reads the response body and closes the exchange.
+func (e *exchange) finish(replies int) attemptResult {
 	defer e.close()
 	body, err := io.ReadAll(http.MaxBytesReader(nil, e.Body, maxReplyBytes*int64(max(1, replies))))
-	heard := answer{status: e.StatusCode, header: e.Header, body: body}
+	resp := attemptResult{status: e.StatusCode, header: e.Header, body: body}
 	if err != nil {
-		heard.problem = lost("the answer of %s broke off: %v", e.Request.URL.Host, err)
+		resp.problem = noResponse("the answer of %s broke off: %v", e.Request.URL.Host, err)
 	} else if e.StatusCode != http.StatusOK && e.StatusCode != http.StatusCreated {
-		heard.problem = readProblem(body, e.StatusCode)
+		resp.problem = readProblem(body, e.StatusCode)
 	}
-	return heard
+	return resp
 }
 
-// send makes one attempt. After a problem that may pass, the next one goes to another node.
-func (c *Client) send(ctx context.Context, a attempt) (heard answer) {
+// send makes one attempt. After a retryable error, it selects another node for the next attempt.
+func (c *Client) send(ctx context.Context, a attempt) (resp attemptResult) {
 	began := time.Now()
 	if opened, p := c.open(ctx, a); p != nil {
-		heard.problem = p
+		resp.problem = p
 	} else {
-		heard = opened.finish(a.replies)
+		resp = opened.finish(a.replies)
 	}
 	isSlow := a.held == 0 && time.Since(began) >= slowAttempt
-	if heard.problem != nil && heard.problem.retryable && (isSlow || ctx.Err() == nil) {
-		c.nodes.moveOn(a.endpoint)
+	if resp.problem != nil && resp.problem.retryable && (isSlow || ctx.Err() == nil) {
+		c.nodes.markFailed(a.endpoint)
 	}
-	return heard
+	return resp
 }
 
-// repeat makes attempts at a request that may be repeated, until one succeeds or the time is up.
-func (c *Client) repeat(ctx context.Context, a attempt) answer {
-	inDoubt, longDeadline := false, time.Now().Add(longestAttempt)
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+// sendWithRetries sends an idempotent request until it succeeds, fails permanently or times out.
+func (c *Client) sendWithRetries(ctx context.Context, a attempt) attemptResult {
+	inDoubt, longDeadline := false, time.Now().Add(maxAttempt)
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
 		c.discover(ctx, a.deadline)
 		a.endpoint = c.route(a.fsm, false)
 		if !a.until.IsZero() {
-			// A node uses the key up with "not yet" when its time is over. So it is told all of the time, and left after a
-			// slice of it, in case it is gone.
+			// When its wait expires, a node records "not yet" as the outcome for the idempotency key. So send the full
+			// remaining time, but abandon the attempt after waitSlice in case the node has failed.
 			rest := max(0, time.Until(a.until))
-			a.headers["Coracle-Wait"], a.held = duration(min(rest, longestWait)), min(rest, waitSlice)
+			a.headers["Coracle-Wait"], a.held = duration(min(rest, maxNodeWait)), min(rest, waitSlice)
 		}
-		heard := c.send(ctx, a)
-		p := heard.problem
+		resp := c.send(ctx, a)
+		p := resp.problem
 		if p == nil {
-			c.nodes.learn(a, heard.number("Coracle-Leader"))
-			return heard
+			c.nodes.recordLeader(a, resp.number("Coracle-Leader"))
+			return resp
 		}
-		// The problem of a closed client is shared among goroutines, and comes without an index.
-		if p.index == 0 && heard.index() > 0 {
-			p.index = heard.index()
+		// The problem for a closed client is shared among goroutines. It has no response, so it is never modified here.
+		if p.index == 0 && resp.index() > 0 {
+			p.index = resp.index()
 		}
 		isSettled := !p.retryable && (p.index > 0 || p.code == "key-reused")
-		// A proxy may have sent it to another node before, and tells only what the last one has said.
-		inDoubt = p.unknown || !isSettled && (inDoubt || p.retryable && heard.isRelayed())
+		// A proxy may have tried another node first, and reports only the last node's response.
+		inDoubt = p.unknown || !isSettled && (inDoubt || p.retryable && resp.isRelayed())
 		if a.isLong && inDoubt {
 			a.deadline = longDeadline
 		}
 		if !p.retryable || time.Until(a.deadline) <= pause {
-			heard.inDoubt = inDoubt
-			return heard
+			resp.inDoubt = inDoubt
+			return resp
 		}
 		c.sleep(ctx, pause)
 	}
 }
 
-// deadline is that of a call which begins now, and may wait until then.
+// deadline returns the deadline of a call that starts now and may wait until the given time.
 func (c *Client) deadline(until time.Time) time.Time {
 	if now := time.Now(); until.Before(now) {
 		until = now

@@ -10,28 +10,28 @@ import (
 
 // The kinds of an [Error], for [errors.Is].
 var (
-	// ErrRefused means that the machine said no.
+	// ErrRefused means that the state machine refused the call.
 	ErrRefused = errors.New("refused")
-	// ErrNotYet means that the machine said "not yet", and the time to wait is over. It is also an ErrRefused.
+	// ErrNotYet means that the machine responded "not yet" and the wait time has expired. It also matches ErrRefused.
 	ErrNotYet = fmt.Errorf("%w: not yet", ErrRefused)
 	// ErrNotApplied means that the call had no effect and never will.
 	ErrNotApplied = errors.New("not applied")
-	// ErrBadCall means that there is no such method, or the arguments do not fit it. It is also an ErrNotApplied.
+	// ErrBadCall means that the method does not exist or the arguments are invalid. It also matches ErrNotApplied.
 	ErrBadCall = fmt.Errorf("%w: bad call", ErrNotApplied)
 	// ErrUnknown means that the command may have been applied, or may still be, but at most once.
 	ErrUnknown = errors.New("the outcome is unknown")
-	// ErrGap means that events are missing: query again, and watch from the index of that.
+	// ErrGap means that a watch has missed events. Query the state again, and watch from that query's index.
 	ErrGap = errors.New("events are missing")
 )
 
-// Error is any error of this package.
+// Error describes a failed operation of the client.
 type Error struct {
-	// Code is one of docs/reference/http.md, or of docs/authors/clients.md.
+	// Code is an error code listed in docs/reference/http.md or docs/authors/clients.md.
 	Code    string
 	Message string
-	// Reason is the machine's own, with ErrRefused.
+	// Reason is the machine's explanation for an ErrRefused.
 	Reason string
-	// Topic is what the call waits for, with ErrNotYet.
+	// Topic is the event topic that the call was waiting for, for an ErrNotYet.
 	Topic string
 	// Index is the log index of the outcome, or 0.
 	Index uint64
@@ -46,13 +46,13 @@ func (e *Error) Error() string {
 	return e.kind.Error() + ": " + e.Message
 }
 
-// Is tells the kind.
+// Is reports whether the error is of the given kind, such as ErrRefused.
 func (e *Error) Is(target error) bool { return errors.Is(e.kind, target) }
 
-// Unwrap gives the error of the context, if that has ended the call.
+// Unwrap returns the context's error if the context ended the call.
 func (e *Error) Unwrap() error { return e.cause }
 
-// problem is why a request has failed, in a node's words or in ours.
+// A problem describes a failed request, as reported by a node or detected by the client.
 type problem struct {
 	code, detail, reply string
 	unknown, retryable  bool
@@ -62,7 +62,7 @@ type problem struct {
 
 var closed = &problem{code: "closed", detail: "the client or the watcher is closed"}
 
-func lost(format string, values ...any) *problem {
+func noResponse(format string, values ...any) *problem {
 	return &problem{code: "no-answer", detail: fmt.Sprintf(format, values...), unknown: true, retryable: true}
 }
 
@@ -74,37 +74,37 @@ func badCall(format string, values ...any) error {
 	return &Error{Code: "bad-call", Message: fmt.Sprintf(format, values...), kind: ErrBadCall}
 }
 
-// readProblem reads the body of a response with this status, or a part of one.
+// readProblem parses a JSON problem from a response body, or from one item of a batch or stream.
 func readProblem(body []byte, status int) *problem {
-	var said struct {
+	var payload struct {
 		Type, Detail, Outcome, Hint, Reply string
 		Details                            []string
 		Retryable                          bool
 		Index                              uint64
 		Bytes                              []byte `json:"reply_base64"`
 	}
-	if json.Unmarshal(body, &said) != nil || said.Outcome == "" {
+	if json.Unmarshal(body, &payload) != nil || payload.Outcome == "" {
 		if status == http.StatusRequestEntityTooLarge {
 			return &problem{code: "too-large", detail: "a proxy in front of the node takes no body of this size"}
 		}
-		// A proxy's page, say, which does not tell how far the request got.
-		return lost("the answer is not that of a Coracle node: %.80q", body)
+		// The body may be a proxy's error page, which does not show whether the request reached a node.
+		return noResponse("the answer is not that of a Coracle node: %.80q", body)
 	}
-	details := append([]string{said.Detail}, said.Details...)
-	if said.Hint != "" {
-		details = append(details, said.Hint)
+	details := append([]string{payload.Detail}, payload.Details...)
+	if payload.Hint != "" {
+		details = append(details, payload.Hint)
 	}
 	return &problem{
-		code:      said.Type[strings.LastIndexByte(said.Type, ':')+1:],
+		code:      payload.Type[strings.LastIndexByte(payload.Type, ':')+1:],
 		detail:    strings.Join(details, "; "),
-		reply:     said.Reply + string(said.Bytes),
-		unknown:   said.Outcome != "applied" && said.Outcome != "not_applied",
-		retryable: said.Retryable,
-		index:     said.Index,
+		reply:     payload.Reply + string(payload.Bytes),
+		unknown:   payload.Outcome != "applied" && payload.Outcome != "not_applied",
+		retryable: payload.Retryable,
+		index:     payload.Index,
 	}
 }
 
-// err is what the caller is told. inDoubt: a command may have been applied, whatever p says of the last attempt.
+// err converts the problem to an Error. inDoubt means that some attempt may have applied the command, regardless of p.
 func (p *problem) err(inDoubt bool) error {
 	e := &Error{Code: p.code, Message: p.detail, Index: p.index, kind: ErrNotApplied, cause: p.cause}
 	switch {

@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-// Fsm has the methods and events of one fsm. Several goroutines may use it at once.
+// Fsm is a handle to one replicated state machine. It is safe for concurrent use.
 type Fsm struct {
 	client *Client
 	name   string
 	path   string
-	// Commands that wait have a lane of their own, since they may hold it through an outage.
+	// Commands with the Wait option use a separate lane, because they may block it for the length of an outage.
 	lane, waiting *lane
-	queries       gatherer
+	queries       queryBatcher
 }
 
-// Option changes one call.
+// An Option configures one call.
 type Option func(*callOptions)
 
 type callOptions struct {
@@ -36,20 +36,20 @@ const (
 	maxKeyBytes = 128
 )
 
-// WithIdempotencyKey has a command applied once, however often the same caller sends it with this key, from any
-// process. So it is the remedy for [ErrUnknown]. A key has 1 to 128 visible ASCII characters.
+// WithIdempotencyKey ensures that a command is applied only once, however often the same caller sends it with this key,
+// from any process. That makes it safe to retry after [ErrUnknown]. A key has 1 to 128 visible ASCII characters.
 func WithIdempotencyKey(key string) Option { return func(o *callOptions) { o.key = &key } }
 
-// Wait has a call wait for so long if its method says "not yet", or if no node can serve it.
+// Wait makes a call wait for up to d while its method responds "not yet" or no node is available.
 func Wait(d time.Duration) Option { return func(o *callOptions) { o.wait = d } }
 
-// Consistency says how fresh a query's answer must be: "linearizable" (the default), "leader", "lease" or "stale".
+// Consistency sets a query's consistency level: "linearizable" (the default), "leader", "lease" or "stale".
 func Consistency(level string) Option { return func(o *callOptions) { o.consistency = level } }
 
-// MinIndex has a query answered only once this log index is applied.
+// MinIndex delays a query until the node has applied this log index.
 func MinIndex(index uint64) Option { return func(o *callOptions) { o.minIndex = index } }
 
-func gathered(options []Option) callOptions {
+func applyOptions(options []Option) callOptions {
 	if len(options) == 0 {
 		// Otherwise every call would allocate.
 		return callOptions{}
@@ -61,14 +61,14 @@ func gathered(options []Option) callOptions {
 	return all
 }
 
-// Command calls a command exactly once, and gives its log index. args is a struct or map with the arguments by name,
-// and result is a pointer as for [Unmarshal]. Both may be nil.
+// Command calls a command exactly once and returns its log index. args is a struct or map of named arguments, and
+// result is a pointer as for [Unmarshal]. Both may be nil.
 func (f *Fsm) Command(ctx context.Context, method string, args, result any, options ...Option) (uint64, error) {
-	body, err := encoded(method, args)
+	body, err := encodeArgs(method, args)
 	if err != nil {
 		return 0, err
 	}
-	all := gathered(options)
+	all := applyOptions(options)
 	command, w := slices.Concat([]byte(method), []byte(" "), body), newWaiter(f, all.wait)
 	defer w.leave()
 	for {
@@ -84,19 +84,19 @@ func (f *Fsm) Command(ctx context.Context, method string, args, result any, opti
 		if o.err == nil {
 			return o.index, decode(o.reply, o.index, result)
 		}
-		if all.key != nil || !w.woken(ctx, o.err) {
+		if all.key != nil || !w.waitForRetry(ctx, o.err) {
 			return o.index, o.err
 		}
 	}
 }
 
-// Query calls a query, and gives the log index that it has seen. args and result are as for [Fsm.Command].
+// Query calls a query and returns the log index of the state that it read. args and result are as for [Fsm.Command].
 func (f *Fsm) Query(ctx context.Context, method string, args, result any, options ...Option) (uint64, error) {
-	body, err := encoded(method, args)
+	body, err := encodeArgs(method, args)
 	if err != nil {
 		return 0, err
 	}
-	all := gathered(options)
+	all := applyOptions(options)
 	w := newWaiter(f, all.wait)
 	defer w.leave()
 	for {
@@ -104,11 +104,11 @@ func (f *Fsm) Query(ctx context.Context, method string, args, result any, option
 		if q.deadline = time.Now().Add(f.client.timeout); w.until.After(q.deadline) {
 			q.deadline = w.until
 		}
-		o := f.queries.ask(ctx, f, q)
+		o := f.queries.submit(ctx, f, q)
 		if o.err == nil {
 			return o.index, decode(o.reply, o.index, result)
 		}
-		if !w.woken(ctx, o.err) {
+		if !w.waitForRetry(ctx, o.err) {
 			return 0, o.err
 		}
 	}
@@ -116,12 +116,12 @@ func (f *Fsm) Query(ctx context.Context, method string, args, result any, option
 
 // Apply sends a command to a machine without methods, exactly once.
 func (f *Fsm) Apply(ctx context.Context, command []byte) (reply []byte, index uint64, err error) {
-	// A copy, since it may be sent again after its caller has given up.
+	// Copy the command, because the lane may resend it after this call has been cancelled.
 	o := f.lane.apply(ctx, bytes.Clone(command), time.Time{})
 	return o.reply, o.index, o.err
 }
 
-// ApplyWithKey is [Fsm.Apply] with a key, as for [WithIdempotencyKey].
+// ApplyWithKey is like [Fsm.Apply], but with an idempotency key. See [WithIdempotencyKey].
 func (f *Fsm) ApplyWithKey(ctx context.Context, command []byte, key string) (reply []byte, index uint64, err error) {
 	o := f.applyWithKey(ctx, bytes.Clone(command), key, time.Time{})
 	return o.reply, o.index, o.err
@@ -131,7 +131,7 @@ func (f *Fsm) applyWithKey(ctx context.Context, command []byte, key string, unti
 	if key == "" || len(key) > maxKeyBytes || strings.ContainsFunc(key, func(r rune) bool { return r < '!' || r > '~' }) {
 		return outcome{err: badCall("the idempotency key is %.140q: want 1 to %d visible ASCII characters", key, maxKeyBytes)}
 	}
-	heard := f.client.repeat(ctx, attempt{
+	resp := f.client.sendWithRetries(ctx, attempt{
 		method:   http.MethodPost,
 		path:     f.path + "/apply",
 		fsm:      f.path,
@@ -140,17 +140,17 @@ func (f *Fsm) applyWithKey(ctx context.Context, command []byte, key string, unti
 		deadline: f.client.deadline(until),
 		until:    until,
 	})
-	if p := heard.problem; p != nil {
-		return outcome{index: p.index, err: p.err(heard.inDoubt)}
+	if p := resp.problem; p != nil {
+		return outcome{index: p.index, err: p.err(resp.inDoubt)}
 	}
-	return outcome{reply: heard.body, index: heard.index()}
+	return outcome{reply: resp.body, index: resp.index()}
 }
 
-func encoded(method string, args any) ([]byte, error) {
-	isOdd := func(r rune) bool {
+func encodeArgs(method string, args any) ([]byte, error) {
+	isInvalid := func(r rune) bool {
 		return r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
 	}
-	if method == "" || strings.ContainsFunc(method, isOdd) {
+	if method == "" || strings.ContainsFunc(method, isInvalid) {
 		return nil, badCall("%q is no name of a method", method)
 	}
 	body, err := Marshal(args)

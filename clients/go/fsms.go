@@ -9,37 +9,37 @@ import (
 	"time"
 )
 
-// FsmOptions say what a new fsm runs. Give either Plugin or Digest.
+// FsmOptions configures a new fsm. Set either Plugin or Digest.
 type FsmOptions struct {
 	// Plugin is the content of a .wasm file. It is uploaded unless the cluster has it.
 	Plugin []byte
-	// Digest is the SHA-256, in hex, of a plugin that the cluster has.
+	// Digest is the hexadecimal SHA-256 of a plugin that is already uploaded.
 	Digest string
-	// Config has the plugin's settings.
+	// Config contains the plugin's settings.
 	Config map[string]string
-	// Limits has those of docs/reference/limits.md that differ from the defaults.
+	// Limits overrides the default limits listed in docs/reference/limits.md.
 	Limits map[string]uint64
 }
 
-// FsmInfo is what the cluster says of an fsm.
+// FsmInfo describes an fsm in the cluster.
 type FsmInfo struct {
 	Name string `json:"name"`
 	// Plugin is the SHA-256 of its plugin, in hex.
 	Plugin string            `json:"plugin"`
 	Config map[string]string `json:"config"`
 	Limits map[string]uint64 `json:"limits"`
-	// State is that on the node that was asked, such as "running".
+	// State is the fsm's status on the responding node, such as "running".
 	State string `json:"state"`
 }
 
-// CreateFsm returns when the new fsm serves, and changes nothing if just such an fsm exists. It needs the role deploy.
-// The nodes compile a new plugin first, so a request may take five minutes unless ctx ends sooner.
+// CreateFsm creates an fsm and waits until it serves calls. It does nothing if an identical fsm exists. It requires the
+// deploy role. The nodes compile a new plugin first, so a request may take five minutes unless ctx ends sooner.
 func (c *Client) CreateFsm(ctx context.Context, name string, options FsmOptions) (info FsmInfo, err error) {
 	return c.CreateFsmWithReplicas(ctx, name, options, 0)
 }
 
-// CreateFsmWithReplicas is [Client.CreateFsm] for an fsm that runs on so many nodes. With 0, the rule of its tenant or
-// cluster says on how many.
+// CreateFsmWithReplicas is like [Client.CreateFsm], but sets the number of replicas. 0 selects the default of the
+// tenant or cluster.
 func (c *Client) CreateFsmWithReplicas(ctx context.Context, name string, options FsmOptions, replicas int) (info FsmInfo, err error) {
 	spec := struct {
 		Plugin   string            `json:"plugin"`
@@ -57,44 +57,44 @@ func (c *Client) CreateFsmWithReplicas(ctx context.Context, name string, options
 	if err != nil {
 		return info, badCall("the options of %s: %v", name, err)
 	}
-	put := func(path, kind string, body []byte) answer {
+	put := func(path, kind string, body []byte) attemptResult {
 		a := attempt{method: http.MethodPut, path: path, body: body, headers: map[string]string{"Content-Type": kind}}
 		a.deadline, a.isLong = time.Now().Add(c.timeout), true
-		return c.repeat(ctx, a)
+		return c.sendWithRetries(ctx, a)
 	}
-	heard := put(fsmPath(name), "application/json", body)
-	if hasFile && heard.problem != nil && heard.problem.code == "not-found" {
+	resp := put(fsmPath(name), "application/json", body)
+	if hasFile && resp.problem != nil && resp.problem.code == "not-found" {
 		if p := put("/v1/plugins/"+spec.Plugin, "application/wasm", options.Plugin).problem; p != nil {
 			return info, p.err(false)
 		}
-		heard = put(fsmPath(name), "application/json", body)
+		resp = put(fsmPath(name), "application/json", body)
 	}
-	if p := heard.problem; p != nil {
-		// A refusal of the request itself holds for an earlier attempt too.
-		isRefused := !p.unknown && !p.retryable && heard.status >= http.StatusBadRequest && heard.status < http.StatusInternalServerError
-		return info, p.err(heard.inDoubt && !isRefused)
+	if p := resp.problem; p != nil {
+		// If the request itself is invalid, earlier attempts were rejected too.
+		isRefused := !p.unknown && !p.retryable && resp.status >= http.StatusBadRequest && resp.status < http.StatusInternalServerError
+		return info, p.err(resp.inDoubt && !isRefused)
 	}
-	err = decode(heard.body, 0, &info)
+	err = decode(resp.body, 0, &info)
 	return info, err
 }
 
-// ListFsms gives the fsms that the token may read, sorted by name.
+// ListFsms returns the fsms that the token may read, sorted by name.
 func (c *Client) ListFsms(ctx context.Context) ([]FsmInfo, error) {
-	heard := c.repeat(ctx, attempt{path: "/v1/fsms", deadline: time.Now().Add(c.timeout)})
-	if heard.problem != nil {
-		return nil, heard.problem.err(false)
+	resp := c.sendWithRetries(ctx, attempt{path: "/v1/fsms", deadline: time.Now().Add(c.timeout)})
+	if resp.problem != nil {
+		return nil, resp.problem.err(false)
 	}
 	var list struct{ Fsms []FsmInfo }
-	err := decode(heard.body, 0, &list)
+	err := decode(resp.body, 0, &list)
 	return list.Fsms, err
 }
 
-// RemoveFsm removes an fsm with its state. It needs the role deploy.
+// RemoveFsm removes an fsm and its state. It requires the deploy role.
 func (c *Client) RemoveFsm(ctx context.Context, name string) error {
-	heard := c.repeat(ctx, attempt{method: http.MethodDelete, path: fsmPath(name), deadline: time.Now().Add(c.timeout)})
-	// An attempt whose answer was lost has removed it.
-	if p := heard.problem; p != nil && (p.code != "not-found" || !heard.inDoubt) {
-		return p.err(heard.inDoubt)
+	resp := c.sendWithRetries(ctx, attempt{method: http.MethodDelete, path: fsmPath(name), deadline: time.Now().Add(c.timeout)})
+	// After a lost response, "not-found" means that the earlier attempt removed the fsm.
+	if p := resp.problem; p != nil && (p.code != "not-found" || !resp.inDoubt) {
+		return p.err(resp.inDoubt)
 	}
 	return nil
 }

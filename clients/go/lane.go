@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// What a node applies in one step. It would forget the first answers of a larger batch before they have arrived.
+	// The most that a node applies in one step. With a larger batch, the node would discard the first results before
+	// the client has received them.
 	maxBatch      = 256
 	maxBatchBytes = 250 << 10
 	maxQueued     = 1 << 20
-	// After so long an unused session is given up, since the fsm may have ended it.
+	// A session that is idle for this long is abandoned, because the fsm may have expired it.
 	sessionIdle = time.Minute
 	packedType  = "application/x-coracle-packed"
 )
@@ -35,8 +36,8 @@ const (
 const (
 	queued int32 = iota
 	taken
-	// The caller has its outcome, or has gone.
-	over
+	// The caller has received the outcome or has cancelled.
+	finished
 )
 
 var le = binary.LittleEndian
@@ -48,24 +49,24 @@ type outcome struct {
 }
 
 type job struct {
-	command  []byte
-	deadline time.Time
-	state    atomic.Int32
-	outcome  outcome
-	told     chan struct{}
+	command    []byte
+	deadline   time.Time
+	state      atomic.Int32
+	outcome    outcome
+	completion chan struct{}
 }
 
 func (j *job) end(o outcome) {
-	if j.state.Swap(over) != over {
+	if j.state.Swap(finished) != finished {
 		j.outcome = o
-		close(j.told)
+		close(j.completion)
 	}
 }
 
-func (j *job) isOver() bool { return j.state.Load() == over }
+func (j *job) isFinished() bool { return j.state.Load() == finished }
 
-// lane has the commands for one fsm. It gathers them into batches, numbers them in a session, and repeats them until
-// they are answered. One batch is on its way at a time, and the calls that come meanwhile make the next one.
+// A lane is a queue of commands for one fsm. It batches the commands, numbers them in a session, and retries them until
+// they are answered. One batch is in flight at a time, and calls made in the meantime form the next batch.
 type lane struct {
 	client    *Client
 	fsm, path string
@@ -73,10 +74,10 @@ type lane struct {
 	mutex     sync.Mutex
 	queue     []*job
 	isRunning bool
-	// Why the batch on its way does not get on, if that is so.
+	// The latest error of the batch in flight, or nil.
 	lastProblem atomic.Pointer[problem]
 
-	// While it is running, only the goroutine of drain uses the rest.
+	// While isRunning is true, only the drain goroutine accesses the following fields.
 	session  string
 	answered uint64
 	used     time.Time
@@ -84,27 +85,28 @@ type lane struct {
 	inDoubt bool
 }
 
-var overtaken = &problem{code: "busy", detail: "earlier commands of this client took all of its time"}
+var queueTimeout = &problem{code: "busy", detail: "earlier commands of this client took all of its time"}
 
-// isIdle tells whether it has nothing that a new lane would lack.
+// isIdle reports whether the lane has neither commands nor a live session, and so can be discarded.
 func (l *lane) isIdle() bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	return !l.isRunning && time.Since(l.used) > sessionIdle
 }
 
-// apply repeats a command for the client's timeout, or until then if that is later.
+// apply queues a command and waits for its outcome. Retries end after the client's timeout, or at until if that is
+// later.
 func (l *lane) apply(ctx context.Context, command []byte, until time.Time) outcome {
 	if p := l.client.stopped(ctx); p != nil {
 		return outcome{err: p.err(false)}
 	}
-	j := &job{command: command, deadline: time.Now().Add(l.client.timeout), told: make(chan struct{})}
+	j := &job{command: command, deadline: time.Now().Add(l.client.timeout), completion: make(chan struct{})}
 	var late <-chan time.Time
 	if !until.IsZero() {
 		if until.After(j.deadline) {
 			j.deadline = until
 		}
-		// Commands before it may have more time than it has.
+		// Commands ahead in the queue may have later deadlines, so this command needs its own timer.
 		late = time.After(time.Until(j.deadline))
 	}
 	l.mutex.Lock()
@@ -121,17 +123,17 @@ func (l *lane) apply(ctx context.Context, command []byte, until time.Time) outco
 	l.mutex.Unlock()
 	for {
 		select {
-		case <-j.told:
+		case <-j.completion:
 			return j.outcome
 		case <-late:
-			if j.state.CompareAndSwap(queued, over) {
-				return outcome{err: cmp.Or(l.lastProblem.Load(), overtaken).err(false)}
+			if j.state.CompareAndSwap(queued, finished) {
+				return outcome{err: cmp.Or(l.lastProblem.Load(), queueTimeout).err(false)}
 			}
 		case <-ctx.Done():
-			if was := j.state.Swap(over); was != over {
+			if was := j.state.Swap(finished); was != finished {
 				return outcome{err: cancelled(ctx.Err()).err(was == taken)}
 			}
-			<-j.told
+			<-j.completion
 			return j.outcome
 		}
 	}
@@ -139,7 +141,7 @@ func (l *lane) apply(ctx context.Context, command []byte, until time.Time) outco
 
 func (l *lane) drain() {
 	for {
-		// Callers that were just answered can join the batch.
+		// Yield, so that callers that just received a result can join this batch.
 		runtime.Gosched()
 		jobs, more := l.take()
 		if !more {
@@ -149,10 +151,10 @@ func (l *lane) drain() {
 			l.session = ""
 		}
 		l.inDoubt = false
-		rest, p := l.conclude(jobs)
+		rest, p := l.sendBatch(jobs)
 		l.used = time.Now()
 		for _, j := range rest {
-			// Nobody knows which numbers are used up.
+			// The session cannot be reused, because it is unknown which sequence numbers were consumed.
 			l.session = ""
 			j.end(outcome{err: p.err(l.inDoubt)})
 		}
@@ -175,7 +177,7 @@ func (l *lane) take() (jobs []*job, more bool) {
 	}
 	clear(l.queue[:count])
 	if l.isRunning = count > 0; count == len(l.queue) && cap(l.queue) <= 2*maxBatch {
-		// The next batch needs the same room.
+		// Reuse the slice for the next batch.
 		l.queue = l.queue[:0]
 	} else {
 		l.queue = l.queue[count:]
@@ -183,12 +185,12 @@ func (l *lane) take() (jobs []*job, more bool) {
 	return jobs, l.isRunning
 }
 
-// conclude gives jobs their answers, and says what is wrong with the rest.
-func (l *lane) conclude(jobs []*job) ([]*job, *problem) {
-	c, pause, isRenewed := l.client, firstPause, false
-	p := overtaken
+// sendBatch sends jobs with retries. It returns the jobs that remain unanswered, and the reason.
+func (l *lane) sendBatch(jobs []*job) ([]*job, *problem) {
+	c, pause, isRenewed := l.client, minBackoff, false
+	p := queueTimeout
 	defer l.lastProblem.Store(nil)
-	for c.life.Err() == nil {
+	for c.lifetime.Err() == nil {
 		now := time.Now()
 		for _, j := range jobs {
 			if !now.Before(j.deadline) {
@@ -196,19 +198,19 @@ func (l *lane) conclude(jobs []*job) ([]*job, *problem) {
 			}
 		}
 		if !l.inDoubt {
-			// Otherwise each has to keep its number.
-			jobs = slices.DeleteFunc(jobs, (*job).isOver)
+			// Abandoned jobs can be dropped only if none was applied, because positions are sequence numbers.
+			jobs = slices.DeleteFunc(jobs, (*job).isFinished)
 		}
 		var deadline time.Time
 		for _, j := range jobs {
-			if !j.isOver() && (deadline.IsZero() || j.deadline.Before(deadline)) {
+			if !j.isFinished() && (deadline.IsZero() || j.deadline.Before(deadline)) {
 				deadline = j.deadline
 			}
 		}
 		if deadline.IsZero() {
 			return jobs, p
 		}
-		c.discover(c.life, deadline)
+		c.discover(c.lifetime, deadline)
 		count, failed := l.attempt(jobs, deadline)
 		if jobs = jobs[count:]; failed == nil {
 			continue
@@ -216,31 +218,32 @@ func (l *lane) conclude(jobs []*job) ([]*job, *problem) {
 		l.lastProblem.Store(failed)
 		switch p = failed; {
 		case p.code == "too-large" && !l.inDoubt:
-			// The batch has ended before this command, which has used no number.
+			// The node stopped at this command, which has not consumed a sequence number.
 			jobs[0].end(outcome{err: p.err(false)})
 		case p.code == "session-ended" && !l.inDoubt && !isRenewed:
 			l.session, isRenewed = "", true
 		case !p.retryable:
 			return jobs, p
 		case count == 0:
-			c.sleep(c.life, min(pause, time.Until(deadline)))
-			pause = min(2*pause, longestPause)
+			c.sleep(c.lifetime, min(pause, time.Until(deadline)))
+			pause = min(2*pause, maxBackoff)
 		}
 	}
 	return jobs, closed
 }
 
-// attempt opens a session, or else sends the jobs. It says how many are answered, and why not all.
+// attempt opens a session if there is none, and otherwise sends the jobs. It returns the number of answered jobs, and
+// the problem that stopped the rest.
 func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) {
 	c, headers := l.client, map[string]string{"Content-Type": packedType}
 	a := attempt{endpoint: c.route(l.fsm, true), fsm: l.fsm, method: http.MethodPost, path: l.path, headers: headers, deadline: deadline}
 	if l.session == "" {
-		heard := c.send(c.life, a)
-		if heard.problem != nil {
-			return 0, heard.problem
+		resp := c.send(c.lifetime, a)
+		if resp.problem != nil {
+			return 0, resp.problem
 		}
-		if l.session, l.answered = heard.header.Get("Coracle-Session"), 0; l.session == "" {
-			return 0, lost("%s has opened no session", a.endpoint)
+		if l.session, l.answered = resp.header.Get("Coracle-Session"), 0; l.session == "" {
+			return 0, noResponse("%s has opened no session", a.endpoint)
 		}
 		return 0, nil
 	}
@@ -256,24 +259,24 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 	for _, j := range jobs {
 		a.body = append(le.AppendUint32(a.body, uint32(len(j.command))), j.command...)
 	}
-	heard := c.send(c.life, a)
-	if p = heard.problem; heard.status == http.StatusOK {
-		count, p = l.deliver(jobs, a, heard)
+	resp := c.send(c.lifetime, a)
+	if p = resp.problem; resp.status == http.StatusOK {
+		count, p = l.deliver(jobs, a, resp)
 	}
 	l.answered += uint64(count)
 	if p != nil {
-		// A proxy may have sent it to another node before, and tells only what the last one has said.
-		l.inDoubt = l.inDoubt || p.unknown || p.retryable && heard.isRelayed()
+		// A proxy may have tried another node first, and reports only the last node's response.
+		l.inDoubt = l.inDoubt || p.unknown || p.retryable && resp.isRelayed()
 		if p.retryable {
-			c.nodes.moveOn(a.endpoint)
+			c.nodes.markFailed(a.endpoint)
 		}
 	}
 	return count, p
 }
 
-// deliver hands out the answers that have come, also if the response broke off behind them.
-func (l *lane) deliver(jobs []*job, a attempt, heard answer) (count int, p *problem) {
-	for rest := heard.body; len(rest) >= frameBytes; {
+// deliver completes the jobs whose results have arrived, even if the rest of the response is truncated.
+func (l *lane) deliver(jobs []*job, a attempt, resp attemptResult) (count int, p *problem) {
+	for rest := resp.body; len(rest) >= frameBytes; {
 		kind, end := rest[frameBytes-1], frameBytes-1+uint64(le.Uint32(rest))
 		if end < frameBytes || end > uint64(len(rest)) {
 			break
@@ -281,19 +284,19 @@ func (l *lane) deliver(jobs []*job, a attempt, heard answer) (count int, p *prob
 		frame := rest[frameBytes:end]
 		rest = rest[end:]
 		if kind == kindProblem && len(frame) >= lengthBytes {
-			heard.problem = readProblem(frame[lengthBytes:], http.StatusOK)
+			resp.problem = readProblem(frame[lengthBytes:], http.StatusOK)
 		}
 		if kind != kindAnswers || len(frame) < answersBytes {
 			continue
 		}
 		left := le.Uint32(frame[answersBytes-lengthBytes:])
 		if left > 0 {
-			l.client.nodes.learn(a, le.Uint64(frame))
+			l.client.nodes.recordLeader(a, le.Uint64(frame))
 		}
 		for frame = frame[answersBytes:]; left > 0 && count < len(jobs) && len(frame) >= answerBytes; left-- {
 			end := answerBytes + uint64(le.Uint32(frame[answerBytes-lengthBytes:]))
 			if end > uint64(len(frame)) {
-				return count, lost("the answer is not that of a Coracle node")
+				return count, noResponse("the answer is not that of a Coracle node")
 			}
 			jobs[count].end(readOutcome(frame[0], le.Uint64(frame[1:]), frame[answerBytes:end:end]))
 			frame, count = frame[end:], count+1
@@ -302,10 +305,10 @@ func (l *lane) deliver(jobs []*job, a attempt, heard answer) (count int, p *prob
 	switch {
 	case count == len(jobs):
 		return count, nil
-	case heard.problem != nil:
-		return count, heard.problem
+	case resp.problem != nil:
+		return count, resp.problem
 	}
-	return count, lost("the answer broke off")
+	return count, noResponse("the answer broke off")
 }
 
 func readOutcome(status byte, index uint64, reply []byte) outcome {
@@ -320,7 +323,7 @@ func readOutcome(status byte, index uint64, reply []byte) outcome {
 	case statusForgotten:
 		p = &problem{code: "forgotten", detail: "the command had its turn, and its answer is no longer kept", unknown: true}
 	default:
-		p = lost("the answer has the status %d; take the library of the nodes' release", status)
+		p = noResponse("the answer has the status %d; take the library of the nodes' release", status)
 	}
 	return outcome{index: p.index, err: p.err(p.unknown)}
 }

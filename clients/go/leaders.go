@@ -8,22 +8,22 @@ import (
 )
 
 const (
-	// Fsms whose leaders are remembered. One that is forgotten costs a forwarded call.
+	// The maximum number of cached fsm leaders. A cache miss costs one forwarded call.
 	maxLeaders = 1 << 16
-	// Before endpoints are first asked who they are, which a short program is spared, and between two such probes.
+	// A probe requests the node IDs of the endpoints. The first probe is delayed so that short programs skip it.
 	firstProbeDelay = time.Second
 	probeInterval   = 10 * time.Second
 )
 
-// route gives the endpoint of an fsm's leader if it has answered and not failed lately, or else the usual one. A batch
-// dares to be the first at a member's address.
-func (c *Client) route(fsm string, dares bool) string {
+// route returns the endpoint of an fsm's leader if that endpoint has responded and has not failed recently, and
+// otherwise the current endpoint. Command batches set allowUntried to also use an address that has not yet responded.
+func (c *Client) route(fsm string, allowUntried bool) string {
 	n := c.nodes
 	n.Lock()
 	defer n.Unlock()
 	node := n.leaders[fsm]
 	endpoint, ok := n.reached[node]
-	if !ok && dares {
+	if !ok && allowUntried {
 		endpoint, ok = n.byID[node]
 	}
 	if ok && time.Since(n.failed[endpoint]) >= leaderBackoff {
@@ -35,31 +35,31 @@ func (c *Client) route(fsm string, dares bool) string {
 		if len(n.byID) > 0 {
 			all = maps.Values(n.byID)
 		}
-		for it := range all {
-			if !slices.Contains(known, it) {
-				go c.identify(it)
+		for address := range all {
+			if !slices.Contains(known, address) {
+				go c.identify(address)
 			}
 		}
 	}
 	return n.current
 }
 
-// identify runs beside the calls, so that none waits for an address that leads nowhere.
+// identify requests an endpoint's node ID. It runs in the background, so that no call waits for an unreachable address.
 func (c *Client) identify(endpoint string) {
-	opened, p := c.open(c.life, attempt{endpoint: endpoint, path: "/v1/whoami", deadline: time.Now().Add(membersTimeout)})
+	opened, p := c.open(c.lifetime, attempt{endpoint: endpoint, path: "/v1/whoami", deadline: time.Now().Add(membersTimeout)})
 	if p != nil {
 		return
 	}
 	var who struct{ Node uint64 }
-	if heard := opened.finish(1); heard.problem == nil && json.Unmarshal(heard.body, &who) == nil && who.Node != 0 {
+	if resp := opened.finish(1); resp.problem == nil && json.Unmarshal(resp.body, &who) == nil && who.Node != 0 {
 		c.nodes.Lock()
 		defer c.nodes.Unlock()
-		c.nodes.reach(who.Node, endpoint)
+		c.nodes.markReached(who.Node, endpoint)
 	}
 }
 
-// learn takes the leader that the answer to an attempt has named, or 0.
-func (n *nodes) learn(a attempt, leader uint64) {
+// recordLeader caches the leader named in the response to an attempt. leader is 0 if the response named none.
+func (n *nodes) recordLeader(a attempt, leader uint64) {
 	if a.fsm == "" || leader == 0 {
 		return
 	}
@@ -70,19 +70,19 @@ func (n *nodes) learn(a attempt, leader uint64) {
 	}
 	n.leaders[a.fsm] = leader
 	if n.byID[leader] == a.endpoint {
-		n.reach(leader, a.endpoint)
+		n.markReached(leader, a.endpoint)
 	}
 }
 
-// reach needs the lock held.
-func (n *nodes) reach(node uint64, endpoint string) {
+// markReached records that a node responded at an endpoint. The caller must hold the lock.
+func (n *nodes) markReached(node uint64, endpoint string) {
 	if n.reached[node] != endpoint {
-		n.lose(endpoint)
+		n.clearReached(endpoint)
 		n.reached[node] = endpoint
 	}
 }
 
-// lose needs the lock held.
-func (n *nodes) lose(endpoint string) {
-	maps.DeleteFunc(n.reached, func(_ uint64, it string) bool { return it == endpoint })
+// clearReached removes an endpoint from the reached map. The caller must hold the lock.
+func (n *nodes) clearReached(endpoint string) {
+	maps.DeleteFunc(n.reached, func(_ uint64, address string) bool { return address == endpoint })
 }

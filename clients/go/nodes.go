@@ -17,15 +17,15 @@ const (
 	membersTimeout       = time.Second
 	membersRetryInterval = time.Second
 	membersTTL           = 30 * time.Second
-	// The members are asked for so often while the client calls, waits or watches. A new node has to be known before the
-	// last of the others is gone.
+	// How often the member list is refreshed while the client is active. The client must discover a new node before all
+	// known nodes are removed.
 	membersInterval = 3 * time.Second
-	// The time for which a leader that gave no answer is not preferred.
+	// How long requests avoid a leader that failed to respond.
 	leaderBackoff = 10 * time.Second
 	maxEndpoints  = 256
 )
 
-// nodes knows which node to ask.
+// nodes tracks the cluster's endpoints and selects the target of each request.
 type nodes struct {
 	sync.Mutex
 	endpoints  []string
@@ -33,16 +33,16 @@ type nodes struct {
 	byID       map[uint64]string
 	failed     map[string]time.Time
 	membersDue time.Time
-	// Which node leads each fsm, by its path, and at which endpoint a node has answered.
+	// leaders maps an fsm's path to its leader. reached maps a node to the endpoint at which it responded.
 	leaders  map[string]uint64
 	reached  map[uint64]string
 	probeDue time.Time
-	// isUsed: a call has been made. isDenied: the token may not list the members.
+	// isUsed is true after the first call. isDenied is true if the token may not list the members.
 	isUsed, isDenied bool
-	// A call has been made since follow last looked.
+	// Whether a call has been made since the last pollMembers.
 	isBusy atomic.Bool
-	// The watches and waits that are open.
-	followers atomic.Int64
+	// The number of open watches and waiting calls.
+	subscribers atomic.Int64
 }
 
 type member struct {
@@ -57,42 +57,42 @@ func newNodes(endpoints []string) *nodes {
 	}
 }
 
-func (n *nodes) moveOn(failed string) {
+func (n *nodes) markFailed(failed string) {
 	n.Lock()
 	defer n.Unlock()
 	n.failed[failed] = time.Now()
-	n.lose(failed)
+	n.clearReached(failed)
 	if n.current == failed {
 		n.current = n.endpoints[(slices.Index(n.endpoints, failed)+1)%len(n.endpoints)]
 	}
 }
 
-// follow asks for the members although no call does.
-func (c *Client) follow() {
+// pollMembers refreshes the member list in the background.
+func (c *Client) pollMembers() {
 	n := c.nodes
 	n.Lock()
-	isFollowed := n.isBusy.Swap(false) || n.followers.Load() > 0
+	isFollowed := n.isBusy.Swap(false) || n.subscribers.Load() > 0
 	if isFollowed && !n.isDenied {
 		n.membersDue = time.Time{}
 	}
 	isWanted := isFollowed || n.isUsed && !n.isDenied
 	n.Unlock()
 	if isWanted {
-		c.refresh(c.life, time.Now().Add(attemptShare*membersTimeout))
+		c.refresh(c.lifetime, time.Now().Add(attemptShare*membersTimeout))
 	}
 }
 
-// discover comes before each attempt of a call.
+// discover marks the client as active and refreshes the member list if due. It runs before each attempt.
 func (c *Client) discover(ctx context.Context, deadline time.Time) {
 	c.nodes.isBusy.Store(true)
 	c.refresh(ctx, deadline)
 }
 
-// refresh asks for the members if that is due. Nothing fails without them.
+// refresh requests the member list if a refresh is due. Errors are ignored, because the known endpoints remain usable.
 func (c *Client) refresh(ctx context.Context, deadline time.Time) {
 	n, now := c.nodes, time.Now()
 	n.Lock()
-	isDue, asked := !now.Before(n.membersDue) && now.Before(deadline), n.current
+	isDue, queried := !now.Before(n.membersDue) && now.Before(deadline), n.current
 	if isDue {
 		n.membersDue, n.isUsed = now.Add(membersTTL), true
 	}
@@ -100,40 +100,40 @@ func (c *Client) refresh(ctx context.Context, deadline time.Time) {
 	if !isDue {
 		return
 	}
-	// The call that asks needs time of its own.
+	// Leave most of the time for the call that triggered the refresh.
 	deadline = now.Add(min(membersTimeout, deadline.Sub(now)/attemptShare))
-	heard := c.send(ctx, attempt{endpoint: asked, path: "/v1/members", deadline: deadline})
+	resp := c.send(ctx, attempt{endpoint: queried, path: "/v1/members", deadline: deadline})
 	n.Lock()
 	defer n.Unlock()
-	n.isDenied = heard.status == http.StatusForbidden || heard.status == http.StatusUnauthorized
-	if heard.problem != nil {
-		if heard.problem.retryable || ctx.Err() != nil {
+	n.isDenied = resp.status == http.StatusForbidden || resp.status == http.StatusUnauthorized
+	if resp.problem != nil {
+		if resp.problem.retryable || ctx.Err() != nil {
 			n.membersDue = now
 		}
 		return
 	}
-	members, ok := n.usable(heard.body, asked, c.roots != nil)
+	members, ok := n.usableMembers(resp.body, queried, c.roots != nil)
 	if !ok {
-		// A node that has just started or joined may know nobody yet.
+		// A node that has just started or joined may not know any members yet.
 		n.membersDue = now.Add(membersRetryInterval)
 		return
 	}
 	n.endpoints, n.byID = slices.Clone(c.endpoints), map[uint64]string{}
-	for _, it := range members {
-		if strings.HasPrefix(asked, "https:") {
-			// The port serves both, and who has asked for TLS keeps it.
-			it.HTTP = strings.Replace(it.HTTP, "http://", "https://", 1)
+	for _, peer := range members {
+		if strings.HasPrefix(queried, "https:") {
+			// The port serves both HTTP and HTTPS. Never downgrade a client that was configured for TLS.
+			peer.HTTP = strings.Replace(peer.HTTP, "http://", "https://", 1)
 		}
-		n.byID[it.Node] = it.HTTP
-		if !slices.Contains(n.endpoints, it.HTTP) {
-			n.endpoints = append(n.endpoints, it.HTTP)
+		n.byID[peer.Node] = peer.HTTP
+		if !slices.Contains(n.endpoints, peer.HTTP) {
+			n.endpoints = append(n.endpoints, peer.HTTP)
 		}
 	}
 }
 
-// usable gives the members that can be asked from here, given that the node at asked has made this list. It needs
-// the lock held.
-func (n *nodes) usable(body []byte, asked string, hasAuthority bool) ([]member, bool) {
+// usableMembers parses the member list from the endpoint `queried`, and returns the members that this client can safely
+// contact. The caller must hold the lock.
+func (n *nodes) usableMembers(body []byte, queried string, hasAuthority bool) ([]member, bool) {
 	var list struct {
 		View    uint64
 		Members []member
@@ -143,30 +143,31 @@ func (n *nodes) usable(body []byte, asked string, hasAuthority bool) ([]member, 
 	}
 	// A node that was just removed lists only the others.
 	own, isKnown := n.byID[list.View]
-	if at := slices.IndexFunc(list.Members, func(it member) bool { return it.Node == list.View }); at >= 0 {
+	if at := slices.IndexFunc(list.Members, func(peer member) bool { return peer.Node == list.View }); at >= 0 {
 		own = list.Members[at].HTTP
 	} else if !isKnown {
 		return nil, false
 	}
-	// Otherwise loopback may be another machine's, and the token would go to whoever has the port on this one.
-	isHere := isLoopback(asked) && parsed(asked).Port() == parsed(own).Port()
-	return slices.DeleteFunc(list.Members[:min(len(list.Members), maxEndpoints)], func(it member) bool {
+	// Trust loopback addresses only from a node on this host. Otherwise the token could be sent to an unrelated local
+	// process.
+	isHere := isLoopback(queried) && parseURL(queried).Port() == parseURL(own).Port()
+	return slices.DeleteFunc(list.Members[:min(len(list.Members), maxEndpoints)], func(peer member) bool {
 		isUsable := hasAuthority
-		if !strings.HasPrefix(it.HTTP, "https:") {
-			isUsable = isHere && isLoopback(it.HTTP) && isLoopback("//"+it.Quic)
+		if !strings.HasPrefix(peer.HTTP, "https:") {
+			isUsable = isHere && isLoopback(peer.HTTP) && isLoopback("//"+peer.Quic)
 		}
-		return !isUsable || !isEndpoint(it.HTTP)
+		return !isUsable || !isEndpoint(peer.HTTP)
 	}), true
 }
 
-func parsed(text string) *url.URL {
-	if it, err := url.Parse(text); err == nil {
-		return it
+func parseURL(text string) *url.URL {
+	if parsed, err := url.Parse(text); err == nil {
+		return parsed
 	}
 	return &url.URL{}
 }
 
 func isLoopback(text string) bool {
-	host := parsed(text).Hostname()
+	host := parseURL(text).Hostname()
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

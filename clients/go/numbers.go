@@ -8,11 +8,12 @@ import (
 	"strings"
 )
 
-// A float64 holds every number with at most so many digits, whose exponent has at most two.
+// A float64 preserves every number with at most safeDigits digits and an exponent of at most two digits.
 const safeDigits = 15
 
-// Unmarshal is [json.Unmarshal] that rounds no number in an interface. Such a number is a float64 as usual, or a
-// [json.Number] if a float64 would alter it. Results are read by it; use it for [Event.Data].
+// Unmarshal is like [json.Unmarshal], but never rounds a number that is decoded into an interface. Such a number is a
+// float64 as usual, or a [json.Number] if a float64 would alter it. Results are decoded this way; use Unmarshal for
+// [Event.Data] too.
 func Unmarshal(data []byte, target any) error {
 	if !mayBeAltered(data) || !json.Valid(data) {
 		return json.Unmarshal(data, target)
@@ -24,25 +25,25 @@ func Unmarshal(data []byte, target any) error {
 	return err
 }
 
-// mayBeAltered is a quick look, which digits in a string mislead.
+// mayBeAltered quickly checks for numbers that a float64 might round. Digits in strings can cause false positives.
 func mayBeAltered(data []byte) bool {
-	digits, most := 0, safeDigits
+	digits, maxDigits := 0, safeDigits
 	for _, letter := range data {
 		switch {
 		case letter >= '0' && letter <= '9':
-			if digits++; digits > most {
+			if digits++; digits > maxDigits {
 				return true
 			}
 		case (letter == 'e' || letter == 'E') && digits > 0:
-			digits, most = 0, 2
+			digits, maxDigits = 0, 2
 		case letter != '.' && letter != '+' && letter != '-':
-			digits, most = 0, safeDigits
+			digits, maxDigits = 0, safeDigits
 		}
 	}
 	return false
 }
 
-// narrowest gives a float64 if that is written as the same number, and is the same integer if this is one.
+// narrowest converts a number to a float64 if that preserves its digits, and otherwise returns it unchanged.
 func narrowest(number json.Number) any {
 	float, err := number.Float64()
 	text := string(number)
@@ -60,13 +61,13 @@ func significant(number string) string {
 	return strings.Trim(strings.Replace(digits, ".", "", 1), "-0")
 }
 
-// visit is a pointer or map that was followed. A target may have had cycles before.
+// A visit identifies a pointer or map that narrow has followed. The target may already contain cycles.
 type visit struct {
 	kind    reflect.Type
 	address uintptr
 }
 
-// narrow makes the narrowest of each number that a decoder has put into an interface.
+// narrow applies narrowest to every json.Number that the decoder has stored in an interface.
 func narrow(value reflect.Value, seen map[visit]bool) {
 	if !value.IsValid() || reflect.PointerTo(value.Type()).Implements(reflect.TypeFor[json.Unmarshaler]()) {
 		return

@@ -14,37 +14,37 @@ import (
 )
 
 const (
-	// Queries of one fsm are gathered once so many are on their way in requests of their own.
+	// Batching starts once this many individual queries to one fsm are in flight.
 	maxLoneQueries = 2
-	// One thread of a node answers a batch. Several small ones keep it busy while others are on their way.
+	// A node serves a batch on one thread. Small batches keep that thread busy while other batches are in transit.
 	maxBatchQueries = 16
-	// The next batch waits for the last one for at most so long, so that a slow query holds up only its own.
-	maxGatherDelay = 5 * time.Millisecond
-	// A batch with fewer answers has met slow queries, or a node that forwards only four of them to the leader.
-	// The rest go alone, which lets the node serve them side by side.
+	// The maximum time that a batch waits for the previous batch, so that a slow query delays only its own batch.
+	maxBatchDelay = 5 * time.Millisecond
+	// Fewer results than this indicate slow queries, or a node that forwards only four queries to the leader. The rest
+	// are then sent individually, which lets the node serve them in parallel.
 	minBatchAnswers = 5
-	// Queries go alone for so long after a batch has failed. A node of an earlier release takes none.
-	gatherPause = time.Second
-	linesType   = "application/x-ndjson"
+	// How long batching is disabled after a batch fails. Nodes of earlier releases do not accept batches.
+	batchingPause = time.Second
+	linesType     = "application/x-ndjson"
 )
 
-// query is one try of a call of a query.
+// A query is one try of a call to Fsm.Query.
 type query struct {
 	method, consistency string
 	args                []byte
 	minIndex            uint64
 	deadline            time.Time
-	// told gets the outcome of a query in a batch. It is closed instead if the query has to go alone.
-	told chan outcome
-	// caller ends when nobody waits for the outcome of a query in a batch any more.
+	// completion receives the outcome of a batched query. It is closed instead if the query must be sent individually.
+	completion chan outcome
+	// caller is the context of the call that waits for a batched query.
 	caller context.Context
 }
 
 func (q *query) lineBytes() int { return len(q.method) + len(" ") + len(q.args) + len("\n") }
 
-// attempt gives a request for queries like this one.
+// attempt builds a request with this query's consistency, minimum index and deadline.
 func (q *query) attempt(f *Fsm, path, contentType string, body []byte) attempt {
-	// The route of calls takes commands too, but none with a consistency.
+	// The /call route also accepts commands, but rejects them if the consistency header is set.
 	headers := map[string]string{"Content-Type": contentType, "Coracle-Consistency": q.consistency}
 	if q.minIndex > 0 {
 		headers["Coracle-Min-Index"] = strconv.FormatUint(q.minIndex, 10)
@@ -57,18 +57,18 @@ func (q *query) attempt(f *Fsm, path, contentType string, body []byte) attempt {
 	return a
 }
 
-// askAlone repeats the query in requests of its own, until it has an outcome or its time is up.
-func (q *query) askAlone(ctx context.Context, f *Fsm) outcome {
-	heard := f.client.repeat(ctx, q.attempt(f, "/call/"+q.method, "application/json", q.args))
-	if heard.problem != nil {
-		return outcome{err: heard.problem.err(false)}
+// sendAlone sends the query without batching, and retries until it has an outcome or times out.
+func (q *query) sendAlone(ctx context.Context, f *Fsm) outcome {
+	resp := f.client.sendWithRetries(ctx, q.attempt(f, "/call/"+q.method, "application/json", q.args))
+	if resp.problem != nil {
+		return outcome{err: resp.problem.err(false)}
 	}
-	return outcome{reply: heard.body, index: heard.index()}
+	return outcome{reply: resp.body, index: resp.index()}
 }
 
-// gatherer sends the queries of one fsm in batches while many are called at once. A batch leaves only after all its
-// queries were called, so each answer is as fresh as it would be alone. A batch gets one attempt, and retries go alone.
-type gatherer struct {
+// A queryBatcher batches concurrent queries to one fsm. A batch is sent only after all its queries were called, so
+// batching does not weaken consistency. A batch gets one attempt, and retries are sent individually.
+type queryBatcher struct {
 	mutex sync.Mutex
 	// The queries for the next batches. Their callers may have given up.
 	queue       []*query
@@ -77,20 +77,20 @@ type gatherer struct {
 	pausedUntil time.Time
 }
 
-func (g *gatherer) ask(ctx context.Context, f *Fsm, q *query) outcome {
+func (g *queryBatcher) submit(ctx context.Context, f *Fsm, q *query) outcome {
 	g.mutex.Lock()
 	isBusy := g.isRunning || g.loneQueries >= maxLoneQueries
 	// A query that waits for an index would hold up its batch.
 	if isBusy && q.minIndex == 0 && q.lineBytes() <= maxBatchBytes && time.Now().After(g.pausedUntil) {
-		q.told, q.caller = make(chan outcome, 1), ctx
+		q.completion, q.caller = make(chan outcome, 1), ctx
 		g.enqueue(f, q)
 		g.mutex.Unlock()
 		select {
-		case o, isAnswered := <-q.told:
+		case o, isAnswered := <-q.completion:
 			if isAnswered {
 				return o
 			}
-			return q.askAlone(ctx, f)
+			return q.sendAlone(ctx, f)
 		case <-ctx.Done():
 			return outcome{err: cancelled(ctx.Err()).err(false)}
 		}
@@ -102,20 +102,20 @@ func (g *gatherer) ask(ctx context.Context, f *Fsm, q *query) outcome {
 		defer g.mutex.Unlock()
 		g.loneQueries--
 	}()
-	return q.askAlone(ctx, f)
+	return q.sendAlone(ctx, f)
 }
 
-// enqueue adds queries and sees to it that they are sent. The caller holds the lock.
-func (g *gatherer) enqueue(f *Fsm, queries ...*query) {
+// enqueue adds queries and starts the drain goroutine if needed. The caller must hold the lock.
+func (g *queryBatcher) enqueue(f *Fsm, queries ...*query) {
 	if g.queue = append(g.queue, queries...); !g.isRunning {
 		g.isRunning = true
 		go g.drain(f)
 	}
 }
 
-func (g *gatherer) drain(f *Fsm) {
+func (g *queryBatcher) drain(f *Fsm) {
 	for {
-		// Those who were just answered can join the batch.
+		// Yield, so that callers that just received a result can join this batch.
 		runtime.Gosched()
 		batch, isAll := g.take()
 		if len(batch) == 0 {
@@ -129,14 +129,14 @@ func (g *gatherer) drain(f *Fsm) {
 		if isAll {
 			select {
 			case <-done:
-			case <-time.After(maxGatherDelay):
+			case <-time.After(maxBatchDelay):
 			}
 		}
 	}
 }
 
-// take gives the oldest query with those of its consistency that fit into a batch, and tells whether none is left.
-func (g *gatherer) take() (batch []*query, isAll bool) {
+// take removes a batch of queries with the same consistency as the oldest. isAll is true if the queue is then empty.
+func (g *queryBatcher) take() (batch []*query, isAll bool) {
 	g.mutex.Lock()
 	defer g.mutex.Unlock()
 	size := 0
@@ -151,27 +151,27 @@ func (g *gatherer) take() (batch []*query, isAll bool) {
 	return batch, len(g.queue) == 0
 }
 
-func (g *gatherer) send(f *Fsm, batch []*query) {
+func (g *queryBatcher) send(f *Fsm, batch []*query) {
 	var body []byte
 	for _, q := range batch {
 		body = append(append(append(append(body, q.method...), ' '), q.args...), '\n')
 	}
 	c, a := f.client, batch[0].attempt(f, "/queries", linesType, body)
 	a.deadline = slices.MinFunc(batch, func(a, b *query) int { return a.deadline.Compare(b.deadline) }).deadline
-	c.discover(c.life, a.deadline)
+	c.discover(c.lifetime, a.deadline)
 	a.endpoint = c.route(a.fsm, false)
-	ctx, release := whileAwaited(c.life, batch)
+	ctx, release := whileAwaited(c.lifetime, batch)
 	defer release()
 	answered := 0
-	if heard := c.send(ctx, a); heard.problem == nil {
-		c.nodes.learn(a, heard.number("Coracle-Leader"))
-		answered = deliverLines(batch, heard.body)
+	if resp := c.send(ctx, a); resp.problem == nil {
+		c.nodes.recordLeader(a, resp.number("Coracle-Leader"))
+		answered = deliverLines(batch, resp.body)
 	}
 	rest := batch[answered:]
 	g.mutex.Lock()
 	defer g.mutex.Unlock()
 	if answered == 0 && ctx.Err() == nil {
-		g.pausedUntil = time.Now().Add(gatherPause)
+		g.pausedUntil = time.Now().Add(batchingPause)
 	}
 	if answered >= minBatchAnswers && len(rest) > 0 {
 		g.enqueue(f, rest...)
@@ -180,12 +180,12 @@ func (g *gatherer) send(f *Fsm, batch []*query) {
 		return
 	}
 	for _, q := range rest {
-		close(q.told)
+		close(q.completion)
 	}
 }
 
-// whileAwaited gives a context that ends once all callers of a batch have given up. Without it, callers with less time
-// than an attempt would stay with a node that hangs.
+// whileAwaited returns a context that is cancelled once all callers of a batch have cancelled. Without it, callers
+// whose deadline is shorter than an attempt would keep using an unresponsive node.
 func whileAwaited(parent context.Context, batch []*query) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(parent)
 	var gone atomic.Int64
@@ -206,7 +206,7 @@ func whileAwaited(parent context.Context, batch []*query) (ctx context.Context, 
 	}
 }
 
-// deliverLines hands out the answers in a body, and says how many there were.
+// deliverLines passes each result in a response body to its query, and returns the number delivered.
 func deliverLines(batch []*query, body []byte) (count int) {
 	for text := range bytes.Lines(body) {
 		var line struct {
@@ -227,7 +227,7 @@ func deliverLines(batch []*query, body []byte) (count int) {
 			}
 			o = outcome{err: p.err(false)}
 		}
-		batch[count].told <- o
+		batch[count].completion <- o
 		count++
 	}
 	return count

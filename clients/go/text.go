@@ -11,21 +11,22 @@ import (
 
 var lineEnd = regexp.MustCompile(`[ \t]*(\r\n?|\n)`)
 
-// trimmed is a value without what it brings along from the file that it was in.
+// trimmed removes surrounding white space, byte order marks and zero-width spaces.
 func trimmed(value string) string {
 	return strings.TrimFunc(value, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' })
 }
 
 func variable(name string) string { return trimmed(os.Getenv(name)) }
 
-// readText reads text as people save it (docs/reference/configuration.md).
+// readText reads a text file, normalising its encoding and line endings. See docs/reference/configuration.md.
 func readText(file string) (string, error) {
 	raw, err := os.ReadFile(file)
-	return strings.ReplaceAll(lineEnd.ReplaceAllString(narrowed(raw), "\n"), "\ufeff", ""), err
+	return strings.ReplaceAll(lineEnd.ReplaceAllString(decodeText(raw), "\n"), "\ufeff", ""), err
 }
 
-// narrowed knows UTF-16 and UTF-32 by their marks, or by the zero bytes of a first letter.
-func narrowed(raw []byte) string {
+// decodeText converts UTF-16 and UTF-32 to UTF-8. It detects them by a byte order mark or by zero bytes in the first
+// character.
+func decodeText(raw []byte) string {
 	if len(raw) < 4 {
 		return string(raw)
 	}

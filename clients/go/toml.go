@@ -14,14 +14,14 @@ var (
 	tomlEscape = regexp.MustCompile(`\\(?:u[[:xdigit:]]{4}|U[[:xdigit:]]{8}|\s+|.)`)
 )
 
-// tomlReader reads as much of TOML as a file of contexts has: tables, strings and lists of strings.
+// tomlReader parses the subset of TOML that a contexts file uses: tables, strings and arrays of strings.
 type tomlReader struct {
 	rest string
-	// The token at hand: "string", "word", a mark, "end" or "wrong".
+	// The current token. kind is "string", "word", a punctuation character, "end", or "wrong" after an error.
 	kind, text string
 }
 
-// readToml gives the values by their paths, whose parts are joined by line breaks. A string is a list of one.
+// readToml maps each key path, joined with newlines, to its values. A string becomes a slice of one element.
 func readToml(text string) (map[string][]string, error) {
 	r := tomlReader{rest: text}
 	r.advance()
@@ -30,22 +30,22 @@ func readToml(text string) (map[string][]string, error) {
 	for r.kind != "end" && r.kind != "wrong" {
 		if r.take("[") {
 			table = r.path()
-			r.want("]")
+			r.expect("]")
 			continue
 		}
 		key := strings.Join(slices.Concat(table, r.path()), "\n")
-		r.want("=")
+		r.expect("=")
 		if !r.take("[") {
-			values[key] = []string{r.want("string")}
+			values[key] = []string{r.expect("string")}
 			continue
 		}
 		for r.kind != "wrong" && !r.take("]") {
-			values[key] = append(values[key], r.want("string"))
+			values[key] = append(values[key], r.expect("string"))
 			r.take(",")
 		}
 	}
 	if r.kind == "wrong" {
-		// The text itself is not shown, since it has tokens.
+		// Do not quote the line, which may contain an access token.
 		line := 1 + strings.Count(text[:len(text)-len(r.rest)], "\n")
 		return nil, fmt.Errorf("line %d: want a table, a string or a list of strings", line)
 	}
@@ -77,7 +77,7 @@ func (r *tomlReader) advance() {
 }
 
 func unescaped(escape string) string {
-	// A backslash at the end of a line stands for nothing, which is what an error gives.
+	// Unquote fails on a line continuation and returns "", which is the correct replacement.
 	text, _ := strconv.Unquote(`"` + escape + `"`)
 	return text
 }
@@ -90,7 +90,7 @@ func (r *tomlReader) take(kind string) bool {
 	return true
 }
 
-func (r *tomlReader) want(kind string) string {
+func (r *tomlReader) expect(kind string) string {
 	text := r.text
 	if !r.take(kind) {
 		r.kind = "wrong"
@@ -103,7 +103,7 @@ func (r *tomlReader) path() (parts []string) {
 		if r.kind == "word" {
 			r.kind = "string"
 		}
-		parts = append(parts, r.want("string"))
+		parts = append(parts, r.expect("string"))
 	}
 	return parts
 }

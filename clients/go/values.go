@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-// Decimal is a number with all of its digits, such as "19.99". Generated clients use it. Empty, it is sent as 0.
+// Decimal is an exact decimal number such as "19.99", used by generated clients. An empty Decimal is sent as 0.
 type Decimal string
 
-// Rat gives its value, or nil if it is no finite number.
+// Rat returns the decimal's value, or nil if it is not a finite number.
 func (d Decimal) Rat() *big.Rat {
 	value, _ := new(big.Rat).SetString(cmp.Or(string(d), "0"))
 	return value
 }
 
-// MarshalJSON writes a string, which no reader rounds.
+// MarshalJSON encodes the decimal as a string, so that no decoder rounds it.
 func (d Decimal) MarshalJSON() ([]byte, error) { return json.Marshal(cmp.Or(string(d), "0")) }
 
 // UnmarshalJSON reads a string or a number.
@@ -32,12 +32,12 @@ func (d *Decimal) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*string)(d))
 }
 
-// UUID is what generated clients use for one. It can be converted from and to those of other packages.
+// UUID is the UUID type of generated clients. It is convertible to and from other packages' [16]byte types.
 type UUID [16]byte
 
 var isUUID = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`).MatchString
 
-// ParseUUID reads the usual form, with hyphens.
+// ParseUUID parses the canonical, hyphenated form of a UUID.
 func ParseUUID(text string) (id UUID, err error) {
 	if !isUUID(text) {
 		return id, fmt.Errorf("%.80q is no UUID: want one such as %s", text, id)
@@ -46,15 +46,15 @@ func ParseUUID(text string) (id UUID, err error) {
 	return id, err
 }
 
-// String gives the usual form, with hyphens.
+// String returns the canonical, hyphenated form.
 func (id UUID) String() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
-// MarshalText writes what [UUID.String] gives.
+// MarshalText encodes the UUID as [UUID.String] does.
 func (id UUID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText reads what [ParseUUID] does.
+// UnmarshalText decodes a UUID as [ParseUUID] does.
 func (id *UUID) UnmarshalText(text []byte) (err error) {
 	*id, err = ParseUUID(string(text))
 	return err

@@ -9,73 +9,75 @@ import (
 )
 
 const (
-	// The longest time for which one node is asked to wake a waiter.
+	// The maximum duration of one long poll.
 	waitSlice = 20 * time.Second
-	// After so long a command is tried again although no node could wait for it. That doubles: each try is a write.
-	firstBlindTry   = 250 * time.Millisecond
-	longestBlindTry = 4 * time.Second
-	// A longer wait is as good as this, and the sum of it and a timeout may not fit in a duration.
-	endless = 1 << 62
+	// If no node can serve the long poll, the call is retried after this delay. The delay doubles, because each retry
+	// of a command writes a log entry.
+	minPollDelay = 250 * time.Millisecond
+	maxPollDelay = 4 * time.Second
+	// Waits are capped at this duration, so that adding a timeout cannot overflow.
+	maxWait = 1 << 62
 )
 
-// waiter is one call between its tries. Each try is a command of its own, so no node has one that it could send later.
+// A waiter waits between the retries of a call that returned "not yet". Each retry is a separate command, so no node
+// holds a command that it could submit later.
 type waiter struct {
-	fsm        *Fsm
-	until      time.Time
-	blindDelay time.Duration
+	fsm       *Fsm
+	until     time.Time
+	pollDelay time.Duration
 }
 
 func newWaiter(fsm *Fsm, wait time.Duration) waiter {
 	if wait <= 0 {
 		return waiter{fsm: fsm}
 	}
-	fsm.client.nodes.followers.Add(1)
-	return waiter{fsm, time.Now().Add(min(wait, endless)), firstBlindTry}
+	fsm.client.nodes.subscribers.Add(1)
+	return waiter{fsm, time.Now().Add(min(wait, maxWait)), minPollDelay}
 }
 
 func (w *waiter) leave() {
 	if !w.until.IsZero() {
-		w.fsm.client.nodes.followers.Add(-1)
+		w.fsm.client.nodes.subscribers.Add(-1)
 	}
 }
 
-// woken tells whether a call that has ended so is worth another try before the time is up.
-func (w *waiter) woken(ctx context.Context, err error) bool {
+// waitForRetry waits for an event if err is ErrNotYet, and reports whether the call should be retried.
+func (w *waiter) waitForRetry(ctx context.Context, err error) bool {
 	notYet, ok := err.(*Error)
 	if !ok || notYet.kind != ErrNotYet {
 		return false
 	}
-	c, pause := w.fsm.client, firstPause
-	// When to try although no node has said so.
+	c, pause := w.fsm.client, minBackoff
+	// The time at which to retry even without a notification.
 	var due time.Time
-	for asked := time.Now(); asked.Before(w.until); asked = time.Now() {
-		held := min(w.until.Sub(asked), waitSlice)
-		heard := c.send(ctx, attempt{
+	for sentAt := time.Now(); sentAt.Before(w.until); sentAt = time.Now() {
+		held := min(w.until.Sub(sentAt), waitSlice)
+		resp := c.send(ctx, attempt{
 			endpoint: c.route(w.fsm.path, false),
 			path:     fmt.Sprintf("%s/wait?topic=%s&index=%d", w.fsm.path, url.QueryEscape(notYet.Topic), notYet.Index),
 			headers:  map[string]string{"Coracle-Wait": duration(held)},
-			deadline: asked.Add(held + c.timeout),
+			deadline: sentAt.Add(held + c.timeout),
 			held:     held,
 		})
-		var said struct{ Woken bool }
-		hasWaited := heard.problem == nil && json.Unmarshal(heard.body, &said) == nil
-		if said.Woken || c.stopped(ctx) != nil {
+		var payload struct{ Woken bool }
+		hasWaited := resp.problem == nil && json.Unmarshal(resp.body, &payload) == nil
+		if payload.Woken || c.stopped(ctx) != nil {
 			return true
 		}
-		if hasWaited && time.Since(asked) >= held/2 {
+		if hasWaited && time.Since(sentAt) >= held/2 {
 			due = time.Time{}
 			continue
 		}
-		// By the index, another node knows what has happened meanwhile.
+		// Try another node. The log index lets that node detect events that occurred in the meantime.
 		if due.IsZero() {
-			due = time.Now().Add(min(w.blindDelay, time.Until(w.until)))
+			due = time.Now().Add(min(w.pollDelay, time.Until(w.until)))
 		}
 		c.sleep(ctx, min(pause, time.Until(due)))
 		if time.Until(due) <= 0 {
-			w.blindDelay = min(2*w.blindDelay, longestBlindTry)
+			w.pollDelay = min(2*w.pollDelay, maxPollDelay)
 			return true
 		}
-		pause = min(2*pause, longestPause)
+		pause = min(2*pause, maxBackoff)
 	}
 	return !due.IsZero()
 }

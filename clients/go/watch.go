@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
+	// A node that is silent for this long counts as failed. Nodes send a heartbeat every five seconds.
 	heartbeatTimeout = 12 * time.Second
 	// How long an outage lasts before the first warning. An ordinary failover is shorter, and logs nothing.
 	firstWarning = 5 * time.Second
@@ -27,49 +27,50 @@ const (
 	noLimit         = time.Duration(math.MaxInt64)
 )
 
-// Event is what a machine has emitted.
+// An Event is an event that a state machine emitted.
 type Event struct {
 	Topic string          `json:"topic"`
 	Data  json.RawMessage `json:"data"`
-	// Bytes stands in for Data if the machine gave something other than JSON.
+	// Bytes is set instead of Data if the payload is not JSON.
 	Bytes  []byte `json:"data_base64,omitempty"`
 	Index  uint64 `json:"index"`
 	TimeMs uint64 `json:"time_ms"`
 	Cursor string `json:"cursor"`
 }
 
-// WatchOptions say which events are wanted. By default these are all from now on.
+// WatchOptions selects events. By default, a watch receives all future events.
 type WatchOptions struct {
 	// Topics keeps only events whose topics begin with one of these.
 	Topics []string
-	// After begins behind the event with this cursor.
+	// After resumes the watch after the event with this cursor.
 	After string
-	// Index begins behind what a query with this index has seen.
+	// Index starts the watch after this log index, such as the index that a query returned.
 	Index *uint64
 	// Patience limits how long [Watcher.Next] waits while no node serves the watch. Zero means no limit.
 	Patience time.Duration
 }
 
-// Watcher gives events in their order, without a gap or a repeat, to one goroutine.
+// A Watcher delivers events in order, without gaps or duplicates. Only one goroutine may read from it.
 type Watcher struct {
-	fsm      *Fsm
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	query    url.Values
-	endpoint string
-	stream   *exchange
-	lines    *bufio.Scanner
-	pause    time.Duration
-	patience time.Duration
-	hasHeard bool
-	err      error
+	fsm           *Fsm
+	ctx           context.Context
+	cancel        context.CancelCauseFunc
+	query         url.Values
+	endpoint      string
+	stream        *exchange
+	lines         *bufio.Scanner
+	pause         time.Duration
+	patience      time.Duration
+	hasFirstFrame bool
+	err           error
 }
 
 var errWatcherClosed = closed.err(false)
 
-// Watch has begun when it returns, and lasts until ctx ends, or the watcher is closed or garbage.
+// Watch starts a watch, and returns once it is established. The watch lasts until ctx is done, or the watcher is closed
+// or garbage collected.
 func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error) {
-	w := &Watcher{fsm: f, query: url.Values{"topic": slices.Clone(options.Topics)}, pause: firstPause}
+	w := &Watcher{fsm: f, query: url.Values{"topic": slices.Clone(options.Topics)}, pause: minBackoff}
 	w.patience = cmp.Or(options.Patience, noLimit)
 	switch {
 	case options.After != "" && options.Index != nil:
@@ -80,24 +81,24 @@ func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error)
 		w.query.Set("index", strconv.FormatUint(*options.Index, 10))
 	}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	followers := &f.client.nodes.followers
-	followers.Add(1)
-	context.AfterFunc(w.ctx, func() { followers.Add(-1) })
+	subscribers := &f.client.nodes.subscribers
+	subscribers.Add(1)
+	context.AfterFunc(w.ctx, func() { subscribers.Add(-1) })
 	runtime.AddCleanup(w, func(cancel context.CancelCauseFunc) { cancel(errWatcherClosed) }, w.cancel)
 	for deadline := time.Now().Add(f.client.timeout); ; {
-		// The first frame is a heartbeat, which says where it begins.
+		// The first frame is a heartbeat that contains the starting cursor.
 		_, p := w.step(deadline)
 		if p == nil {
 			return w, nil
 		}
-		if err := w.recover(p, time.Until(deadline)); err != nil {
+		if err := w.failOver(p, time.Until(deadline)); err != nil {
 			w.Close()
 			return nil, err
 		}
 	}
 }
 
-// Next gives the next event. While no node answers, Next keeps trying and logs a warning through [log/slog].
+// Next returns the next event. While no node answers, Next keeps trying and logs a warning through [log/slog].
 // If the outage exceeds [WatchOptions.Patience], the error is an [ErrNotApplied], and another call resumes the watch.
 // Any other error is final.
 func (w *Watcher) Next() (Event, error) {
@@ -110,7 +111,7 @@ func (w *Watcher) Next() (Event, error) {
 		case event != nil:
 			return *event, nil
 		case p == nil:
-			// Every stream has a first frame, also one that always breaks off behind it.
+			// A first frame does not end the outage, because every new stream might fail right after it.
 			if !isFirst {
 				outageBegan = time.Time{}
 			}
@@ -119,7 +120,7 @@ func (w *Watcher) Next() (Event, error) {
 			outageBegan, warnAfter = time.Now(), firstWarning
 		}
 		outage := time.Since(outageBegan)
-		if err := w.recover(p, w.patience-outage); err != nil {
+		if err := w.failOver(p, w.patience-outage); err != nil {
 			return Event{}, err
 		}
 		if outage >= warnAfter {
@@ -137,8 +138,8 @@ func (w *Watcher) Close() error {
 	return nil
 }
 
-// recover turns to another node. It gives the error if that would say the same, or if there is no time for it.
-func (w *Watcher) recover(p *problem, left time.Duration) error {
+// failOver switches to another node. It returns an error if the problem is not retryable or no time is left.
+func (w *Watcher) failOver(p *problem, left time.Duration) error {
 	c := w.fsm.client
 	if w.stream != nil {
 		w.stream.close()
@@ -154,12 +155,12 @@ func (w *Watcher) recover(p *problem, left time.Duration) error {
 		w.Close()
 		return w.err
 	}
-	c.nodes.moveOn(w.endpoint)
+	c.nodes.markFailed(w.endpoint)
 	if left <= w.pause {
 		return p.err(false)
 	}
 	c.sleep(w.ctx, w.pause)
-	w.pause = min(2*w.pause, longestPause)
+	w.pause = min(2*w.pause, maxBackoff)
 	return nil
 }
 
@@ -173,35 +174,35 @@ func (w *Watcher) open(deadline time.Time) *problem {
 		return p
 	}
 	if opened.StatusCode != http.StatusOK {
-		return cmp.Or(opened.finish(1).problem, lost("%s has sent no stream", w.endpoint))
+		return cmp.Or(opened.finish(1).problem, noResponse("%s has sent no stream", w.endpoint))
 	}
-	// Not the caller's to clean up if it closes the watcher and never asks again.
+	// Release the stream on cancellation, because the caller may close the watcher and never call Next again.
 	detach, end := context.AfterFunc(w.ctx, opened.end), opened.end
 	opened.end = func() {
 		detach()
 		end()
 	}
-	w.stream, w.lines, w.hasHeard = opened, bufio.NewScanner(heartbeatReader{opened, &w.hasHeard}), false
+	w.stream, w.lines, w.hasFirstFrame = opened, bufio.NewScanner(heartbeatReader{opened, &w.hasFirstFrame}), false
 	w.lines.Buffer(nil, maxReplyBytes)
 	return nil
 }
 
-// heartbeatReader reads a stream until that falls silent. The time that the caller takes is not the node's silence.
+// heartbeatReader aborts a stream that is silent for heartbeatTimeout. Time spent outside Read does not count.
 type heartbeatReader struct {
 	*exchange
-	// Until the first frame is whole, the time of the attempt runs.
-	hasHeard *bool
+	// Until the first frame is complete, the attempt's timeout applies instead.
+	hasFirstFrame *bool
 }
 
 func (p heartbeatReader) Read(buffer []byte) (int, error) {
-	if *p.hasHeard {
+	if *p.hasFirstFrame {
 		p.timer.Reset(heartbeatTimeout)
 		defer p.timer.Stop()
 	}
 	return p.Body.Read(buffer)
 }
 
-// step reads one frame, which need not be an event. deadline is for a new stream to begin.
+// step reads one frame, and returns its event if it has one. deadline applies only to opening a new stream.
 func (w *Watcher) step(deadline time.Time) (*Event, *problem) {
 	if p := w.fsm.client.stopped(w.ctx); p != nil {
 		return nil, p
@@ -215,7 +216,7 @@ func (w *Watcher) step(deadline time.Time) (*Event, *problem) {
 	var data []byte
 	for {
 		if !w.lines.Scan() {
-			return nil, lost("the stream of %s broke off", w.endpoint)
+			return nil, noResponse("the stream of %s broke off", w.endpoint)
 		}
 		field, value, _ := bytes.Cut(w.lines.Bytes(), []byte(": "))
 		if len(w.lines.Bytes()) == 0 {
@@ -241,13 +242,13 @@ func (w *Watcher) step(deadline time.Time) (*Event, *problem) {
 	if id != "" {
 		w.query.Del("index")
 		w.query.Set("after", id)
-		// Every stream has a first frame, also one that always breaks off behind it.
-		if w.hasHeard {
-			w.pause = firstPause
+		// A first frame does not reset the backoff, because every new stream might fail right after it.
+		if w.hasFirstFrame {
+			w.pause = minBackoff
 		} else {
 			w.stream.timer.Stop()
 		}
-		w.hasHeard = true
+		w.hasFirstFrame = true
 	}
 	return event, nil
 }

@@ -1,6 +1,6 @@
 package coracle
 
-// What the sender of a message is told. docs/reference/contract-messages.md has the format.
+// Defines the answer that the sender of a message receives. See docs/reference/contract-messages.md for the format.
 
 import (
 	"encoding/json"
@@ -8,10 +8,10 @@ import (
 	"reflect"
 )
 
-// An Outcome is what became of a message.
+// An Outcome is the result of delivering a message.
 type Outcome string
 
-// A message that is refused or has failed is certainly not applied.
+// The outcomes of a message. OutcomeRefused and OutcomeFailed guarantee that the message was not applied.
 const (
 	OutcomeOK      Outcome = "ok"
 	OutcomeRefused Outcome = "refused"
@@ -19,39 +19,40 @@ const (
 	OutcomeUnknown Outcome = "unknown"
 )
 
-// An Answer comes to the method that [Then] or [Bounced] names, in its argument Answer.
+// An Answer reports the outcome of a message. The callback passed to [Then] or [Bounced] receives it in the Answer
+// field of its arguments.
 type Answer struct {
 	_    AllowUnknownFields
 	Link string `json:"link"`
-	// ID is that of the message, which a hook sends as webhook-id.
+	// ID identifies the message. A webhook receives the ID in the webhook-id header.
 	ID      string  `json:"id"`
 	Outcome Outcome `json:"outcome"`
-	// Result is what an fsm's method has returned, or null.
+	// Result is the value that the receiving fsm's method returned, or null.
 	Result json.RawMessage `json:"result"`
-	// Reason tells people why it is not OK.
+	// Reason is a human-readable explanation of an outcome other than OutcomeOK.
 	Reason string `json:"reason"`
-	// Status and Body are those of a hook's response.
+	// Status and Body are the HTTP status code and body of a webhook's response.
 	Status int    `json:"status"`
 	Body   string `json:"body"`
-	// Truncated tells that the body or reason is cut, or that the result is left out.
+	// Truncated is true if a size limit caused Body or Reason to be shortened, or Result to be omitted.
 	Truncated bool `json:"truncated"`
 }
 
-// OK tells whether the message is applied.
+// OK reports whether the message was applied.
 func (a Answer) OK() bool { return a.Outcome == OutcomeOK }
 
-// NotApplied tells whether the message is certainly not applied, so that a refund is safe.
+// NotApplied reports whether the message was definitely not applied, so that compensation such as a refund is safe.
 func (a Answer) NotApplied() bool { return a.Outcome == OutcomeRefused || a.Outcome == OutcomeFailed }
 
-// Unknown tells whether the message may be applied or not.
+// Unknown reports whether the outcome is uncertain: the message may or may not have been applied.
 func (a Answer) Unknown() bool { return !a.OK() && !a.NotApplied() }
 
-// DecodeResult reads the result into a variable, and ignores fields that the receiver has gained. It takes all that
-// json.Unmarshal takes. A zero variable also takes the times, durations and maps of other languages, and user_id for an
-// untagged field UserID.
+// DecodeResult decodes Result into a variable, ignoring unknown fields. It accepts everything that json.Unmarshal
+// accepts. If the variable has its zero value, DecodeResult also accepts the formats that other SDKs use for times,
+// durations and maps, and matches a name such as user_id to an untagged field UserID.
 func (a Answer) DecodeResult(into any) error {
 	variable := reflect.ValueOf(into)
-	// Only json.Unmarshal adds to the maps and pointers that a variable already has.
+	// Only json.Unmarshal merges into the existing maps and pointers of a variable.
 	if variable.Kind() != reflect.Pointer || variable.IsNil() || !variable.Elem().IsZero() {
 		return json.Unmarshal(a.Result, into)
 	}
@@ -67,5 +68,5 @@ func (a Answer) DecodeResult(into any) error {
 	return nil
 }
 
-// DecodeBody reads a hook's body as json.Unmarshal does.
+// DecodeBody decodes the body of a webhook's response with json.Unmarshal.
 func (a Answer) DecodeBody(into any) error { return json.Unmarshal([]byte(a.Body), into) }

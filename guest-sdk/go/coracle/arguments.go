@@ -1,6 +1,6 @@
 package coracle
 
-// The arguments of methods: how they are read, and how they are written for a timer.
+// Decodes the arguments of method calls, and encodes the arguments of timers and messages.
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 	"unsafe"
 )
 
-// A variable is made once, so that a call need not allocate one.
+// A variable is reusable storage for a value, which saves an allocation in each call.
 type variable struct {
 	plan  *plan
 	at    unsafe.Pointer
@@ -23,40 +23,41 @@ type variable struct {
 
 func newVariable(t reflect.Type) *variable {
 	p := planOf(t)
-	at := p.fresh()
+	at := p.allocate()
 	return &variable{p, at, p.value(at)}
 }
 
 // arguments describes the struct that a method takes.
 type arguments struct {
-	// called has those of the running call, and given those of the timer that it sets.
+	// called holds the decoded arguments of the current call. given holds the arguments of a timer or message while
+	// they are encoded.
 	called, given *variable
-	// parameters are in the order of the fields, and sorted in that of their names.
+	// parameters is in declaration order. sorted contains the same parameters, ordered by name.
 	parameters, sorted []*parameter
-	// trial reads the arguments of a new timer. It is nil if all parameters are plain.
+	// trial decodes the arguments of a new timer to validate them. It is nil if isPlain holds for all parameters.
 	trial *arguments
-	// reader is reused, like the variables.
+	// reader is reused between calls.
 	reader reader
 }
 
 type parameter struct {
 	*field
-	// wireName is what clients call it.
+	// wireName is the name that clients use for the parameter.
 	wireName string
-	// preset is the JSON of its tag `default`, or nil.
-	preset []byte
-	isSeen bool
+	// defaultJSON is the value of the `default` tag as JSON, or nil.
+	defaultJSON []byte
+	isSeen      bool
 }
 
-func (p *parameter) isOptional() bool { return p.preset != nil || !p.isRequired() }
+func (p *parameter) isOptional() bool { return p.defaultJSON != nil || !p.isRequired() }
 
-// isPlain tells whether each value of the parameter has one spelling, which its method is sure to take.
+// isPlain reports whether every value of the parameter has exactly one encoding, which always decodes successfully.
 func (p *parameter) isPlain() bool {
 	isBasic := slices.Contains([]kind{kindBool, kindInt, kindUint, kindString}, p.plan.kind)
 	return isBasic && p.plan.enum == nil && p.plan.methods == methods{}
 }
 
-// isRequired tells whether arguments must have the field.
+// isRequired reports whether a caller must supply the field.
 func (f *field) isRequired() bool {
 	return f.role == public && f.parent == nil && f.plan.kind != kindPointer && !f.omitEmpty && !f.omitZero
 }
@@ -64,7 +65,7 @@ func (f *field) isRequired() bool {
 func argumentsOf(t reflect.Type) (*arguments, error) {
 	a := &arguments{called: newVariable(t), given: newVariable(t)}
 	p := a.called.plan
-	if p.kind != kindStruct || p.readsJSON || p.readsText || p.heir != nil {
+	if p.kind != kindStruct || p.readsJSON || p.readsText || p.delegate != nil {
 		return nil, fmt.Errorf("a %v is one value; make it a field of a struct of arguments", t)
 	}
 	for _, f := range p.fields {
@@ -94,18 +95,18 @@ func (a *arguments) parameterOf(f *field) (*parameter, error) {
 	case f.flat:
 		return nil, errors.New("it is an embedded pointer; embed the struct itself")
 	case f.role == private:
-		return nil, errors.New("the field is not exported; begin its name with a capital, or " + leaveOut)
+		return nil, errors.New("the field is not exported; begin its name with a capital, or " + excludeHint)
 	case f.plan.kind == kindNone:
-		return nil, fmt.Errorf("a %v is no data; %s", f.plan.typ, leaveOut)
+		return nil, fmt.Errorf("a %v is no data; %s", f.plan.typ, excludeHint)
 	case f.role == hidden || a.find([]byte(p.wireName)) != nil:
 		return nil, errors.New("another one has the same name; rename one")
 	}
-	if preset, found := tagOf(a.called.plan.typ, f.selector).Lookup("default"); found {
-		if p.preset = []byte(preset); readCommand(f.plan, f.plan.fresh(), p.preset) != nil {
-			p.preset = appendQuoted(nil, preset)
+	if defaultJSON, found := tagOf(a.called.plan.typ, f.selector).Lookup("default"); found {
+		if p.defaultJSON = []byte(defaultJSON); readCommand(f.plan, f.plan.allocate(), p.defaultJSON) != nil {
+			p.defaultJSON = appendQuoted(nil, defaultJSON)
 		}
-		if readCommand(f.plan, f.plan.fresh(), p.preset) != nil {
-			return nil, fmt.Errorf("the default %q is no %v", preset, f.plan.typ)
+		if readCommand(f.plan, f.plan.allocate(), p.defaultJSON) != nil {
+			return nil, fmt.Errorf("the default %q is no %v", defaultJSON, f.plan.typ)
 		}
 	}
 	return p, checkName(p.wireName)
@@ -128,10 +129,10 @@ func (a *arguments) find(name []byte) *parameter {
 	return nil
 }
 
-// noArguments stands in for those of a method that takes nothing.
+// noArguments is used to validate calls to methods without parameters.
 var noArguments arguments
 
-// read fills the variable `called`. An open method passes over arguments that it does not know.
+// read decodes JSON arguments into a.called. If isOpen is true, unknown arguments are ignored.
 func (a *arguments) read(text []byte, isOpen bool) *fault {
 	if !utf8.Valid(text) {
 		return faultf("the arguments are not UTF-8")
@@ -153,8 +154,8 @@ func (a *arguments) read(text []byte, isOpen bool) *fault {
 	for _, p := range a.parameters {
 		switch {
 		case p.isSeen || r.err != nil:
-		case p.preset != nil:
-			r.err = readCommand(p.plan, unsafe.Add(a.called.at, p.offset), p.preset)
+		case p.defaultJSON != nil:
+			r.err = readCommand(p.plan, unsafe.Add(a.called.at, p.offset), p.defaultJSON)
 		case p.isRequired():
 			r.fail("the argument `%s` is missing", p.wireName)
 		}
@@ -188,10 +189,10 @@ func (a *arguments) known() string {
 	for _, p := range a.parameters {
 		names = append(names, p.wireName)
 	}
-	return listed(names)
+	return joinNames(names)
 }
 
-// appendGiven adds the variable `given` in the form that all languages agree on, since these bytes name a timer.
+// appendGiven appends a.given in the canonical form that all SDKs share, because these bytes identify a timer.
 func (a *arguments) appendGiven(out []byte) []byte { return a.appendGivenFor(forTimer, out) }
 
 func (a *arguments) appendGivenFor(use use, out []byte) []byte {
@@ -199,7 +200,7 @@ func (a *arguments) appendGivenFor(use use, out []byte) []byte {
 	first := len(out)
 	for _, p := range a.sorted {
 		at := unsafe.Add(a.given.at, p.offset)
-		if p.plan.kind == kindPointer && target(at) == nil || (p.omitEmpty || p.omitZero) && p.asksToBeLeftOut(at) {
+		if p.plan.kind == kindPointer && target(at) == nil || (p.omitEmpty || p.omitZero) && p.isOmittedByTag(at) {
 			continue
 		}
 		if len(out) > first {
@@ -213,10 +214,10 @@ func (a *arguments) appendGivenFor(use use, out []byte) []byte {
 			continue
 		}
 		s := scanner{text: bytes.Clone(out[begin:]), limit: maxDepth}
-		// A float that is not finite is written as a text, which no call can have in its place.
+		// NaN and infinities are encoded as strings, which a call cannot pass for a float.
 		if bytes.Contains(s.text, []byte(`Infinity"`)) || bytes.Contains(s.text, []byte(`"NaN"`)) {
-			if wrong := readCommand(p.plan, p.plan.fresh(), s.text); wrong != nil {
-				panic(fmt.Sprintf("a timer cannot have this argument `%s`: %v", p.wireName, wrong))
+			if failure := readCommand(p.plan, p.plan.allocate(), s.text); failure != nil {
+				panic(fmt.Sprintf("a timer cannot have this argument `%s`: %v", p.wireName, failure))
 			}
 		}
 		out = appendCanonical(use, out[:begin], &s)
@@ -224,10 +225,10 @@ func (a *arguments) appendGivenFor(use use, out []byte) []byte {
 	return append(out, '}')
 }
 
-// From hugeFloat on, no fixed-width integer holds a number, and Python may refuse its digits.
+// Numbers of at least hugeFloat fit no fixed-width integer, and Python may reject them if written out in full.
 const hugeFloat = 1 << 128
 
-// appendCanonical adds the next value with sorted keys, without needless escapes, and with whole numbers as integers.
+// appendCanonical appends the scanner's next value with sorted keys, minimal escapes, and whole numbers as integers.
 func appendCanonical(use use, out []byte, s *scanner) []byte {
 	switch s.peek() {
 	case '"':
@@ -284,7 +285,7 @@ func appendCanonical(use use, out []byte, s *scanner) []byte {
 	}
 }
 
-// appendUnescaped is appendQuoted, but leaves U+2028 and U+2029 as they are.
+// appendUnescaped is like appendQuoted, but does not escape U+2028 and U+2029.
 func appendUnescaped(out, text []byte) []byte {
 	begin := len(out)
 	out = appendQuoted(out, view(text))

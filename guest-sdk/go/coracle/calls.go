@@ -1,6 +1,6 @@
 package coracle
 
-// How the calls of a machine with methods are answered. docs/reference/contract.md has the formats.
+// Dispatches commands and queries to a machine's methods. See docs/reference/contract.md for the formats.
 
 import (
 	"bytes"
@@ -16,21 +16,21 @@ const (
 	statusRefused
 	statusNotYet
 	statusBadCall
-	// statusUndo is added if the host must put the memory back.
+	// statusUndo is a flag that tells the host to roll back the plugin's memory.
 	statusUndo = 128
 )
 
-// A query has no status, so these begin its error.
+// A query's result has no status byte, so these prefixes of the error text carry the status.
 const queryWaits, badQuery = "\x02not yet: ", "\x03bad call: "
 
-// running is the call that is being answered.
+// running describes the current call.
 var running struct {
 	isCommand bool
-	// position is that of the command in its frame.
+	// position is the index of the command in its frame, the batch that the host passes to apply.
 	position uint32
-	// due is 0 unless a timer calls.
+	// due is the scheduled time of the timer that made the call, or 0 for any other call.
 	due uint64
-	// effects has count of them.
+	// effects contains the command's encoded effects, and count is their number.
 	effects []byte
 	count   uint32
 }
@@ -51,14 +51,14 @@ func (s *service) caller() string {
 
 func (s *service) apply(frame []byte) {
 	var timer uint64
-	// A timer has a call of its own.
+	// The host always passes a timer's command in a frame of its own.
 	if hosted && binary.LittleEndian.Uint32(frame) == 1 {
 		timer = due()
 	}
 	s.applyAll(frame[4:], timer)
 }
 
-// applyAll answers commands up to the first that has to be undone.
+// applyAll applies commands in order, and stops after the first command that must be undone.
 func (s *service) applyAll(commands []byte, due uint64) {
 	list := append(out.AvailableBuffer(), 0, 0, 0, 0)
 	running.isCommand, running.position, running.due = true, 0, due
@@ -78,7 +78,7 @@ func (s *service) applyAll(commands []byte, due uint64) {
 	out.Write(list)
 }
 
-// command adds the result, the reason or the topic of a command, and returns its status.
+// command runs one command, appends its result, refusal reason or wait topic to list, and returns its status.
 func (s *service) command(list, text []byte) ([]byte, byte) {
 	if running.due != 0 && s.hasTables() {
 		if request, found := bytes.CutPrefix(text, []byte(convertMethod+" ")); found {
@@ -117,7 +117,7 @@ func (s *service) query(text []byte) error {
 	return err
 }
 
-// prepare finds the method of a call, and reads its arguments.
+// prepare looks up the method of a call and decodes its arguments.
 func (s *service) prepare(text []byte, kind methodKind) (*Method, error) {
 	name, given, _ := bytes.Cut(text, []byte{' '})
 	m := s.byName[string(name)]
@@ -128,13 +128,14 @@ func (s *service) prepare(text []byte, kind methodKind) (*Method, error) {
 	if a == nil {
 		a = &noArguments
 	}
-	if wrong := a.read(given, m.name == onMembers); wrong != nil {
-		return nil, fmt.Errorf("%s: %w", m.name, wrong)
+	if failure := a.read(given, m.name == onMembers); failure != nil {
+		return nil, fmt.Errorf("%s: %w", m.name, failure)
 	}
 	return m, nil
 }
 
-// call runs a method, and stores the rows that it has changed. mustUndo holds even for one that checks first.
+// call runs a method and stores the rows that it changed. If mustUndo is true, the host must undo the call even if the
+// method is declared with ChecksFirst.
 func (s *service) call(m *Method, list []byte) (_ []byte, mustUndo bool, err error) {
 	if s.hasTables() {
 		return s.tables.call(m, list)
@@ -143,7 +144,7 @@ func (s *service) call(m *Method, list []byte) (_ []byte, mustUndo bool, err err
 	return list, false, err
 }
 
-// call runs the method with the arguments that were read, and adds its result if it succeeds.
+// call runs the method with the decoded arguments, and appends the result to list on success.
 func (m *Method) call(list []byte) ([]byte, error) {
 	var results []reflect.Value
 	if m.arguments == nil {
@@ -161,13 +162,13 @@ func (m *Method) call(list []byte) ([]byte, error) {
 	return appendFor(forResult, list, m.result.plan, m.result.at), nil
 }
 
-// appendValue adds the JSON of a result, an event or an argument.
+// appendValue appends the JSON of a result, an event or an argument.
 func appendValue(list []byte, p *plan, at unsafe.Pointer) []byte {
 	return appendFor(forClient, list, p, at)
 }
 
 func appendFor(use use, list []byte, p *plan, at unsafe.Pointer) []byte {
-	w := writer{pass: answering, use: use, typed: true, out: list}
+	w := writer{pass: plainPass, use: use, typed: true, out: list}
 	if w.value(p, at); w.err != nil {
 		panic(fmt.Sprintf("a %v cannot be written: %v", p.typ, w.err))
 	}
@@ -182,7 +183,7 @@ func appendSized(list []byte, text string) []byte {
 	return append(binary.LittleEndian.AppendUint32(list, uint32(len(text))), text...)
 }
 
-// setSize fills four bytes with the size of all that follows them.
+// setSize writes the length prefix at list[at:at+4], which covers the rest of the list.
 func setSize(list []byte, at int) []byte {
 	binary.LittleEndian.PutUint32(list[at:], uint32(len(list)-at-4))
 	return list

@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// A checker finds all in a type that a state cannot hold.
+// A checker finds the parts of a type that cannot be saved in a snapshot.
 type checker struct {
 	seen   map[checked]bool
 	faults []string
-	// rereads is true if a type was met that reads itself, but is written by the SDK.
-	rereads bool
+	// readsOnly is true if a visited type has an unmarshal method but no marshal method.
+	readsOnly bool
 }
 
 type checked struct {
 	plan *plan
-	// trusted: an UnmarshalJSON further out may fill the fields that are not exported. Each save finds out whether it does.
+	// trusted is true inside a type whose UnmarshalJSON may restore unexported fields. Each save verifies that it does.
 	trusted bool
 }
 
-// checkState looks at the type of a state, and at those that are registered.
+// checkState checks the type of a state and all registered types.
 func checkState(state *plan) *checker {
 	for _, t := range slices.Concat(registered, commandTypes) {
 		planOf(t)
@@ -37,7 +37,7 @@ func checkState(state *plan) *checker {
 	return c
 }
 
-// canBeSaved tells whether values of a type can be written field by field.
+// canBeSaved reports whether values of a type can be written field by field.
 func canBeSaved(p *plan) bool {
 	can, known := savable[p]
 	if !known {
@@ -62,7 +62,7 @@ func (c *checker) report(path, format string, values ...any) {
 	c.faults = append(c.faults, path+": "+fmt.Sprintf(format, values...))
 }
 
-const leaveOut = "the tag `json:\"-\"` leaves it out"
+const excludeHint = "the tag `json:\"-\"` leaves it out"
 
 func (c *checker) check(p *plan, path string, trusted bool) {
 	switch {
@@ -72,24 +72,24 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 		c.report(path, "a table cannot be here; make it a field of the struct that coracle.Serve is given")
 		return
 	case p.kind == kindNone:
-		c.report(path, "a %v is no data; %s", p.typ, leaveOut)
+		c.report(path, "a %v is no data; %s", p.typ, excludeHint)
 		return
 	case p.kind == kindInterface && !isImplemented(p.typ):
 		c.report(path, "no known type is a %s; name each with coracle.Register[TYPE]() before Run", p.name)
 		return
-	case p.kind == kindStruct && !trusted && !p.rereads && isForeign(p.typ) && hasPrivate(p):
-		c.report(path, "%v has fields that are not exported; say with coracle.Hook how it is saved, or %s", p.typ, leaveOut)
+	case p.kind == kindStruct && !trusted && !p.readsOnly && isForeign(p.typ) && hasPrivate(p):
+		c.report(path, "%v has fields that are not exported; say with coracle.Hook how it is saved, or %s", p.typ, excludeHint)
 		return
 	}
-	// Only a type with a name can hold itself. The others are looked at in each place, so that each place is reported.
+	// Only named types can be recursive. Unnamed types are checked at every occurrence, so that each is reported.
 	if p.typ.Name() != "" {
 		if c.seen[checked{p, trusted}] {
 			return
 		}
 		c.seen[checked{p, trusted}] = true
 	}
-	c.rereads = c.rereads || p.rereads
-	trusted = trusted || p.rereads
+	c.readsOnly = c.readsOnly || p.readsOnly
+	trusted = trusted || p.readsOnly
 	if p.key != nil {
 		c.check(p.key, path+"[key]", trusted)
 	}
@@ -102,23 +102,23 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 		switch path := path + "." + f.selector; {
 		case f.role == excluded || f.flat || f.isStored && served != nil && p.typ == served.owner:
 		case f.role == private && !trusted:
-			c.report(path, "the field is not exported; begin its name with a capital, or %s", leaveOut)
+			c.report(path, "the field is not exported; begin its name with a capital, or %s", excludeHint)
 		default:
 			c.check(f.plan, path, trusted)
 		}
 	}
 }
 
-func isImplemented(face reflect.Type) bool {
+func isImplemented(iface reflect.Type) bool {
 	for _, t := range named {
-		if t.Kind() != reflect.Interface && reflect.PointerTo(t).Implements(face) {
+		if t.Kind() != reflect.Interface && reflect.PointerTo(t).Implements(iface) {
 			return true
 		}
 	}
 	return false
 }
 
-// isForeign is true of a type that is not of the author's module.
+// isForeign reports whether a type is defined outside the plugin's own module.
 func isForeign(t reflect.Type) bool {
 	module := strings.TrimSuffix(reflect.TypeFor[plan]().PkgPath(), "coracle")
 	return t.Name() != "" && t.PkgPath() != "main" && !strings.HasPrefix(t.PkgPath()+"/", module)

@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	// markingPercent puts the goal so far off during a collection that the author's allocations owe little work.
+	// markingPercent is the GC percentage during marking. A distant heap goal means that the machine's own allocations
+	// trigger little assist work.
 	markingPercent = 400
 
-	// One step marks 64 KiB, which takes up to twelve million units of fuel. Each call takes some, and more if it has
-	// allocated: a collection then ends before the heap has grown by a tenth.
+	// One step marks 64 KiB and costs up to twelve million units of fuel. Each call runs minMarkSteps, plus steps in
+	// proportion to its allocations, so that a collection ends before the heap has grown by a tenth.
 	minMarkSteps, maxMarkSteps = 2, 128
 	allocatedBytesPerStep      = 6 << 10
 )
 
-// collect goes on with a collection that has begun. Call it behind the work of each call.
+// collect advances a collection that is in progress. Call it after the work of each call.
 func collect() {
 	if blackenEnabled == 0 && !pace.isMarking {
 		return
@@ -40,15 +41,15 @@ func collect() {
 	}
 }
 
-// blackenEnabled is not 0 while a collection marks.
+// blackenEnabled is nonzero during the mark phase of a collection.
 //
 //go:linkname blackenEnabled runtime.gcBlackenEnabled
 var blackenEnabled uint32
 
-// assist takes one step for a goroutine that owes nothing, and ends the collection if that was the last.
+// assist runs one mark step for a goroutine without assist debt, and ends the collection after the last step.
 //
 //go:linkname assist runtime.gcAssistAlloc
 func assist(goroutine unsafe.Pointer)
 
-// goroutine returns the one that runs.
+// goroutine returns the runtime's descriptor of the current goroutine.
 func goroutine() unsafe.Pointer

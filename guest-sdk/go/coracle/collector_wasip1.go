@@ -1,8 +1,8 @@
 package coracle
 
-// Paces Go's garbage collector. A plugin has no thread on which that could mark, so left alone it lets whoever allocates do the
-// work. One large allocation then pays for the whole heap, runs out of fuel, is undone, and does so again for ever. And a heap that
-// doubles between two collections can use only half of the memory.
+// Paces Go's garbage collector. A plugin has no background thread, so by default the allocating code does the marking.
+// One large allocation could then pay for the whole heap, run out of fuel, be undone, and fail in the same way on every
+// retry. The default pacing also lets the heap double between collections, which wastes half of the memory.
 
 import (
 	"runtime"
@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// headroomBytes is how much garbage there may be beside a heap of middle size.
+	// headroomBytes is the amount of garbage that a medium-sized heap may accumulate between collections.
 	headroomBytes = 8 << 20
-	// The garbage beside a large heap and beside a small one, in percent of the heap.
+	// The bounds of the GC percentage: minPercent applies to large heaps, and maxPercent to small heaps.
 	minPercent, maxPercent = 20, 100
 	restoringPercent       = 40
 )
@@ -20,18 +20,18 @@ const (
 var pace = struct {
 	percent   int
 	isMarking bool
-	// paidBytes is the part of all that was ever allocated for which steps were taken.
+	// paidBytes is the part of the cumulative allocation for which mark steps have been run.
 	paidBytes uint64
 	stats     runtime.MemStats
 }{percent: maxPercent}
 
-// collectAll makes a whole collection, for which only a snapshot and a restore have the fuel.
+// collectAll runs a full collection. Only snapshots and restores have enough fuel for that.
 func collectAll() {
 	runtime.GC()
 	fitToHeap()
 }
 
-// fitToHeap says when the next collection begins, by what the last one has left.
+// fitToHeap sets the threshold of the next collection from the live heap after the last collection.
 func fitToHeap() {
 	runtime.ReadMemStats(&pace.stats)
 	live := pace.stats.NextGC * 100 / uint64(100+pace.percent)

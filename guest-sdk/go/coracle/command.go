@@ -1,6 +1,6 @@
 package coracle
 
-// Commands and answers.
+// Decodes commands, and encodes the results of Apply and Query.
 
 import (
 	"bytes"
@@ -10,14 +10,14 @@ import (
 	"unsafe"
 )
 
-// maxCommandDepth leaves room for the brackets that a state has around a command.
+// maxCommandDepth is below maxDepth so that a command can still be saved when it is nested inside the state.
 const maxCommandDepth = maxDepth - 100
 
-// longCommand is the number of brackets above which a command is checked before it is read.
+// longCommand is the number of brackets above which a command's syntax is validated before decoding.
 const longCommand = 1000
 
-// Unmarshal reads JSON as a command is read: unknown and repeated fields and rounded numbers are errors. It is for the
-// UnmarshalJSON of a command, which else decides that by itself.
+// Unmarshal decodes JSON with the strict rules for commands: unknown fields, duplicate fields and numbers that would be
+// rounded are errors. Use it in a command's UnmarshalJSON method, which otherwise bypasses these rules.
 func Unmarshal[T any](text []byte, into *T) error {
 	return readCommand(planFor[T](), unsafe.Pointer(into), text).asError()
 }
@@ -30,7 +30,7 @@ func readCommand(p *plan, at unsafe.Pointer, text []byte) *fault {
 	return r.err
 }
 
-// checkIfLong looks through a long command first. To find a fault far inside by reading would use up the fuel.
+// checkIfLong validates the syntax of a long command. Decoding up to a deeply nested error could exhaust the fuel.
 func (r *reader) checkIfLong() {
 	if text := r.text; len(text) > longCommand && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > longCommand {
 		if r.skip(); r.err == nil {
@@ -40,7 +40,7 @@ func (r *reader) checkIfLong() {
 }
 
 func (r *reader) endCommand() {
-	if r.end(); r.halves {
+	if r.end(); r.hasLoneSurrogate {
 		r.fail("a text has half of a surrogate pair")
 	}
 }
@@ -53,29 +53,30 @@ func parse[C any](text []byte) (command C, err error) {
 	if !utf8.Valid(text) {
 		return command, errors.New("not UTF-8")
 	}
-	// A string in JSON begins with a quote. Most text does not, and to try JSON takes long.
+	// Text that does not start with a quote cannot be a JSON string, so the costly attempt to decode it is skipped.
 	if plain, ok := any(&command).(*string); ok && (&scanner{text: text}).peek() != '"' {
 		*plain = string(text)
 		return
 	}
 	p, at := planFor[C](), unsafe.Pointer(&command)
-	wrong := readCommand(p, at, text)
-	if wrong != nil && mayBeText(p, text) {
+	failure := readCommand(p, at, text)
+	if failure != nil && mayBeText(p, text) {
 		if p.value(at).SetZero(); readCommand(p, at, appendQuoted(nil, string(text))) == nil {
 			return command, nil
 		}
 	}
-	return command, wrong.asError()
+	return command, failure.asError()
 }
 
-// mayBeText tells whether a command that does not fit as JSON is tried as a text. JSON is not, for a type that takes both.
+// mayBeText reports whether a command that failed to decode as JSON should be retried as plain text. Valid JSON is not
+// retried for an interface type, which accepts both.
 func mayBeText(p *plan, text []byte) bool {
 	s := scanner{text: text, limit: maxCommandDepth}
 	first, isAny := s.peek(), p.kind == kindInterface
 	for hops := 0; (p.kind == kindPointer || p.kind == kindHook) && hops < maxDepth; hops++ {
 		p = p.elem
 	}
-	takesText := p.kind == kindString || p.isBytes || p.readsJSON || p.readsText || p.heir != nil
+	takesText := p.kind == kindString || p.isBytes || p.readsJSON || p.readsText || p.delegate != nil
 	if !takesText && p.kind != kindInterface && (first == '{' || first == '[') {
 		return false
 	}
@@ -101,7 +102,7 @@ func write(answer any) {
 	if list := reflect.ValueOf(answer); list.Kind() == reflect.Slice && list.IsNil() {
 		answer = [0]int{}
 	}
-	w := writer{pass: answering, out: out.AvailableBuffer()}
+	w := writer{pass: plainPass, out: out.AvailableBuffer()}
 	if w.dynamic(reflect.ValueOf(&answer).Elem()); w.err != nil {
 		panic("the answer cannot be written: " + w.err.Error())
 	}

@@ -1,6 +1,6 @@
 package coracle
 
-// Values in interfaces, of which no declaration says what they are.
+// Encodes and decodes values in interfaces, whose concrete types are known only at run time.
 
 import (
 	"bytes"
@@ -13,29 +13,29 @@ import (
 	"unsafe"
 )
 
-// Tagged is what an `any` holds where another language has saved a value that Go has no type for, such as a set or a decimal. It is
-// saved again as it was. Tag is a word of the saved form, and Value the bare form.
+// Tagged represents, in an `any`, a value that another language saved and that has no Go type, such as a set or a
+// decimal. The value is saved again unchanged. Tag is the name of its tag in the snapshot, and Value is the content.
 type Tagged struct {
 	Tag   string
 	Value any
 }
 
-// keptTags are those that a Tagged can have.
+// keptTags lists the valid values of Tagged.Tag.
 var keptTags = []string{"decimal", "time", "date", "duration", "uuid", "set", "tuple", "map", "some"}
 
-func (w *writer) dynamic(face reflect.Value) {
-	if face.IsNil() {
+func (w *writer) dynamic(iface reflect.Value) {
+	if iface.IsNil() {
 		w.add("null")
 		return
 	}
-	if face.Type().NumMethod() == 0 && w.untyped(face.Interface()) {
+	if iface.Type().NumMethod() == 0 && w.untyped(iface.Interface()) {
 		return
 	}
-	v := face.Elem()
+	v := iface.Elem()
 	p := planOf(v.Type())
-	at := p.fresh()
+	at := p.allocate()
 	p.value(at).Set(v)
-	if w.pass == answering || isLoose(v) && !w.isPart(p, at) {
+	if w.pass == plainPass || isLoose(v) && !w.isPart(p, at) {
 		w.value(p, at)
 		return
 	}
@@ -54,17 +54,17 @@ func (w *writer) dynamic(face reflect.Value) {
 	}
 }
 
-// isLoose is true of what is read from a list or an object where no type is declared.
+// isLoose reports whether v is a non-nil []any or map[string]any, the default types for JSON arrays and objects.
 func isLoose(v reflect.Value) bool {
 	return (v.Type() == reflect.TypeFor[[]any]() || v.Type() == reflect.TypeFor[map[string]any]()) && !v.IsNil()
 }
 
-// isClass is true of the types that a build has to declare.
+// isClass reports whether a plugin must declare the type in order to restore its values from an interface.
 func isClass(t reflect.Type) bool { return t.PkgPath() != "" && !standard[t] }
 
-// isAlone tells whether an object is written in the place of the reference at an address.
+// isAlone reports whether the target of a reference is unshared, and is therefore written inline.
 func (w *writer) isAlone(p *plan, at unsafe.Pointer) bool {
-	return w.pass == hoping || w.pass == sharing && w.places[referenceAt(p, at).region()] == nil
+	return w.pass == treePass || w.pass == graphPass && w.places[referenceAt(p, at).region()] == nil
 }
 
 func (w *writer) isPart(p *plan, at unsafe.Pointer) bool {
@@ -72,7 +72,7 @@ func (w *writer) isPart(p *plan, at unsafe.Pointer) bool {
 	return found != nil && found.container != nil
 }
 
-// untyped writes the values that need no name of a type, and tells whether this is one.
+// untyped writes a value that needs no type name. For any other value it writes nothing and returns false.
 func (w *writer) untyped(value any) bool {
 	switch value := value.(type) {
 	case bool:
@@ -80,19 +80,19 @@ func (w *writer) untyped(value any) bool {
 	case string:
 		w.text(value)
 	case int:
-		w.out, w.unusual = strconv.AppendInt(w.out, int64(value), 10), true
+		w.out, w.nonstandard = strconv.AppendInt(w.out, int64(value), 10), true
 	case float64:
 		begin := len(w.out)
-		if w.float(value, 8); w.pass != answering && isWhole(w.out[begin:]) {
+		if w.float(value, 8); w.pass != plainPass && isWhole(w.out[begin:]) {
 			w.add(".0")
 		}
 	case time.Time:
 		w.time(value, true)
 	case time.Duration:
-		if w.pass == answering {
+		if w.pass == plainPass {
 			return false
 		}
-		w.tagText("duration", spellSeconds(value))
+		w.tagText("duration", formatSeconds(value))
 	case []byte:
 		p, at := planFor[[]byte](), unsafe.Pointer(&value)
 		if value == nil || !w.isAlone(p, at) {
@@ -104,9 +104,9 @@ func (w *writer) untyped(value any) bool {
 		if value == nil || !w.isAlone(p, at) {
 			return false
 		}
-		if w.unusual = true; !value.IsInt64() {
+		if w.nonstandard = true; !value.IsInt64() {
 			w.value(p, at)
-		} else if w.standsHere(referenceAt(p, at)) {
+		} else if w.writesInline(referenceAt(p, at)) {
 			w.tagText("int", value.String())
 		}
 	case Tagged:
@@ -140,7 +140,8 @@ func (r *reader) dynamic(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// untyped reads a value as encoding/json does for an `any`. But in a state a whole number is an int, and there are tags.
+// untyped decodes a value as encoding/json does for an `any`. In a state, it also decodes tags, and returns whole
+// numbers as int.
 func (r *reader) untyped() any {
 	switch c := r.peek(); {
 	case c == '"':
@@ -192,7 +193,7 @@ func (r *reader) typed(t reflect.Type) any {
 	return made.Elem().Interface()
 }
 
-// declared finds a type by its name, or refuses the state.
+// declared looks up a type by name. If the type is unknown, it records an error and returns nil.
 func (r *reader) declared(name string) reflect.Type {
 	t := typeNamed(name)
 	if t == nil {
@@ -201,7 +202,7 @@ func (r *reader) declared(name string) reflect.Type {
 	return t
 }
 
-// untypedTag reads the bare form of a tag.
+// untypedTag decodes the content of a tag into an `any`.
 func (r *reader) untypedTag(word string) (value any) {
 	switch word {
 	case "float":
@@ -247,12 +248,13 @@ func (r *reader) untypedTag(word string) (value any) {
 	return Tagged{word, value}
 }
 
-// looksLikeGo tells whether the name in a `~#as` is that of a type of Go. To read only the value would give it another type.
+// looksLikeGo reports whether the name in a `~#as` tag is a Go type. Ignoring such a name would change the value's
+// type.
 func looksLikeGo(name string) bool {
 	return !strings.HasPrefix(name, zoneNote) && strings.ContainsAny(name, "*[{")
 }
 
-// untypedRef reads the bare form of a `~#ref`.
+// untypedRef decodes the content of a `~#ref` tag into an `any`.
 func (r *reader) untypedRef() any {
 	begin := r.pos
 	object := r.sharedObject()

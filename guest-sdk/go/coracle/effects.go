@@ -1,6 +1,6 @@
 package coracle
 
-// What a method does beside changing the state. All of it happens only if the command succeeds.
+// Records the events and timers of a command. These effects happen only if the command succeeds.
 
 import (
 	"bytes"
@@ -15,9 +15,9 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// Emit tells those who watch a topic. They get the data as JSON.
+// Emit publishes an event to the clients that watch the topic. They receive data as JSON.
 func Emit(topic string, data any) {
-	if mustBeTopic(topic); isBare() {
+	if mustBeTopic(topic); isDirectCall() {
 		return
 	}
 	list := appendSized(beginEffect("Emit", emitEffect), topic)
@@ -31,10 +31,10 @@ func Emit(topic string, data any) {
 	running.effects = setSize(list, begin)
 }
 
-// After sets a timer: it has a command or a timer method called after a delay, with a struct of arguments or nil. The same method
-// with the same arguments is the same timer, which is moved.
+// After sets a timer that calls a command or timer method after a delay. arguments is the method's argument struct, or
+// nil. The method and arguments identify the timer, so setting the same timer again reschedules it.
 func After(delay time.Duration, method, arguments any) {
-	if delay > 1 && delay < shortDelay && !isBare() {
+	if delay > 1 && delay < shortDelay && !isDirectCall() {
 		warnOnce("coracle.After got a delay below 0.1 ms; a plain number is nanoseconds, so write 30*time.Second")
 	}
 	from := now()
@@ -55,19 +55,19 @@ func warnOnce(message string) {
 	}
 }
 
-// At is [After] with a time.
+// At is like [After], but takes an absolute time.
 func At(due time.Time, method, arguments any) {
 	setTimer("At", int64(due.Sub(time.Unix(0, 0))), method, arguments)
 }
 
 // Cancel removes the timer with this method and these arguments, if there is one.
 func Cancel(method, arguments any) {
-	if !isBare() {
+	if !isDirectCall() {
 		running.effects = appendCall(beginEffect("Cancel", cancelEffect), cancelEffect, method, arguments)
 	}
 }
 
-// Due returns the time for which the running timer was set, or the zero time in the call of a client.
+// Due returns the time for which the running timer was scheduled, or the zero time if a client made the call.
 func Due() time.Time {
 	if running.due == 0 {
 		return time.Time{}
@@ -75,7 +75,8 @@ func Due() time.Time {
 	return time.Unix(0, int64(min(running.due, math.MaxInt64)))
 }
 
-// Seconds makes a delay of a number that a client has given. One that is too large gives the longest there is.
+// Seconds converts a number of seconds from a client to a duration, clamped between 0 and the maximum duration. It
+// panics on NaN.
 func Seconds(seconds float64) time.Duration {
 	switch nanoseconds := math.Round(seconds * float64(time.Second)); {
 	case math.IsNaN(seconds):
@@ -88,13 +89,14 @@ func Seconds(seconds float64) time.Duration {
 	return 0
 }
 
-// Wait returns the error by which a command or a query says "not yet". A client that waits tries again after an event on the topic.
+// Wait returns the error with which a command or query responds "not yet". A waiting client retries the call after the
+// next event on the topic.
 func Wait(topic string) error {
 	mustBeTopic(topic)
 	return notYet(topic)
 }
 
-// notYet has the topic.
+// notYet is the error that Wait returns. Its value is the topic.
 type notYet string
 
 func (n notYet) Error() string { return "not yet: waiting for " + string(n) }
@@ -106,7 +108,7 @@ const (
 	sendEffect
 )
 
-// maxTopicBytes is the limit of the host.
+// maxTopicBytes is the host's limit on the length of a topic.
 const maxTopicBytes = 256
 
 func checkTopic(topic string) error {
@@ -126,7 +128,7 @@ func mustBeTopic(topic string) {
 	}
 }
 
-// beginEffect returns the effects so far, and the first byte of one more.
+// beginEffect returns the command's encoded effects, followed by the kind byte of a new effect.
 func beginEffect(function string, kind byte) []byte {
 	if !running.isCommand {
 		panic("coracle." + function + " works only in a command or a timer method of a machine that coracle.Serve has made")
@@ -136,14 +138,14 @@ func beginEffect(function string, kind byte) []byte {
 }
 
 func setTimer(function string, due int64, method, arguments any) {
-	if isBare() {
+	if isDirectCall() {
 		return
 	}
 	list := binary.LittleEndian.AppendUint64(beginEffect(function, setEffect), uint64(max(due, 1)))
 	running.effects = appendCall(list, setEffect, method, arguments)
 }
 
-// appendCall adds the command of a timer, with its size.
+// appendCall appends the command that a timer will run, with a length prefix.
 func appendCall(list []byte, effect byte, method, arguments any) []byte {
 	var m *Method
 	if function := reflect.ValueOf(method); function.Kind() == reflect.Func {
@@ -169,9 +171,9 @@ func appendCall(list []byte, effect byte, method, arguments any) []byte {
 			break
 		}
 		if effect == setEffect {
-			// Otherwise the mistake would show only when the timer is due.
-			if wrong := a.trial.read(list[start:], false); wrong != nil {
-				panic(fmt.Sprintf("a timer cannot call %s: %v", m.name, wrong))
+			// Validate the arguments now, or the error would appear only when the timer fires.
+			if failure := a.trial.read(list[start:], false); failure != nil {
+				panic(fmt.Sprintf("a timer cannot call %s: %v", m.name, failure))
 			}
 		}
 		return m.cancelOldName(setSize(list, begin), list[start:])
@@ -190,7 +192,7 @@ func (m *Method) cancelOldName(list, spelled []byte) []byte {
 	return slices.Insert(list, len(running.effects), appendSized([]byte{cancelEffect}, m.name+" "+string(old))...)
 }
 
-// now is the time of the command. time.Now would ask the host twice.
+// now returns the command's time in Unix nanoseconds. It makes one host call, where time.Now makes two.
 func now() int64 {
 	if hosted {
 		return int64(min(hostTime(), math.MaxInt64))

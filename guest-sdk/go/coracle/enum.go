@@ -8,8 +8,8 @@ import (
 	"unsafe"
 )
 
-// Enum declares all values of a type such as `type Colour string`, since Go does not tell its constants. Generated clients then
-// know them, and a call with another value is rejected. Call it before Serve or Run.
+// Enum declares the values of a type such as `type Colour string`, because reflection cannot list constants. Generated
+// clients include the values, and calls with any other value are rejected. Call Enum before Serve or Run.
 func Enum[T comparable](values ...T) {
 	enums[reflect.TypeFor[T]()] = &enum{
 		has: func(at unsafe.Pointer) bool { return slices.Contains(values, *(*T)(at)) },
@@ -29,7 +29,8 @@ type enum struct {
 
 var enums = map[reflect.Type]*enum{}
 
-// checkEnum rejects a value in a call that its enum lacks. A state is not held to the list, for it may be that of another build.
+// checkEnum rejects an argument that is not a declared value of its enum. Saved states are not checked, because they
+// may come from a build with different values.
 func (r *reader) checkEnum(p *plan, at unsafe.Pointer) {
 	if r.state == nil && r.err == nil && !p.enum.has(at) {
 		var names []string

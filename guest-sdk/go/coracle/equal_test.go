@@ -16,7 +16,7 @@ type comparison struct {
 	met map[met]bool
 }
 
-// met is a piece of memory in each of the two values.
+// met is a pair of corresponding memory ranges in the two values.
 type met struct {
 	a, b, size uintptr
 	t          reflect.Type
@@ -116,7 +116,7 @@ func (c comparison) compareItems(a, b reflect.Value) string {
 	return ""
 }
 
-// spelled gives all that there is to know of a value that == does not compare well, or "".
+// spelled returns an exact description of a value that == cannot compare, or "" for other values.
 func spelled(v reflect.Value) string {
 	if v.CanFloat() {
 		if math.IsNaN(v.Float()) {
@@ -166,8 +166,8 @@ func mustLoad[S any](t testing.TB, first *S, saved string) *S {
 	return first
 }
 
-// comesBack changes a state that has its first values, saves it, and loads it into another. It returns what was saved.
-func comesBack[S any](t *testing.T, first func() *S, change func(*S)) string {
+// roundTrips changes an initial state, saves it, and loads it into a second state. It returns the snapshot.
+func roundTrips[S any](t *testing.T, first func() *S, change func(*S)) string {
 	t.Helper()
 	state, restored := first(), first()
 	k, other := mustKeep(t, state), mustKeep(t, restored)
@@ -192,7 +192,7 @@ type one[T any] struct{ V T }
 
 func savedAs[T any](t *testing.T, value T) string {
 	t.Helper()
-	return comesBack(t, zero, func(s *one[T]) { s.V = value })
+	return roundTrips(t, zero, func(s *one[T]) { s.V = value })
 }
 
 func same(t *testing.T, got, want any) {

@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// maxSteps is how much of the way to a value a message shows, at each of its ends.
+// maxSteps is the number of path segments that an error message shows at each end of a long path.
 const maxSteps = 8
 
-// maxShown is how many letters of a key or a value a message shows.
+// maxShown is the maximum number of characters of a key or value in an error message.
 const maxShown = 64
 
-// A fault says what is wrong with a value, and where that is.
+// A fault is an error about a value, with the path to that value.
 type fault struct {
 	what string
-	// steps lead from the value back to the whole.
+	// steps contains the segments of the path, innermost first.
 	steps []string
-	// isUnknown: the value is that of a field which the build does not have.
+	// isUnknown is true if the error is about a saved field that this build does not declare.
 	isUnknown bool
 }
 
@@ -44,7 +44,7 @@ func (f *fault) Error() string {
 	return strings.TrimPrefix(strings.Join(steps, ""), ".") + ": " + f.what
 }
 
-// report is the fault for a host that asks for the field that a rollback must drop.
+// report returns the path of the unknown field as JSON, which tells the host what a rollback must drop.
 func (f *fault) report() error {
 	var path []string
 	for at := len(f.steps) - 1; f.isUnknown && at >= 0; at-- {
@@ -57,7 +57,7 @@ func (f *fault) report() error {
 	return fmt.Errorf(`{"unknown_field":[%s]}`, strings.Join(path, ","))
 }
 
-// asError keeps a nil pointer from becoming an error.
+// asError converts a fault to an error, mapping a nil pointer to a nil interface.
 func (f *fault) asError() error {
 	if f == nil {
 		return nil
@@ -65,7 +65,7 @@ func (f *fault) asError() error {
 	return f
 }
 
-// faultsOnOneLine makes one error of several, as the host shows a reason.
+// faultsOnOneLine joins several messages into one error, because the host displays a reason on a single line.
 func faultsOnOneLine(heading string, faults []string) error {
 	return fmt.Errorf("%s: %s", heading, strings.Join(faults, " | "))
 }

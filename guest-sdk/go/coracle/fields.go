@@ -10,16 +10,16 @@ import (
 	"unsafe"
 )
 
-// AllowUnknownFields, embedded in a struct, lets a command have fields that the struct has not. They are ignored.
+// AllowUnknownFields can be embedded in a command's struct so that unknown fields are ignored instead of rejected.
 type AllowUnknownFields struct{}
 
-// A role says who gets to see a field. Each includes those before it.
+// A role is the visibility of a field. A reader or writer handles all fields up to its maxRole.
 type role uint8
 
 const (
-	// public fields are those of encoding/json. Commands and answers have no others.
+	// public fields are the fields that encoding/json uses. Commands and results contain only these.
 	public role = iota
-	// hidden fields have the name of another one. A state has them under their selector, such as "Base.ID".
+	// hidden fields share their JSON name with another field. They are saved under their selector, such as "Base.ID".
 	hidden
 	// private fields are not exported.
 	private
@@ -32,55 +32,56 @@ type field struct {
 	name string
 	// label is the name as JSON, with its colon.
 	label string
-	// selector is how Go code names it.
+	// selector is the field's path in Go, such as "Base.ID".
 	selector string
 	plan     *plan
 	role     role
-	// offset counts from the struct, or from where parent points.
+	// offset is relative to the struct, or to the target of parent if that is set.
 	offset uintptr
-	// index is the place in layout.all.
+	// index is the field's position in layout.all.
 	index int
 
 	omitEmpty, omitZero, quoted bool
 
-	// flat is true of an embedded pointer. The fields behind it, inner, stand in its place where that loses nothing.
+	// flat is true for an embedded pointer. The fields of its target, inner, are inlined if no information is lost.
 	flat   bool
 	inner  []*field
 	parent *field
 
 	depth            int
 	tagged, embedded bool
-	// isStored is true of a table that Serve has found. The host has its rows, so no JSON has the field.
+	// isStored is true for a table that Serve has found. The host stores the rows, so the field is omitted from JSON.
 	isStored bool
 }
 
 // layout is the part of a plan that only structs have.
 type layout struct {
-	// fields are in the order in which they are written, and all has also those behind embedded pointers.
+	// fields is in encoding order. all also includes the fields reached through embedded pointers.
 	fields, all []*field
 	byName      map[string]*field
-	// ordered has the first of the fields, for the fast paths.
+	// ordered is the prefix of fields that the fast paths handle.
 	ordered []orderedField
-	// byLowerName has nil where two fields differ only in case.
+	// byLowerName maps a name to nil if two fields differ only in case.
 	byLowerName map[string]*field
-	// heir is the embedded field that encoding/json takes for the whole struct.
-	heir *field
-	// narrowest is the first role that a field other than heir has.
+	// delegate is the embedded field whose marshalling methods encoding/json would use for the whole struct.
+	delegate *field
+	// narrowest is the lowest role among the fields other than delegate.
 	narrowest role
-	// open: commands may have unknown fields.
+	// open is true if the struct embeds AllowUnknownFields.
 	open     bool
 	migrates bool
 }
 
-// wraps tells whether the struct is nothing but its heir, in a state or else in a command or an answer.
+// wraps reports whether the struct is encoded as its delegate alone. inState selects the rules for snapshots instead of
+// the rules for commands and results.
 func (p *plan) wraps(inState bool) bool {
-	return p.heir != nil && (p.narrowest == excluded || !inState && p.narrowest != public)
+	return p.delegate != nil && (p.narrowest == excluded || !inState && p.narrowest != public)
 }
 
 func (p *plan) layOut() {
 	p.migrates = reflect.PointerTo(p.typ).Implements(reflect.TypeFor[migrator]())
 	p.fields = p.collect([]reflect.Type{p.typ}, "", 0, nil)
-	p.hideRivals()
+	p.hideConflicts()
 	p.byName, p.byLowerName = map[string]*field{}, map[string]*field{}
 	byRole := func(a, b *field) int { return cmp.Compare(a.role, b.role) }
 	for _, f := range slices.SortedStableFunc(slices.Values(p.all), byRole) {
@@ -101,8 +102,8 @@ func (p *plan) layOut() {
 	}
 	p.ordered, p.narrowest = orderedFields(p.fields), excluded
 	for _, f := range p.fields {
-		if p.promoted && p.heir == nil && f.embedded && !f.flat && f.role != excluded && marshals(f.plan.typ) {
-			p.heir = f
+		if p.promoted && p.delegate == nil && f.embedded && !f.flat && f.role != excluded && marshals(f.plan.typ) {
+			p.delegate = f
 		} else if f.flat {
 			p.narrowest = public
 		} else {
@@ -111,7 +112,7 @@ func (p *plan) layOut() {
 	}
 }
 
-// collect lists the fields of the last of some structs, each of which is embedded in the one before.
+// collect lists the fields of the last struct in nest. Each struct in nest is embedded in its predecessor.
 func (p *plan) collect(nest []reflect.Type, prefix string, base uintptr, parent *field) (fields []*field) {
 	t := nest[len(nest)-1]
 	for i := range t.NumField() {
@@ -124,15 +125,15 @@ func (p *plan) collect(nest []reflect.Type, prefix string, base uintptr, parent 
 		f.selector, f.offset, f.parent, f.depth = prefix+declared.Name, base+declared.Offset, parent, len(nest)
 		inner := pointee(declared.Type)
 		alone := p.promoted && p.typ.NumField() == 1 && len(nest) == 1
-		dissolves := f.embedded && !f.tagged && f.role == public && !alone && isPlainStruct(inner)
-		if dissolves && inner == declared.Type {
+		canInline := f.embedded && !f.tagged && f.role == public && !alone && isPlainStruct(inner)
+		if canInline && inner == declared.Type {
 			fields = append(fields, p.collect(append(nest, inner), f.selector+".", f.offset, parent)...)
 			continue
 		}
 		f.plan, f.index = planOf(declared.Type), len(p.all)
 		f.quoted = f.quoted && isQuotable(planOf(inner))
 		p.all, fields = append(p.all, f), append(fields, f)
-		if dissolves {
+		if canInline {
 			f.flat, f.role = true, hidden
 			if !slices.Contains(nest, inner) {
 				f.inner = p.collect(append(nest, inner), f.selector+".", 0, f)
@@ -154,18 +155,18 @@ func describeField(declared reflect.StructField) *field {
 		f.role = excluded
 	case !declared.IsExported() && !(declared.Anonymous && pointee(declared.Type).Kind() == reflect.Struct):
 		f.role = private
-	case name != "" && !strings.ContainsFunc(name, spoilsName):
+	case name != "" && !strings.ContainsFunc(name, isInvalidInName):
 		f.name, f.tagged = name, true
 	}
 	return f
 }
 
-// spoilsName is true of the letters for which encoding/json ignores the name in a tag.
-func spoilsName(letter rune) bool {
+// isInvalidInName reports whether a character makes encoding/json ignore the name in a tag.
+func isInvalidInName(letter rune) bool {
 	return !unicode.IsLetter(letter) && !unicode.IsDigit(letter) && !strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", letter)
 }
 
-// holdsNothing is true of padding, of markers, and of locks, which are open between two calls.
+// holdsNothing reports whether a field is padding, a marker, or a mutex, which is always unlocked between calls.
 func holdsNothing(declared reflect.StructField) bool {
 	t := declared.Type
 	isLock := t == reflect.TypeFor[sync.Mutex]() || t == reflect.TypeFor[sync.RWMutex]()
@@ -180,7 +181,7 @@ func pointee(t reflect.Type) reflect.Type {
 }
 
 func isPlainStruct(t reflect.Type) bool {
-	return t.Kind() == reflect.Struct && hooks[t] == nil && modelledOn(t) == kindNone && !methodsOf(t).paired && !isTable(t)
+	return t.Kind() == reflect.Struct && hooks[t] == nil && underlyingKind(t) == kindNone && !methodsOf(t).paired && !isTable(t)
 }
 
 func marshals(t reflect.Type) bool { return methodsOf(pointee(t)) != methods{} }
@@ -189,28 +190,29 @@ func isQuotable(p *plan) bool {
 	return p.kind >= kindBool && p.kind <= kindNumber && !p.writesJSON && !p.writesText
 }
 
-// hideRivals leaves each name to the field that encoding/json gives it to, if there is one.
-func (p *plan) hideRivals() {
-	var losers []*field
+// hideConflicts resolves duplicate JSON names as encoding/json does, and marks the other fields as hidden.
+func (p *plan) hideConflicts() {
+	var shadowed []*field
 	for _, f := range p.all {
-		beats := func(rival *field) bool {
+		shadows := func(rival *field) bool {
 			if rival == f || rival.role != public || rival.name != f.name {
 				return false
 			}
 			return rival.depth < f.depth || rival.depth == f.depth && (rival.tagged || !f.tagged)
 		}
-		if f.role == public && slices.ContainsFunc(p.all, beats) {
-			losers = append(losers, f)
+		if f.role == public && slices.ContainsFunc(p.all, shadows) {
+			shadowed = append(shadowed, f)
 		}
 	}
-	for _, f := range losers {
+	for _, f := range shadowed {
 		f.role, f.omitEmpty, f.omitZero = hidden, false, false
 	}
 }
 
-// find returns the field of a member, if it has one of the roles up to sees. As in encoding/json, case need not be right.
-func (p *plan) find(name []byte, sees role) *field {
-	if f := p.byName[string(name)]; f != nil && f.role <= sees {
+// find returns the field with a JSON name and a role up to maxRole, or nil. Like encoding/json, it falls back to a
+// case-insensitive match.
+func (p *plan) find(name []byte, maxRole role) *field {
+	if f := p.byName[string(name)]; f != nil && f.role <= maxRole {
 		return f
 	}
 	if f := p.byLowerName[string(name)]; f != nil {
@@ -219,19 +221,20 @@ func (p *plan) find(name []byte, sees role) *field {
 	return p.byLowerName[strings.ToLower(string(name))]
 }
 
-// mayBeLeftOut tells whether a state that lacks the field can mean that it is empty.
-func (f *field) mayBeLeftOut() bool {
+// mayBeOmitted reports whether a saved state may omit the field when the field is empty.
+func (f *field) mayBeOmitted() bool {
 	kind := f.plan.typ.Kind()
 	return f.flat || f.role == public && (f.omitZero || f.omitEmpty && kind != reflect.Struct && kind != reflect.Array)
 }
 
-// staysMap tells whether the field, with this first value, is an empty map when a state lacks it. Nobody can add to a nil one.
+// staysMap reports whether an omitted field is restored as an empty map, given the field's initial value. Inserting
+// into a nil map would panic.
 func (f *field) staysMap(first unsafe.Pointer) bool {
 	return f.omitEmpty && f.plan.kind == kindMap && target(first) != nil
 }
 
-// asksToBeLeftOut tells whether encoding/json would leave the field out, with this value.
-func (f *field) asksToBeLeftOut(at unsafe.Pointer) bool {
+// isOmittedByTag reports whether encoding/json would omit the field when it has this value.
+func (f *field) isOmittedByTag(at unsafe.Pointer) bool {
 	v := f.plan.value(at)
 	if f.omitEmpty {
 		switch v.Kind() {
@@ -255,7 +258,7 @@ func (f *field) asksToBeLeftOut(at unsafe.Pointer) bool {
 			return true
 		}
 	}
-	if face := reflect.TypeFor[interface{ IsZero() bool }](); receiver.Type().Implements(face) {
+	if iface := reflect.TypeFor[interface{ IsZero() bool }](); receiver.Type().Implements(iface) {
 		return receiver.Interface().(interface{ IsZero() bool }).IsZero()
 	}
 	return v.IsZero()

@@ -1,6 +1,6 @@
 package coracle
 
-// How calls exchange times and durations with machines in other languages.
+// Converts times and durations in calls to and from machines in other languages.
 
 import (
 	"math"

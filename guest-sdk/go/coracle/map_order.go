@@ -22,7 +22,7 @@ func (orders mapOrders) record(m, key reflect.Value, position int) {
 // restoreOrder moves sorted entries to their stored positions. Keys that a migration has added come last.
 func (w *writer) restoreOrder(m, keys reflect.Value, entries []entry) {
 	// Text with private fields is only compared with that of a copy, which has no recorded order.
-	if w.state == nil || w.state.orders == nil || w.sees == private {
+	if w.state == nil || w.state.orders == nil || w.maxRole == private {
 		return
 	}
 	positions := w.state.orders[m.UnsafePointer()]

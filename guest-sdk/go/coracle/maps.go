@@ -12,13 +12,13 @@ import (
 	"unsafe"
 )
 
-// An entry is one of a map, with what it is sorted by.
+// An entry holds the sort key of a map entry, and the entry's index in the copied keys and values.
 type entry struct {
 	name  string
 	index int
 }
 
-// entries writes a map: as an object if each key has a name of its own, else as a list of pairs. Both are sorted.
+// entries writes a map in sorted order: as an object if each key has a distinct name, or else as an array of pairs.
 func (w *writer) entries(p *plan, at unsafe.Pointer) {
 	m := p.value(at)
 	count := m.Len()
@@ -26,7 +26,7 @@ func (w *writer) entries(p *plan, at unsafe.Pointer) {
 	values := reflect.MakeSlice(reflect.SliceOf(p.elem.typ), count, count)
 	firstKey, firstValue := keys.UnsafePointer(), values.UnsafePointer()
 	entries := make([]entry, count)
-	named := p.key.hasNames(w.pass != answering)
+	named := p.key.hasNames(w.pass != plainPass)
 	for index, all := 0, m.MapRange(); all.Next(); index++ {
 		keys.Index(index).SetIterKey(all)
 		values.Index(index).SetIterValue(all)
@@ -36,7 +36,7 @@ func (w *writer) entries(p *plan, at unsafe.Pointer) {
 	}
 	if named {
 		slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
-		for index := 1; index < count && p.key.kind != kindString && w.pass != answering; index++ {
+		for index := 1; index < count && p.key.kind != kindString && w.pass != plainPass; index++ {
 			named = named && entries[index-1].name != entries[index].name
 		}
 	}
@@ -63,38 +63,38 @@ func (w *writer) entries(p *plan, at unsafe.Pointer) {
 	w.close('}')
 }
 
-// hasNames tells whether keys of this type are names of members.
+// hasNames reports whether map keys of this type can be written as JSON member names.
 func (p *plan) hasNames(inState bool) bool {
 	switch {
 	case p.kind == kindString || p.kind == kindNumber || p.kind == kindInt || p.kind == kindUint || p.kind == kindTime:
 		return true
 	case p.wraps(inState):
-		return p.heir.plan.hasNames(inState)
+		return p.delegate.plan.hasNames(inState)
 	case inState:
 		return p.writesText && p.readsText
 	}
 	return p.writesText || p.readsText || p.typ.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
-// keyName returns the name for a key, or false if that does not say all.
+// keyName returns the member name for a map key, or false if a name would lose information.
 func (w *writer) keyName(p *plan, at unsafe.Pointer) (string, bool) {
 	switch {
 	case p.kind == kindString || p.kind == kindNumber:
-		w.unusual = w.unusual || p.readsText
+		w.nonstandard = w.nonstandard || p.readsText
 		return *(*string)(at), true
-	case p.writesText && (p.readsText || w.pass == answering):
+	case p.writesText && (p.readsText || w.pass == plainPass):
 		return w.marshalText(p, at), true
 	case p.kind == kindInt:
-		w.unusual = w.unusual || p.readsText
+		w.nonstandard = w.nonstandard || p.readsText
 		return strconv.FormatInt(loadInt(at, p.size), 10), true
 	case p.kind == kindUint:
-		w.unusual = w.unusual || p.readsText
+		w.nonstandard = w.nonstandard || p.readsText
 		return strconv.FormatUint(loadUint(at, p.size), 10), true
 	case p.kind == kindTime:
-		name, fixedZone := w.spellTime(*(*time.Time)(at))
+		name, fixedZone := w.formatTime(*(*time.Time)(at))
 		return name, !fixedZone
-	case p.heir != nil && p.wraps(w.pass != answering):
-		return w.keyName(p.heir.plan, unsafe.Add(at, p.heir.offset))
+	case p.delegate != nil && p.wraps(w.pass != plainPass):
+		return w.keyName(p.delegate.plan, unsafe.Add(at, p.delegate.offset))
 	case p.kind == kindPointer && target(at) != nil:
 		return w.keyName(p.elem, target(at))
 	}
@@ -103,13 +103,13 @@ func (w *writer) keyName(p *plan, at unsafe.Pointer) (string, bool) {
 
 func (w *writer) sortPairs(p *plan, entries []entry, firstKey, firstValue unsafe.Pointer) {
 	for index := range entries {
-		entries[index] = entry{w.sketch(p.key, p.key.item(firstKey, index)), index}
+		entries[index] = entry{w.sortKey(p.key, p.key.item(firstKey, index)), index}
 	}
 	slices.SortFunc(entries, func(a, b entry) int {
 		if a.name != b.name {
 			return strings.Compare(a.name, b.name)
 		}
-		return cmp.Compare(w.sketch(p.elem, p.elem.item(firstValue, a.index)), w.sketch(p.elem, p.elem.item(firstValue, b.index)))
+		return cmp.Compare(w.sortKey(p.elem, p.elem.item(firstValue, a.index)), w.sortKey(p.elem, p.elem.item(firstValue, b.index)))
 	})
 }
 
@@ -135,13 +135,13 @@ func (w *writer) pairs(p *plan, entries []entry, firstKey, firstValue unsafe.Poi
 	})
 }
 
-// readMap fills a map that was just made. What first has under the same key gives first values.
+// readMap fills the new map m. An entry with the same key in the map first supplies the initial value.
 func (r *reader) readMap(p *plan, m, first reflect.Value) {
-	keyAt, valueAt := p.key.fresh(), p.elem.fresh()
+	keyAt, valueAt := p.key.allocate(), p.elem.allocate()
 	key, value := p.key.value(keyAt), p.elem.value(valueAt)
 	hasFirst := first.Len() > 0
 	closing, isSet := byte('}'), false
-	// JavaScript writes pairs also for some keys that have names here, such as times.
+	// The JavaScript SDK writes pairs for some keys that Go writes as names, such as times.
 	takesPairs := (r.strict || r.isAnswer) && p.key.kind != kindString
 	if r.peek() == '[' && (r.state != nil || takesPairs || !p.key.hasNames(false)) {
 		closing = ']'

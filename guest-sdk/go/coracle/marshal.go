@@ -1,6 +1,6 @@
 package coracle
 
-// Types that write or read themselves, and json.RawMessage.
+// Handles json.RawMessage and types that have their own marshalling methods.
 
 import (
 	"bytes"
@@ -11,16 +11,17 @@ import (
 	"unsafe"
 )
 
-// byMethod writes a value with its own method, and tells whether it did. In a state that needs one that reads it again.
+// byMethod writes a value with the type's marshal method, and reports whether it did. In a state, the method is used
+// only if the type also has an unmarshal method.
 func (w *writer) byMethod(p *plan, at unsafe.Pointer) bool {
 	switch {
-	case w.pass == answering:
+	case w.pass == plainPass:
 		if !p.writesJSON && !p.writesText {
 			return false
 		}
 	case !p.paired:
 		if p != w.state.plan || at != w.state.root {
-			w.unusual, w.doubtful = true, w.doubtful || p.rereads
+			w.nonstandard, w.needsCheck = true, w.needsCheck || p.readsOnly
 		}
 		return false
 	case p.kind == kindMap && target(at) != nil:
@@ -42,13 +43,13 @@ func (w *writer) marshal(p *plan, at unsafe.Pointer) {
 		w.fail("MarshalJSON of %v: %v", p.typ, err)
 	case !isJSON(text, maxDepth-w.depth):
 		w.fail("MarshalJSON of %v gives no JSON", p.typ)
-	case w.pass != answering && !p.readsJSON && bytes.TrimSpace(text)[0] != '"':
+	case w.pass != plainPass && !p.readsJSON && bytes.TrimSpace(text)[0] != '"':
 		if p.writesText {
 			w.text(w.marshalText(p, at))
 		} else {
 			w.fail("UnmarshalText of %v cannot read what its MarshalJSON gives", p.typ)
 		}
-	case w.pass != answering && hasReplacement(text) && hasBrokenText(p.value(at), map[unsafe.Pointer]bool{}):
+	case w.pass != plainPass && hasReplacement(text) && hasInvalidUTF8(p.value(at), map[unsafe.Pointer]bool{}):
 		w.fail("MarshalJSON of %v replaces a string that is not UTF-8; a []byte would keep it", p.typ)
 	default:
 		w.out = compact(w.out, text, w.escapedName)
@@ -70,12 +71,12 @@ func (w *writer) escapedName(name []byte) (string, bool) {
 	return keyPrefix + string(appendQuoted(nil, string(name))), true
 }
 
-// hasReplacement looks for what encoding/json puts in the place of bytes that are no text. Go 1.27 no longer escapes it.
+// hasReplacement looks for U+FFFD, which encoding/json substitutes for invalid UTF-8. Go 1.27 no longer escapes it.
 func hasReplacement(text []byte) bool {
 	return bytes.Contains(text, []byte(`\ufffd`)) || bytes.Contains(text, []byte("\ufffd"))
 }
 
-func hasBrokenText(v reflect.Value, seen map[unsafe.Pointer]bool) (broken bool) {
+func hasInvalidUTF8(v reflect.Value, seen map[unsafe.Pointer]bool) (broken bool) {
 	if kind := v.Kind(); kind == reflect.Pointer || kind == reflect.Map {
 		if seen[v.UnsafePointer()] {
 			return false
@@ -86,34 +87,35 @@ func hasBrokenText(v reflect.Value, seen map[unsafe.Pointer]bool) (broken bool) 
 	case reflect.String:
 		return !utf8.ValidString(v.String())
 	case reflect.Pointer, reflect.Interface:
-		return hasBrokenText(v.Elem(), seen)
+		return hasInvalidUTF8(v.Elem(), seen)
 	case reflect.Struct:
 		for i := 0; i < v.NumField() && !broken; i++ {
-			broken = hasBrokenText(v.Field(i), seen)
+			broken = hasInvalidUTF8(v.Field(i), seen)
 		}
 	case reflect.Slice, reflect.Array:
 		for i := 0; i < v.Len() && !broken; i++ {
-			broken = hasBrokenText(v.Index(i), seen)
+			broken = hasInvalidUTF8(v.Index(i), seen)
 		}
 	case reflect.Map:
 		for entries := v.MapRange(); !broken && entries.Next(); {
-			broken = hasBrokenText(entries.Key(), seen) || hasBrokenText(entries.Value(), seen)
+			broken = hasInvalidUTF8(entries.Key(), seen) || hasInvalidUTF8(entries.Value(), seen)
 		}
 	}
 	return broken
 }
 
-// raw writes a json.RawMessage. A state has it letter for letter, and as bytes if it could not stand in a line of JSON.
+// raw writes a json.RawMessage. A state preserves the exact bytes, in base64 if they cannot be embedded in one line of
+// JSON.
 func (w *writer) raw(text []byte) {
 	valid := isJSON(text, maxDepth-w.depth)
 	switch {
 	case text == nil:
 		w.add("null")
 		return
-	case w.pass == answering && valid:
+	case w.pass == plainPass && valid:
 		w.out = compact(w.out, text, w.escapedName)
 		return
-	case w.pass == answering:
+	case w.pass == plainPass:
 		w.fail("a json.RawMessage has no JSON")
 		return
 	}
@@ -131,9 +133,9 @@ func (w *writer) raw(text []byte) {
 	w.tag("bytes", func() { w.bytes(text) })
 }
 
-// byMethod reads a value with its own method, and tells whether it did.
+// byMethod reads a value with the type's unmarshal method, and reports whether it did.
 func (r *reader) byMethod(p *plan, at unsafe.Pointer) bool {
-	if !p.readsJSON && !p.readsText || r.state != nil && !p.paired && r.sees == excluded {
+	if !p.readsJSON && !p.readsText || r.state != nil && !p.paired && r.maxRole == excluded {
 		return false
 	}
 	var err error
@@ -144,12 +146,12 @@ func (r *reader) byMethod(p *plan, at unsafe.Pointer) bool {
 			return true
 		}
 		if r.state != nil {
-			r.forget(p, at, text)
+			r.clearInitial(p, at, text)
 		}
 		err = p.receiver(at).(json.Unmarshaler).UnmarshalJSON(text)
 	case r.peek() == '"':
 		if r.state != nil {
-			r.forget(p, at, nil)
+			r.clearInitial(p, at, nil)
 		}
 		r.unmarshalText(p, at, r.quoted())
 	case r.state != nil || r.peek() == 'n':
@@ -171,7 +173,7 @@ func (r *reader) unmarshalText(p *plan, at unsafe.Pointer, text []byte) {
 	}
 }
 
-// untagged reads a value for somebody who knows only JSON.
+// untagged returns the next value as plain JSON, for code that does not understand the SDK's tags.
 func (r *reader) untagged(p *plan) []byte {
 	text := r.skip()
 	if !r.marked || !bytes.Contains(text, []byte(`"`+tagPrefix)) {
@@ -189,7 +191,7 @@ func (r *reader) untagged(p *plan) []byte {
 	})
 }
 
-// unescapedName is the text that the name of a member stands for in a marked state.
+// unescapedName removes the escaping from a member name in a state that contains tags.
 func unescapedName(name []byte) []byte {
 	if bytes.HasPrefix(name, []byte(keyPrefix+`"`)) {
 		return (&scanner{text: name[len(keyPrefix):]}).quoted()
@@ -197,8 +199,8 @@ func unescapedName(name []byte) []byte {
 	return name
 }
 
-// forget empties what main has filled and the saved text has too, for encoding/json only adds to a value.
-func (r *reader) forget(p *plan, at unsafe.Pointer, saved []byte) {
+// clearInitial clears the initial values that the saved JSON replaces, because encoding/json would merge into them.
+func (r *reader) clearInitial(p *plan, at unsafe.Pointer, saved []byte) {
 	v := p.value(at)
 	switch {
 	case p.kind == kindMap && (!v.IsNil() || r.state.holds(at) && !bytes.Equal(saved, []byte("null"))):
@@ -207,14 +209,14 @@ func (r *reader) forget(p *plan, at unsafe.Pointer, saved []byte) {
 		v.SetZero()
 	case p.kind == kindArray:
 		for index := range p.length {
-			r.forget(p.elem, p.elem.item(at, index), nil)
+			r.clearInitial(p.elem, p.elem.item(at, index), nil)
 		}
 	case p.kind == kindStruct && (r.state.holds(at) || !v.IsZero()):
 		members, isObject := membersOf(p, saved)
 		for _, f := range p.fields {
 			at := unsafe.Add(at, f.offset)
 			if member, found := members[f]; f.role == public && (found || !isObject) {
-				r.forget(f.plan, at, member)
+				r.clearInitial(f.plan, at, member)
 			} else {
 				r.missing(f, at)
 			}
@@ -222,7 +224,7 @@ func (r *reader) forget(p *plan, at unsafe.Pointer, saved []byte) {
 	}
 }
 
-// membersOf finds the fields of a struct in its JSON.
+// membersOf splits a JSON object into the text of each struct field. Unknown members have the key nil.
 func membersOf(p *plan, text []byte) (members map[*field][]byte, isObject bool) {
 	s := scanner{text: text, limit: maxStateDepth}
 	members = map[*field][]byte{}

@@ -1,6 +1,6 @@
 package coracle
 
-// How a machine declares its methods.
+// Declares and validates the methods of a machine.
 
 import (
 	"errors"
@@ -13,7 +13,17 @@ import (
 	"unsafe"
 )
 
-// Serve makes a machine with named methods of a pointer to its state. That is all that main has to do:
+// Serve registers a machine with named methods, given a pointer to its state. main needs to do nothing else:
+//
+//	q := &Queue{}
+//	coracle.Serve(q, coracle.Command(q.Push), coracle.Timer(q.Expire), coracle.Query(q.Stats))
+//
+// A method takes one struct of arguments, or nothing. It returns a result, an error, both, or nothing. Returning an
+// error refuses the call and undoes its changes. Clients use snake case for methods and for arguments without a `json`
+// tag, so DeadLetters becomes dead_letters. An argument is optional if it is a pointer, or has omitempty, omitzero or a
+// tag such as `default:"30"`.
+//
+// The state is saved in the same way as with [Run].
 //
 //	q := &Queue{}
 //	coracle.Serve(q, coracle.Command(q.Push), coracle.Timer(q.Expire), coracle.Query(q.Stats))
@@ -34,7 +44,7 @@ func Serve[S any](machine *S, declarations ...Declaration) {
 	state, dispatch, served = machine, s, s
 }
 
-// A Declaration is what [Command], [Query], [Timer], [Event] and [DropTable] return.
+// A Declaration is an argument of [Serve], created by [Command], [Query], [Timer], [Event] or [DropTable].
 type Declaration interface{ addTo(*service) error }
 
 // Command declares a method that may change the state. Clients and timers call it.
@@ -42,17 +52,19 @@ func Command(method any) Method {
 	return Method{kind: commandMethod, function: reflect.ValueOf(method)}
 }
 
-// Query declares a method that changes nothing.
+// Query declares a read-only method.
 func Query(method any) Method { return Method{kind: queryMethod, function: reflect.ValueOf(method)} }
 
-// Timer declares a method that only timers call. Coracle sets two of them: OnStart comes after the creation of the machine, an
-// upgrade and the restore of a backup, and OnMembers gets the [Members] at first and after each change.
+// Timer declares a method that only timers can call. Coracle itself calls two such methods. OnStart runs after the
+// machine is created, upgraded or restored from a backup. OnMembers receives the [Members] initially and after each
+// change.
 func Timer(method any) Method { return Method{kind: timerMethod, function: reflect.ValueOf(method)} }
 
-// Event declares the type of the events whose topic begins with a text, for generated clients. [Emit] does not need it.
+// Event declares the data type of events whose topic starts with a prefix. Only generated clients use the declaration;
+// [Emit] works without it.
 func Event[T any](topic string) Declaration { return event{topic, reflect.TypeFor[T]()} }
 
-// Members are the arguments of OnMembers: the ids of the nodes that have the machine, since a log index.
+// Members is the argument of OnMembers: the IDs of the nodes that replicate the machine, as of a log index.
 type Members struct {
 	Index     uint64   `json:"index"`
 	Voters    []uint64 `json:"voters"`
@@ -68,21 +80,22 @@ type Method struct {
 	checksFirst bool
 
 	name string
-	// arguments is nil if it takes none, and result if it gives none.
+	// arguments is nil if the method has no parameter, and result is nil if the method returns no value.
 	arguments *arguments
 	result    *variable
 	mayRefuse bool
-	// besideAnswer is nil until a message names the method as its callback.
+	// besideAnswer describes the arguments other than Answer. It is nil until the method is used as a callback.
 	besideAnswer *arguments
 }
 
-// ChecksFirst promises that the method changes nothing before it refuses or waits. Nothing has to be undone then, which is faster.
+// ChecksFirst declares that the method changes nothing before it refuses or waits. The host then skips the undo, which
+// makes refusals faster.
 func (m Method) ChecksFirst() Method {
 	m.checksFirst = true
 	return m
 }
 
-// Doc describes the method to those who call it.
+// Doc sets the method's description in the schema that clients see.
 func (m Method) Doc(text string) Method {
 	m.doc = text
 	return m
@@ -106,15 +119,15 @@ type service struct {
 	owner   reflect.Type
 	methods []*Method
 	byName  map[string]*Method
-	// byCode finds the method that a timer is set for. Functions cannot be compared, but the addresses of their code can.
+	// byCode maps code addresses to methods, because Go cannot compare the function values passed to timers.
 	byCode map[uintptr]*Method
 	events []event
 	faults []string
-	// tables is nil in a machine without any.
+	// tables is nil if the machine has no tables.
 	tables tableSet
 }
 
-// served is nil in a machine with one Apply.
+// served is the machine registered by Serve. It is nil if main calls Run instead.
 var served *service
 
 func (s *service) err() error {
@@ -155,7 +168,7 @@ func (m Method) addTo(s *service) error {
 	return nil
 }
 
-// nameOfMethod takes the name from that of the code, such as "main.(*Queue).Push-fm".
+// nameOfMethod extracts a method's name from its symbol, such as "main.(*Queue).Push-fm".
 func nameOfMethod(function reflect.Value, owner reflect.Type) (string, error) {
 	whole, isBound := strings.CutSuffix(strings.ReplaceAll(runtime.FuncForPC(function.Pointer()).Name(), "[...]", ""), "-fm")
 	dot := strings.LastIndexByte(whole, '.')
@@ -171,7 +184,7 @@ func nameOfMethod(function reflect.Value, owner reflect.Type) (string, error) {
 	return name, nil
 }
 
-// inspect finds out what the method takes and gives.
+// inspect validates the method's signature, and records its argument and result types.
 func (m *Method) inspect() (err error) {
 	t := m.function.Type()
 	results := t.NumOut()
@@ -199,16 +212,16 @@ func (m *Method) inspect() (err error) {
 }
 
 func checkName(name string) error {
-	isOdd := func(c rune) bool {
+	isInvalid := func(c rune) bool {
 		return c > unicode.MaxASCII || c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c)
 	}
-	if name == "" || len(name) > maxNameBytes || unicode.IsDigit(rune(name[0])) || strings.ContainsFunc(name, isOdd) {
+	if name == "" || len(name) > maxNameBytes || unicode.IsDigit(rune(name[0])) || strings.ContainsFunc(name, isInvalid) {
 		return fmt.Errorf("%q is no name for clients; want 1 to %d of a-z, A-Z, 0-9 and _, and no digit first", name, maxNameBytes)
 	}
 	return nil
 }
 
-// snakeCase makes user_ids of UserIDs, and http_port of HTTPPort.
+// snakeCase converts UserIDs to user_ids, and HTTPPort to http_port.
 func snakeCase(name string) string {
 	letters := []rune(name)
 	isLower := func(at int) bool { return at < len(letters) && unicode.IsLower(letters[at]) }
@@ -225,7 +238,7 @@ func snakeCase(name string) string {
 	return string(made)
 }
 
-// known lists the methods of a kind, for somebody who has asked for another.
+// known lists the methods of the given kinds, for error messages.
 func (s *service) known(kinds ...methodKind) string {
 	var names []string
 	for _, m := range s.methods {
@@ -233,10 +246,10 @@ func (s *service) known(kinds ...methodKind) string {
 			names = append(names, m.name)
 		}
 	}
-	return listed(names)
+	return joinNames(names)
 }
 
-func listed(names []string) string {
+func joinNames(names []string) string {
 	if len(names) == 0 {
 		return "none"
 	}

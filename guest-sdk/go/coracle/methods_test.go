@@ -78,7 +78,7 @@ func serveHarbour(t *testing.T) *harbour {
 	return h
 }
 
-// outcomes applies commands, and spells each outcome as its status, its bytes and its effects.
+// outcomes applies commands, and formats the status, result and effects of each.
 func outcomes(due uint64, commands ...string) (spelled []string) {
 	var frame []byte
 	for _, command := range commands {
@@ -230,7 +230,7 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 	same(t, string(schema.Events), `[{"topic":"tide","type":{"additionalProperties":{"format":"date-time","type":"string"},"type":"object"}}]`)
 }
 
-// UUID is like that of the usual packages.
+// UUID imitates the type in the common UUID packages.
 type UUID [16]byte
 
 func (id UUID) MarshalText() ([]byte, error) { return id[:], nil }
@@ -241,17 +241,17 @@ func TestTheSchemaSaysWhatValuesStandFor(t *testing.T) {
 		{time.Second, "nanoseconds"}, {[]byte{}, "byte"}, {big.Int{}, "bigint"}, {big.Float{}, "decimal"}, {UUID{}, "uuid"},
 		{int64(0), nil}, {[16]int{}, nil},
 	} {
-		same(t, shaper{}.shape(planOf(reflect.TypeOf(it.value)))["format"], it.format)
+		same(t, schemaBuilder{}.shape(planOf(reflect.TypeOf(it.value)))["format"], it.format)
 	}
-	same(t, shaper{}.shape(planOf(reflect.TypeFor[map[UUID]int]()))["propertyNames"], any(formatted("string", "uuid")))
+	same(t, schemaBuilder{}.shape(planOf(reflect.TypeFor[map[UUID]int]()))["propertyNames"], any(formatted("string", "uuid")))
 }
 
 func TestTheSchemaHasIntegerKeysExceptInRows(t *testing.T) {
-	same(t, shaper{}.shape(planFor[map[int64]string]())["x-keys"], any(typed("integer")))
-	durations := shaper{isInput: true}.shape(planFor[map[time.Duration]string]())
+	same(t, schemaBuilder{}.shape(planFor[map[int64]string]())["x-keys"], any(typed("integer")))
+	durations := schemaBuilder{isInput: true}.shape(planFor[map[time.Duration]string]())
 	same(t, durations["x-keys"], any(formatted("integer", "nanoseconds")))
-	same(t, shaper{}.shape(planFor[map[string]string]())["x-keys"], nil)
-	same(t, shaper{isRow: true}.shape(planFor[map[int64]string]())["x-keys"], nil)
+	same(t, schemaBuilder{}.shape(planFor[map[string]string]())["x-keys"], nil)
+	same(t, schemaBuilder{isRow: true}.shape(planFor[map[int64]string]())["x-keys"], nil)
 }
 
 type wrongDefault struct {
@@ -329,7 +329,7 @@ func TestAnEnumIsKnownToClientsAndHeldToInCalls(t *testing.T) {
 }
 
 func TestATypeThatNoSchemaExpressesSpoilsOnlyItself(t *testing.T) {
-	properties := shaper{}.shape(planFor[coat]())["properties"].(json.RawMessage)
+	properties := schemaBuilder{}.shape(planFor[coat]())["properties"].(json.RawMessage)
 	same(t, string(properties), `{"Layers":{"type":"integer"},"Recipe":{}}`)
 }
 

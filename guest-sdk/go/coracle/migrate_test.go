@@ -33,7 +33,7 @@ func TestMigrateRenamesDropsAndRetypes(t *testing.T) {
 	saved := `{"~#state":1,"shared":[{"Side":1}]}` + "\n" + `{"V":[{"items":[{"~#ref":0}],"visits":3,"current":{"~#ref":0},"price":"xx"}]}`
 	job := &square{1}
 	same(t, mustLoad(t, new(one[[]store]), saved).V, []store{{[]*square{job}, job, 2, 10}})
-	comesBack(t, zero, func(s *store) { s.Price = 5 })
+	roundTrips(t, zero, func(s *store) { s.Price = 5 })
 	names(t, refusal(t, new(store), `{"other":1}`), "other: ")
 	names(t, refusal(t, new(store), `{"price":true}`), "price: want a text")
 }
@@ -44,15 +44,15 @@ func TestThePathOfAnUnknownFieldIsData(t *testing.T) {
 		`{"V":{"a":{"other":1}}}`:            `["V",null,"other"]`,
 		`{"V":{"a":{"price":true}}}`:         `[]`,
 	} {
-		var wrong *fault
-		if !errors.As(refusal(t, new(one[map[string]store]), saved), &wrong) {
+		var failure *fault
+		if !errors.As(refusal(t, new(one[map[string]store]), saved), &failure) {
 			t.Fatal("no fault for", saved)
 		}
-		same(t, wrong.report().Error(), `{"unknown_field":`+path+`}`)
+		same(t, failure.report().Error(), `{"unknown_field":`+path+`}`)
 	}
 }
 
-// renamed migrates with encoding/json, and makes its index anew.
+// renamed migrates with encoding/json and rebuilds its index.
 type renamed struct {
 	Tasks  []*square      `json:"tasks"`
 	Open   bool           `json:"open,omitempty"`
@@ -92,7 +92,7 @@ func TestUnmarshalJSONStillMigrates(t *testing.T) {
 	want := firstRenamed()
 	want.add()
 	same(t, mustLoad(t, firstRenamed(), `{"items":[{"Side":1}],"stock":{}}`), want)
-	same(t, comesBack(t, firstRenamed, (*renamed).add), `{"tasks":[{"Side":1}],"open":false,"stock":{}}`)
+	same(t, roundTrips(t, firstRenamed, (*renamed).add), `{"tasks":[{"Side":1}],"open":false,"stock":{}}`)
 	names(t, refusal(t, firstRenamed(), mark+`{"mean":{"~#float":"NaN"}}`), "~#float", "Migrate")
 }
 
@@ -103,7 +103,7 @@ func TestWhatUnmarshalJSONWouldLoseIsSavedPastIt(t *testing.T) {
 		func(r *renamed) { r.Any = 5 },
 		func(r *renamed) { r.Tasks = append(r.Tasks, r.Newest) },
 	} {
-		comesBack(t, firstRenamed, func(r *renamed) { r.add(); change(r) })
+		roundTrips(t, firstRenamed, func(r *renamed) { r.add(); change(r) })
 	}
 }
 
@@ -150,7 +150,7 @@ func TestATypeMayGetAnotherName(t *testing.T) {
 	same(t, mustLoad(t, new(one[shape]), mark+`{"V":{"~#class":["Quadrat",{"Side":2}]}}`).V, square{2})
 }
 
-// counted is saved by a hook that looks into what it is given.
+// counted has a hook that inspects the saved value.
 type counted struct{ sides int }
 
 func TestAHookGetsWholeValuesDeepInAState(t *testing.T) {
@@ -163,7 +163,7 @@ func TestAHookGetsWholeValuesDeepInAState(t *testing.T) {
 		Next  *link
 		First *link
 	}
-	comesBack(t, zero, func(first *link) {
+	roundTrips(t, zero, func(first *link) {
 		for at, n := first, 1; n < 500; at, n = at.Next, n+1 {
 			at.Next = &link{Count: counted{n}, First: first}
 		}

@@ -2,7 +2,7 @@
 
 package coracle
 
-// The exports of a plugin, for coracletest.
+// Implements the plugin's exports natively, for coracletest.
 
 import (
 	"bytes"
@@ -17,12 +17,12 @@ import (
 
 func init() { native.Start = startInstance }
 
-// An instance keeps what main has left in this package's variables.
+// An instance holds the values that one run of main assigned to this package's global variables.
 type instance struct {
 	state    any
 	dispatch dispatcher
 	served   *service
-	// kept is nil for a state that has a form of its own.
+	// kept is nil if the state has its own Snapshot method.
 	kept *keeper
 }
 
@@ -90,10 +90,10 @@ func (i *instance) save() ([]byte, error) {
 	return saved.Bytes(), err
 }
 
-// hostStore is that of the call that a harness is making.
+// hostStore is the table store of the harness that is making the current call.
 var hostStore *native.Store
 
-// enter begins a call, and returns the function that ends it, also after a panic.
+// enter sets the global variables for a call. The caller must defer the returned function, which resets them.
 func (i *instance) enter(world native.World) func() {
 	state, dispatch, served = i.state, i.dispatch, i.served
 	staged = stage{true, world.Time, world.Index, world.Caller, world.Config}

@@ -14,7 +14,8 @@ import (
 	"slices"
 )
 
-// shape is empty, which means anything, for a type that is no object.
+// shape returns the JSON Schema of the rows. If the schema is not a JSON object, the result is empty and allows any
+// value.
 func (l layoutRecord) shape() (shape record) {
 	_ = json.Unmarshal(l.Type, &shape)
 	return shape
@@ -22,11 +23,11 @@ func (l layoutRecord) shape() (shape record) {
 
 func (l layoutRecord) equals(other layoutRecord) bool {
 	return l.Version == other.Version && l.Plugin == other.Plugin &&
-		reflect.DeepEqual(essence(l.shape()), essence(other.shape()))
+		reflect.DeepEqual(normalize(l.shape()), normalize(other.shape()))
 }
 
-// essence strips a type of its titles, and of the order of its required fields.
-func essence(part any) any {
+// normalize removes the titles from a schema and sorts its required fields, in place.
+func normalize(part any) any {
 	switch part := part.(type) {
 	case record:
 		if _, isTitle := part["title"].(string); isTitle {
@@ -34,11 +35,11 @@ func essence(part any) any {
 		}
 		slices.SortFunc(listIn(part, "required"), func(a, b any) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 		for _, name := range slices.Sorted(maps.Keys(part)) {
-			essence(part[name])
+			normalize(part[name])
 		}
 	case []any:
 		for _, item := range part {
-			essence(item)
+			normalize(item)
 		}
 	}
 	return part
@@ -59,23 +60,23 @@ func listIn(shape record, name string) []any {
 	return list
 }
 
-// misfit says what would be lost or misread, or returns nil.
-func misfit(former, present any) *fault {
+// checkFits returns an error if a value of the former schema would be lost or misread under the present schema.
+func checkFits(former, present any) *fault {
 	old, _ := former.(record)
 	own, _ := present.(record)
 	if choices := choicesOf(old); choices != nil {
 		for _, choice := range choices {
-			if wrong := misfit(choice, own); wrong != nil {
-				return wrong
+			if failure := checkFits(choice, own); failure != nil {
+				return failure
 			}
 		}
 		return nil
 	}
 	if choices := choicesOf(own); choices != nil {
-		if slices.ContainsFunc(choices, func(choice any) bool { return misfit(old, choice) == nil }) {
+		if slices.ContainsFunc(choices, func(choice any) bool { return checkFits(old, choice) == nil }) {
 			return nil
 		}
-		return misfit(old, choices[0])
+		return checkFits(old, choices[0])
 	}
 	switch kind := own["type"]; {
 	case kind == nil, isBytesShape(old) && isBytesShape(own):
@@ -83,14 +84,14 @@ func misfit(former, present any) *fault {
 	case kind != old["type"] && (kind != "number" || old["type"] != "integer"), isNarrower(old, own):
 		return faultf("it takes fewer values than before")
 	case kind == "array":
-		return misfitOfItems(old, own)
+		return checkItemsFit(old, own)
 	case kind == "object":
-		return misfitOfFields(old, own)
+		return checkFieldsFit(old, own)
 	}
 	return nil
 }
 
-// choicesOf takes a union or an enum apart.
+// choicesOf returns the alternatives of a union or an enum as separate schemas.
 func choicesOf(shape record) []any {
 	var choices []any
 	for _, value := range listIn(shape, "enum") {
@@ -118,7 +119,7 @@ func isBytesShape(shape record) bool {
 
 func isNarrower(old, own record) bool {
 	bound := func(shape record, name string, otherwise float64) float64 {
-		// Some SDKs spell out the bounds of 64 bits, and others do not.
+		// Some SDKs state the bounds of 64-bit integers and others omit them, so these bounds are ignored.
 		if number, has := shape[name].(float64); has && math.Abs(number) < 1<<63 {
 			return number
 		}
@@ -131,28 +132,28 @@ func isNarrower(old, own record) bool {
 		old["format"] == "bigint" && own["format"] != "bigint"
 }
 
-func misfitOfItems(old, own record) *fault {
+func checkItemsFit(old, own record) *fault {
 	before, now := listIn(old, "prefixItems"), listIn(own, "prefixItems")
 	if now != nil && len(now) != len(before) {
 		return faultf("it has another number of items")
 	}
 	if before == nil {
-		return misfit(old["items"], own["items"])
+		return checkFits(old["items"], own["items"])
 	}
 	for at, item := range before {
 		wanted := own["items"]
 		if now != nil {
 			wanted = now[at]
 		}
-		if wrong := misfit(item, wanted); wrong != nil {
-			wrong.inItem(at)
-			return wrong
+		if failure := checkFits(item, wanted); failure != nil {
+			failure.inItem(at)
+			return failure
 		}
 	}
 	return nil
 }
 
-func misfitOfFields(old, own record) *fault {
+func checkFieldsFit(old, own record) *fault {
 	before, wasStruct := old["properties"].(record)
 	now, isStruct := own["properties"].(record)
 	for _, name := range slices.Sorted(maps.Keys(before)) {
@@ -162,16 +163,16 @@ func misfitOfFields(old, own record) *fault {
 		} else if wanted == nil {
 			return faultf("the field `%s` is gone", name)
 		}
-		if wrong := misfit(before[name], wanted); wrong != nil {
-			wrong.inField(name)
-			return wrong
+		if failure := checkFits(before[name], wanted); failure != nil {
+			failure.inField(name)
+			return failure
 		}
 	}
 	if _, hadOthers := old["additionalProperties"].(record); hadOthers || !wasStruct {
 		if isStruct {
 			return faultf("it could have any fields before")
 		}
-		return misfit(old["additionalProperties"], own["additionalProperties"])
+		return checkFits(old["additionalProperties"], own["additionalProperties"])
 	}
 	for _, required := range listIn(own, "required") {
 		if name, _ := required.(string); before[name] == nil {

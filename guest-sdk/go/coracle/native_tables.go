@@ -84,7 +84,7 @@ func (db *database) prepare(i *instance, saved []byte) (isUsed bool, err error) 
 	return isUsed, err
 }
 
-// dropOthers removes the tables that are not declared, if the author has agreed to lose their rows.
+// dropOthers removes undeclared tables. It refuses the upgrade if such a table has rows and no DropTable.
 func (db *database) dropOthers(layouts map[string][]uint32, entries map[string]catalogEntry) {
 	isDeclared := func(name string) bool {
 		return slices.ContainsFunc(db.tables, func(t *table) bool { return t.name == name })
@@ -145,10 +145,10 @@ func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *
 		return faultf("the table `%s` has rows of version %d; give %s a method Migrate",
 			t.name, former.Version, t.row.name)
 	case former.Version == t.version:
-		if wrong := misfit(former.shape(), own.shape()); wrong != nil {
+		if failure := checkFits(former.shape(), own.shape()); failure != nil {
 			return faultf("the rows of the table `%s` have another type: %v; "+
 				"give it the tag `version:\"%d\"`, and %s a method Migrate",
-				t.name, wrong, t.version+1, t.row.name)
+				t.name, failure, t.version+1, t.row.name)
 		}
 	}
 	return nil
@@ -197,8 +197,8 @@ func (c *tableChange) convertRows() {
 		flags = hasFormerKey
 	}
 	for stored := range allStored(c.name) {
-		row, wrong := c.convert(conversion{flags, c.old.Layouts[stored.layout].Version, stored.key, stored.value})
-		c.mustBeReadable(stored.key, wrong)
+		row, failure := c.convert(conversion{flags, c.old.Layouts[stored.layout].Version, stored.key, stored.value})
+		c.mustBeReadable(stored.key, failure)
 		c.checkSize(row.key, row.value)
 		c.rows = append(c.rows, row)
 	}
@@ -234,7 +234,7 @@ func allStored(table string) iter.Seq[storedRow] {
 	}
 }
 
-// storedLayouts returns the tables that have rows, with the layouts of those.
+// storedLayouts maps each non-empty table to the layout numbers of its rows.
 func storedLayouts() map[string][]uint32 {
 	found := map[string][]uint32{}
 	for list := packed(hostStore.Tables()); len(list) > 0; {

@@ -47,7 +47,7 @@ func loadFloat(at unsafe.Pointer, size uintptr) float64 {
 	return *(*float64)(at)
 }
 
-// view is a text for a function that does not keep it.
+// view converts bytes to a string without copying. The bytes must not change while the string is in use.
 func view(text []byte) string { return unsafe.String(unsafe.SliceData(text), len(text)) }
 
 func (w *writer) float(number float64, size uintptr) {
@@ -61,10 +61,10 @@ func (w *writer) float(number float64, size uintptr) {
 	case math.Abs(number) < 1<<24 || w.use == forOldTimer:
 		w.out = appendFloat(w.out, number, size)
 	case !w.typed && (w.state == nil || !w.state.isRow):
-		// A plain state and the answer of Apply have the bytes of encoding/json.
+		// Snapshots and the results of Apply match the output of encoding/json.
 		w.out = appendFloat(w.out, number, size)
 	case w.use == forTimer || w.use == forMessage:
-		// A call has whole floats as integers, which need all the digits of a float32.
+		// Calls encode whole floats as integers, which need all the digits of a float32.
 		w.out = appendLargeFloat(w.out, number, 8)
 	default:
 		w.out = appendLargeFloat(w.out, number, size)
@@ -88,13 +88,13 @@ func significantDigits(number []byte) int {
 	return len(strings.Trim(strings.Replace(mantissa, ".", "", 1), "+-0"))
 }
 
-// appendFloat spells a number as JavaScript and encoding/json do.
+// appendFloat formats a number as JavaScript and encoding/json do.
 func appendFloat(out []byte, number float64, size uintptr) []byte {
-	least, most := 1e-6, 1e21
+	minimum, maximum := 1e-6, 1e21
 	if size == 4 {
-		least, most = float64(float32(least)), float64(float32(most))
+		minimum, maximum = float64(float32(minimum)), float64(float32(maximum))
 	}
-	if amount := math.Abs(number); amount == 0 || amount >= least && amount < most {
+	if amount := math.Abs(number); amount == 0 || amount >= minimum && amount < maximum {
 		return strconv.AppendFloat(out, number, 'f', -1, int(8*size))
 	}
 	out = strconv.AppendFloat(out, number, 'e', -1, int(8*size))
@@ -104,25 +104,25 @@ func appendFloat(out []byte, number float64, size uintptr) []byte {
 	return out
 }
 
-// number writes a json.Number. One that is no number stays a text.
+// number writes a json.Number, as a string if it is not a valid number.
 func (w *writer) number(text string) {
 	switch {
 	case isNumber([]byte(text)):
 		w.add(text)
-	case w.pass == answering && text == "":
+	case w.pass == plainPass && text == "":
 		w.add("0")
 	default:
-		w.unusual = true
+		w.nonstandard = true
 		w.text(text)
 	}
 }
 
-// floatNote names the precision and the rounding of a big.Float, which its text does not have.
+// floatNote is the format of the annotation that preserves the precision and rounding mode of a big.Float.
 const floatNote = "big.Float %d %d"
 
 func (w *writer) bigFloat(number *big.Float) {
 	text := number.Text('g', -1)
-	if w.pass == answering {
+	if w.pass == plainPass {
 		w.text(text)
 		return
 	}
@@ -148,7 +148,7 @@ func (r *reader) bigFloat(number *big.Float) {
 	} else if r.state == nil && isWhole(text) {
 		number.SetPrec(max(64, bitsOfWhole(text)))
 	} else if r.state == nil {
-		// With one bit more than its digits need, a decimal is written back as it came.
+		// One extra bit of precision lets a decimal round-trip unchanged.
 		number.SetPrec(max(64, uint(math.Ceil(float64(significantDigits(text))*math.Log2(10)))+1))
 	}
 	if _, _, err := number.Parse(string(text), 0); err != nil {
@@ -158,7 +158,7 @@ func (r *reader) bigFloat(number *big.Float) {
 	}
 }
 
-// bitsOfWhole is the precision that holds a whole number.
+// bitsOfWhole returns the precision needed to represent an integer exactly.
 func bitsOfWhole(digits []byte) uint {
 	if number, ok := new(big.Int).SetString(view(digits), 10); ok {
 		return uint(number.BitLen()) - number.TrailingZeroBits()
@@ -182,7 +182,7 @@ func isWhole(number []byte) bool {
 	return true
 }
 
-// setNumber stores a number in a variable of one of the kinds that hold one, or refuses it.
+// setNumber parses a number into a numeric variable, and records an error if the number does not fit.
 func (r *reader) setNumber(p *plan, at unsafe.Pointer, text []byte) {
 	fits := false
 	switch p.kind {
@@ -202,7 +202,7 @@ func (r *reader) setNumber(p *plan, at unsafe.Pointer, text []byte) {
 			*(*float64)(at) = number
 		}
 	case kindBigInt:
-		// The digits of a first value may be those of another number too.
+		// The initial value may share its digits with another big.Int, so they must not be overwritten.
 		*(*big.Int)(at) = big.Int{}
 		_, fits = (*big.Int)(at).SetString(view(text), 10)
 	case kindNumber:
@@ -213,10 +213,10 @@ func (r *reader) setNumber(p *plan, at unsafe.Pointer, text []byte) {
 	}
 }
 
-// parseFloat tells whether a float can hold a number. A whole one is never rounded, and nothing is that was saved.
+// parseFloat parses a float of size bytes. It returns false if that would round an integer or a saved value.
 func (r *reader) parseFloat(text []byte, size uintptr) (float64, bool) {
 	number, err := strconv.ParseFloat(view(text), int(8*size))
-	// So few digits are exact in either size.
+	// Up to seven digits fit in both float32 and float64.
 	if err != nil || len(text) <= 7 || math.IsInf(number, 0) {
 		return number, err == nil
 	}
@@ -241,7 +241,8 @@ func (r *reader) parseFloat(text []byte, size uintptr) (float64, bool) {
 	return number, wide == number || wide == short || math.IsNaN(wide)
 }
 
-// roundsWhole tells whether a number with an exponent is whole, and neither the float nor its shortest spelling, as 6.02e23 is.
+// roundsWhole reports whether text is an integer in exponent notation that the float has rounded. The float's shortest
+// representation, such as 6.02e23, does not count as rounded.
 func roundsWhole(text []byte, number float64, size uintptr) bool {
 	if math.Abs(number) < 1<<24 || !bytes.ContainsAny(text, "eE") {
 		return false

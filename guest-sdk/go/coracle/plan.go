@@ -10,7 +10,7 @@ import (
 	"unsafe"
 )
 
-// kind is how the values of a type are written and read.
+// A kind selects how the values of a type are encoded and decoded.
 type kind uint8
 
 const (
@@ -35,17 +35,17 @@ const (
 	kindTable
 )
 
-// A plan has all that is needed to write and read the values of one type. It is made once.
+// A plan contains everything needed to encode and decode one type. Plans are cached.
 type plan struct {
 	typ  reflect.Type
 	name string
 	kind kind
 	size uintptr
-	// elem is what a pointer, slice, array or map holds, or what a hook makes.
+	// elem is the element type of a pointer, slice, array or map, or the type to which a hook converts.
 	elem, key *plan
-	// length is that of an array.
+	// length is the number of elements in an array.
 	length int
-	// isBytes is true of a slice that is written as base64.
+	// isBytes is true for a slice that is written as base64.
 	isBytes bool
 	methods
 	layout
@@ -53,15 +53,15 @@ type plan struct {
 	enum *enum
 }
 
-// methods says which ways of marshalling a type declares itself. Those that it has from an embedded field do not count: they know
-// nothing of the other fields.
+// methods records which marshalling methods a type declares. Methods promoted from an embedded field do not count,
+// because they would ignore the other fields.
 type methods struct {
 	writesJSON, writesText, readsJSON, readsText bool
-	// paired: it writes and reads itself, and a state relies on that.
+	// paired is true if the type has both a marshal and an unmarshal method. Snapshots then use these methods.
 	paired bool
-	// rereads: it only reads itself, and so is given what the SDK has written.
-	rereads bool
-	// promoted: encoding/json would leave all of it to an embedded field.
+	// readsOnly is true if the type has only an unmarshal method, which then receives the SDK's encoding.
+	readsOnly bool
+	// promoted is true if encoding/json would use an embedded field's method for the whole value.
 	promoted bool
 }
 
@@ -115,8 +115,8 @@ func planOf(t reflect.Type) *plan {
 		p.kind = kindMap
 		p.key, p.elem = planOf(t.Key()), planOf(t.Elem())
 	case reflect.Struct:
-		// A type such as `type Day time.Time` has the fields of its model, and none of its methods.
-		if p.kind = modelledOn(t); p.kind == kindNone {
+		// A type such as `type Day time.Time` has the fields of time.Time, but none of its methods.
+		if p.kind = underlyingKind(t); p.kind == kindNone {
 			p.kind = kindStruct
 			p.layOut()
 		}
@@ -134,12 +134,12 @@ func builtIn(t reflect.Type) kind {
 	case reflect.TypeFor[json.RawMessage]():
 		return kindRaw
 	case reflect.TypeFor[time.Time](), reflect.TypeFor[big.Int](), reflect.TypeFor[big.Float]():
-		return modelledOn(t)
+		return underlyingKind(t)
 	}
 	return kindNone
 }
 
-func modelledOn(t reflect.Type) kind {
+func underlyingKind(t reflect.Type) kind {
 	switch {
 	case t.ConvertibleTo(reflect.TypeFor[time.Time]()):
 		return kindTime
@@ -156,11 +156,11 @@ func methodsOf(t reflect.Type) (m methods) {
 		return m
 	}
 	// The names are constants in each call, or the linker would keep every method of the program.
-	declares := func(face reflect.Type, find func(reflect.Type) (reflect.Method, bool)) bool {
-		if !reflect.PointerTo(t).Implements(face) {
+	declares := func(iface reflect.Type, find func(reflect.Type) (reflect.Method, bool)) bool {
+		if !reflect.PointerTo(t).Implements(iface) {
 			return false
 		}
-		promoted := isPromoted(t, face, find)
+		promoted := isPromoted(t, iface, find)
 		m.promoted = m.promoted || promoted
 		return !promoted
 	}
@@ -174,18 +174,18 @@ func methodsOf(t reflect.Type) (m methods) {
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalText") })
 	m.paired = (m.writesJSON || m.writesText) && (m.readsJSON || m.readsText)
 	mayBeText := t.Kind() == reflect.String || t.Kind() == reflect.Slice
-	m.rereads = !m.paired && (m.readsJSON || m.readsText && mayBeText)
+	m.readsOnly = !m.paired && (m.readsJSON || m.readsText && mayBeText)
 	return m
 }
 
-// isPromoted tells whether a type has a method from an embedded field. Reflection does not say; but the compiler has written such
-// a method itself.
-func isPromoted(t, face reflect.Type, find func(reflect.Type) (reflect.Method, bool)) bool {
+// isPromoted reports whether a method is promoted from an embedded field. Reflection does not expose this, but a
+// promoted method is a wrapper that the compiler generated.
+func isPromoted(t, iface reflect.Type, find func(reflect.Type) (reflect.Method, bool)) bool {
 	if t.Kind() != reflect.Struct {
 		return false
 	}
 	for i := range t.NumField() {
-		if f := t.Field(i); f.Anonymous && (f.Type.Implements(face) || reflect.PointerTo(f.Type).Implements(face)) {
+		if f := t.Field(i); f.Anonymous && (f.Type.Implements(iface) || reflect.PointerTo(f.Type).Implements(iface)) {
 			method, found := find(t)
 			if !found {
 				method, _ = find(reflect.PointerTo(t))
@@ -198,16 +198,16 @@ func isPromoted(t, face reflect.Type, find func(reflect.Type) (reflect.Method, b
 	return false
 }
 
-// value is the variable of this type at an address. It can be set, be its field exported or not.
+// value returns the variable at an address. The result is settable even for an unexported field.
 func (p *plan) value(at unsafe.Pointer) reflect.Value { return reflect.NewAt(p.typ, at).Elem() }
 
-// receiver is what has the methods of the variable at an address.
+// receiver returns a typed pointer to the variable at an address, for calling its methods.
 func (p *plan) receiver(at unsafe.Pointer) any { return reflect.NewAt(p.typ, at).Interface() }
 
-// fresh makes a variable of this type.
-func (p *plan) fresh() unsafe.Pointer { return reflect.New(p.typ).UnsafePointer() }
+// allocate returns a pointer to a new zero value of this type.
+func (p *plan) allocate() unsafe.Pointer { return reflect.New(p.typ).UnsafePointer() }
 
-// clone makes a variable with the value at an address, if that is not nil.
+// clone allocates a shallow copy of the value at an address, or a zero value if the address is nil.
 func (p *plan) clone(at unsafe.Pointer) unsafe.Pointer {
 	made := reflect.New(p.typ)
 	if at != nil {
@@ -216,7 +216,7 @@ func (p *plan) clone(at unsafe.Pointer) unsafe.Pointer {
 	return made.UnsafePointer()
 }
 
-// item is the address of one of several values of this type that follow each other.
+// item returns the address of an element in an array of this type.
 func (p *plan) item(first unsafe.Pointer, index int) unsafe.Pointer {
 	return unsafe.Add(first, uintptr(index)*p.size)
 }
@@ -225,11 +225,11 @@ func (p *plan) isReference() bool {
 	return p.kind == kindPointer || p.kind == kindSlice || p.kind == kindMap
 }
 
-// sliceHeader is what every slice is.
+// sliceHeader is the memory layout of a slice.
 type sliceHeader struct {
 	first            unsafe.Pointer
 	length, capacity int
 }
 
-// target is where the pointer, map or slice at an address leads.
+// target returns the memory to which the pointer, map or slice at an address refers.
 func target(at unsafe.Pointer) unsafe.Pointer { return *(*unsafe.Pointer)(at) }

@@ -109,10 +109,10 @@ func init() {
 	Hook((*url.URL).String, func(u *url.URL, text string) error { return u.UnmarshalBinary([]byte(text)) })
 }
 
-// A generator fills values at random, and often with a way into what it has made before.
+// A generator fills values randomly, often with references into values that it generated earlier.
 type generator struct {
 	*rand.Rand
-	// plain keeps to what encoding/json gives back as it was.
+	// plain restricts the generator to values that round-trip through encoding/json.
 	plain bool
 	made  []reflect.Value
 }
@@ -285,7 +285,7 @@ func TestRandomStatesComeBack(t *testing.T) {
 				}
 				return state
 			}
-			comesBack(t, first, func(state *everything) {
+			roundTrips(t, first, func(state *everything) {
 				*state = everything{}
 				fillAtRandom(state, seed, false)
 			})
@@ -293,7 +293,7 @@ func TestRandomStatesComeBack(t *testing.T) {
 	}
 }
 
-// plainData is what the SDK saved well when it left all to encoding/json.
+// plainData contains the types that earlier SDKs saved correctly with encoding/json alone.
 type plainData struct {
 	Base
 	Bool   bool    `json:"bool,omitempty"`
@@ -317,7 +317,7 @@ type plainData struct {
 func TestPlainDataHasTheBytesOfEncodingJSON(t *testing.T) {
 	for seed := range uint64(400) {
 		var want bytes.Buffer
-		saved := comesBack(t, zero, func(state *plainData) {
+		saved := roundTrips(t, zero, func(state *plainData) {
 			fillAtRandom(state, seed, true)
 			encoder := json.NewEncoder(&want)
 			encoder.SetEscapeHTML(false)

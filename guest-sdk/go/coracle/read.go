@@ -9,22 +9,22 @@ import (
 	"unsafe"
 )
 
-// A reader fills values from JSON. What a value has before is its first value: a field that the JSON lacks keeps that. Nothing is
-// written behind a pointer, into a map or into a slice that was there before.
+// A reader decodes JSON into existing values. A field that is missing from the JSON keeps its initial value. The reader
+// never writes through a pointer, map or slice of the initial value; it allocates a replacement.
 type reader struct {
 	scanner
 	// state is nil for a command.
 	state *keeper
-	// sees is the last role of the fields that are read.
-	sees   role
-	marked bool
-	// strict: the arguments of a method are read, which must have all that the schema requires.
+	// maxRole is the highest role of the fields that are read. marked is true if the input may contain tags.
+	maxRole role
+	marked  bool
+	// strict is true for method arguments, which must contain every field that the schema requires.
 	strict bool
-	// isAnswer: another machine's result is read, which may have more fields, and names in snake case.
+	// isAnswer is true for another machine's result, which may have unknown fields and names in snake case.
 	isAnswer bool
-	// borrows: strings may share memory with the text, because neither outlives the call.
+	// borrows is true if decoded strings may share memory with the input, because neither outlives the call.
 	borrows bool
-	// within is the word of the innermost tag, and note the name in a `~#as` around the value.
+	// within is the name of the innermost tag, and note is the annotation of an enclosing `~#as` tag.
 	within, note string
 	*loader
 }
@@ -33,14 +33,14 @@ type reader struct {
 type loader struct {
 	root   sharedObject
 	shared []sharedObject
-	// loaded are the shared objects that were read, in that order.
+	// loaded lists the shared objects in the order in which they were read.
 	loaded []*sharedObject
-	// filling is the holder of the shared map or slice that comes next.
-	filling unsafe.Pointer
-	later   []func()
+	// filling is the address of the shared map or slice that is read next.
+	filling  unsafe.Pointer
+	deferred []func()
 }
 
-// readFrom reads from another text, and then goes on with this one.
+// readFrom runs read on a different input, and then resumes the current input.
 func (r *reader) readFrom(text []byte, read func()) {
 	outer, pos := r.text, r.pos
 	r.text, r.pos = text, 0
@@ -69,14 +69,14 @@ func (r *reader) anyValue(p *plan, at unsafe.Pointer) {
 	case p.kind == kindTable && r.state != nil && served.hasTables():
 		served.tables.adopt(r, *(*tableID)(at))
 	case p.kind == kindHook:
-		saved := p.elem.fresh()
+		saved := p.elem.allocate()
 		if r.whole(func() { r.value(p.elem, saved) }); r.err == nil {
 			if err := p.hook.load(at, saved); err != nil {
 				r.fail("%v", err)
 			}
 		}
-	case p.heir != nil && r.isForHeir(p):
-		r.value(p.heir.plan, unsafe.Add(at, p.heir.offset))
+	case p.delegate != nil && r.isForDelegate(p):
+		r.value(p.delegate.plan, unsafe.Add(at, p.delegate.offset))
 	case r.marked && r.nextTag() != "":
 		r.tagged(p, at)
 	case (p.readsJSON || p.readsText) && r.byMethod(p, at):
@@ -85,25 +85,25 @@ func (r *reader) anyValue(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// isForHeir tells whether the next value is only that of the embedded field, as encoding/json has it.
-func (r *reader) isForHeir(p *plan) bool {
-	if (p.readsJSON || p.readsText) && (r.state == nil || p.paired || p.readsJSON && r.sees != excluded) {
+// isForDelegate reports whether the next value encodes only the embedded field, as encoding/json would write it.
+func (r *reader) isForDelegate(p *plan) bool {
+	if (p.readsJSON || p.readsText) && (r.state == nil || p.paired || p.readsJSON && r.maxRole != excluded) {
 		return false
 	}
 	if tag := r.nextTag(); p.wraps(r.state != nil) || r.peek() != '{' || tag != "" {
 		return p.wraps(r.state != nil) || tag != "ref" && tag != "class" && tag != "as" && r.peek() != 'n'
 	}
-	heir := p.heir.plan
-	if heir.kind == kindPointer {
-		heir = heir.elem
+	delegate := p.delegate.plan
+	if delegate.kind == kindPointer {
+		delegate = delegate.elem
 	}
-	if !heir.readsJSON {
+	if !delegate.readsJSON {
 		return false
 	}
 	ahead := r.scanner
 	members, _ := membersOf(p, ahead.skip())
 	_, hasOthers := members[nil]
-	return hasOthers && members[p.heir] == nil && (r.state != nil || len(members) == 1)
+	return hasOthers && members[p.delegate] == nil && (r.state != nil || len(members) == 1)
 }
 
 func (r *reader) bare(p *plan, at unsafe.Pointer) {
@@ -148,16 +148,16 @@ func (r *reader) bare(p *plan, at unsafe.Pointer) {
 	case kindBigFloat:
 		r.bigFloat((*big.Float)(at))
 	case kindPointer:
-		r.behindPointer(p, at)
+		r.pointerTarget(p, at)
 	case kindSlice:
 		r.slice(p, at)
 	case kindArray:
 		r.array(p, at)
 	case kindMap:
-		// The first value is copied, for the variable gets the new map.
+		// Copy the initial map's reference first, because the variable is about to receive the new map.
 		first, made := reflect.ValueOf(p.value(at).Interface()), reflect.MakeMap(p.typ)
 		if p.value(at).Set(made); r.isFilling(at) {
-			r.soon(func() { r.readMap(p, made, first) })
+			r.readOrDefer(func() { r.readMap(p, made, first) })
 		} else {
 			r.readMap(p, made, first)
 		}
@@ -171,7 +171,7 @@ func (r *reader) bare(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// numberInText reads the bare forms that numbers have beside those of JSON.
+// numberInText reads a number that is encoded as a string, such as a duration, a big integer or NaN.
 func (r *reader) numberInText(p *plan, at unsafe.Pointer) {
 	begin := r.pos
 	text := r.quoted()
@@ -192,13 +192,13 @@ func (r *reader) numberInText(p *plan, at unsafe.Pointer) {
 	}
 }
 
-func (r *reader) behindPointer(p *plan, at unsafe.Pointer) {
+func (r *reader) pointerTarget(p *plan, at unsafe.Pointer) {
 	made := p.elem.clone(target(at))
 	*(*unsafe.Pointer)(at) = made
 	r.value(p.elem, made)
 }
 
-// isFilling tells whether a map or a slice is a shared object. Others may refer to it before it is read to its end.
+// isFilling reports whether a map or a slice is a shared object. Others may refer to it before it is read to its end.
 func (r *reader) isFilling(at unsafe.Pointer) bool { return r.loader != nil && r.filling == at }
 
 func (r *reader) slice(p *plan, at unsafe.Pointer) {
@@ -214,7 +214,7 @@ func (r *reader) slice(p *plan, at unsafe.Pointer) {
 		}
 		v.Set(reflect.MakeSlice(p.typ, count, count))
 		first := target(at)
-		r.soon(func() { r.items(p.elem, first, count) })
+		r.readOrDefer(func() { r.items(p.elem, first, count) })
 		return
 	}
 	v.SetZero()
@@ -268,7 +268,7 @@ func (r *reader) items(elem *plan, first unsafe.Pointer, room int) {
 	}
 }
 
-// nextTag returns the word of the tag that comes next, or "".
+// nextTag returns the name of the next tag without consuming it, or "" if the next value is not a tag.
 func (r *reader) nextTag() string {
 	if !r.marked || r.peek() != '{' {
 		return ""
@@ -288,7 +288,7 @@ func (r *reader) nextTag() string {
 	return string(word)
 }
 
-// inTag reads the tag that comes next. bare reads its bare form.
+// inTag consumes the next tag, and calls bare to read its content.
 func (r *reader) inTag(word string, bare func()) {
 	r.enter('{')
 	r.name()
@@ -298,7 +298,7 @@ func (r *reader) inTag(word string, bare func()) {
 	r.leave('}')
 }
 
-// namedValue reads the bare form of a `~#as` or a `~#class`.
+// namedValue reads the [name, value] content of a `~#as` or `~#class` tag.
 func (r *reader) namedValue(value func(name string)) {
 	r.enter('[')
 	name := string(r.quoted())
@@ -309,7 +309,7 @@ func (r *reader) namedValue(value func(name string)) {
 	r.leave(']')
 }
 
-// cutText reads a text that is not UTF-8, if one comes next.
+// cutText reads a `~#text` tag, which holds a string that is not UTF-8, if that tag comes next.
 func (r *reader) cutText() (text []byte, found bool) {
 	if found = r.nextTag() == "text"; found {
 		r.inTag("text", func() { text = r.bytes() })
@@ -317,13 +317,13 @@ func (r *reader) cutText() (text []byte, found bool) {
 	return text, found
 }
 
-// tagged reads a tag where a type says what to make of it.
+// tagged decodes a tag into a variable of a known type.
 func (r *reader) tagged(p *plan, at unsafe.Pointer) {
 	word := r.nextTag()
 	isNamed := word == "as" || word == "class"
 	isAboutPointer := word == "ref" || word == "part" || word == "some" || word == "undefined" || isNamed && p.leadsToObject()
 	if p.kind == kindPointer && !isAboutPointer {
-		r.behindPointer(p, at)
+		r.pointerTarget(p, at)
 		return
 	}
 	r.inTag(word, func() {
@@ -334,7 +334,7 @@ func (r *reader) tagged(p *plan, at unsafe.Pointer) {
 		case word == "part":
 			r.part(p, at)
 		case word == "some" && p.kind == kindPointer:
-			r.behindPointer(p, at)
+			r.pointerTarget(p, at)
 		case isNamed:
 			r.namedValue(func(name string) {
 				r.note = name
@@ -343,11 +343,11 @@ func (r *reader) tagged(p *plan, at unsafe.Pointer) {
 			})
 		case word == "text" && p.paired && p.readsText:
 			r.unmarshalText(p, at, r.bytes())
-		case word == "text" && (p.kind == kindString || p.kind == kindNumber) && !p.paired && (!p.rereads || r.sees == excluded):
+		case word == "text" && (p.kind == kindString || p.kind == kindNumber) && !p.paired && (!p.readsOnly || r.maxRole == excluded):
 			*(*string)(at) = string(r.bytes())
 		case word == "bytes" && p.kind == kindRaw:
 			*(*[]byte)(at) = r.bytes()
-		case !p.takes(word):
+		case !p.acceptsTag(word):
 			r.fail("a %v cannot hold a value with the tag %s%s", p.typ, tagPrefix, word)
 		default:
 			r.value(p, at)
@@ -355,13 +355,13 @@ func (r *reader) tagged(p *plan, at unsafe.Pointer) {
 	})
 }
 
-// leadsToObject is true of a pointer to a struct that is written with its fields.
+// leadsToObject reports whether the type is a pointer to a struct that is encoded field by field.
 func (p *plan) leadsToObject() bool {
-	return p.kind == kindPointer && p.elem.kind == kindStruct && p.elem.heir == nil
+	return p.kind == kindPointer && p.elem.kind == kindStruct && p.elem.delegate == nil
 }
 
-// takes tells whether the bare form of a tag means the same to a type.
-func (p *plan) takes(word string) bool {
+// acceptsTag reports whether the content of a tag can be decoded into this type without changing its meaning.
+func (p *plan) acceptsTag(word string) bool {
 	switch word {
 	case "undefined":
 		return true

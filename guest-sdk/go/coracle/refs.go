@@ -1,6 +1,6 @@
 package coracle
 
-// How shared objects, and parts of them, are read.
+// Decodes references to shared objects, and references into their interior.
 
 import (
 	"reflect"
@@ -8,17 +8,18 @@ import (
 	"unsafe"
 )
 
-// A sharedObject is an item of the list `shared`. It is read when it is first referred to, for that tells its type.
+// A sharedObject is an element of a snapshot's `shared` list. It is decoded at its first reference, which determines
+// its type.
 type sharedObject struct {
 	text []byte
-	// plan is that of the pointer, the map or the slice at holder.
+	// plan is the type of the pointer, map or slice that is stored at holder.
 	plan   *plan
 	holder unsafe.Pointer
-	// spent: it was read as a value, which cannot be shared.
-	spent bool
+	// isCopied is true if the object was decoded into a plain value, which cannot be shared.
+	isCopied bool
 }
 
-// readDepth is where the reading of a shared object is put off, so that a long chain of them needs no long stack.
+// readDepth is the depth at which reading a shared object is deferred, so that long chains do not grow the stack.
 const readDepth = 200
 
 func (r *reader) sharedObject() *sharedObject {
@@ -33,7 +34,7 @@ func (r *reader) sharedObject() *sharedObject {
 	return &r.shared[number]
 }
 
-// load reads a shared object as the type of a reference, unless that was done. first is the first value of the reference, or nil.
+// load decodes a shared object as type p, unless it is already loaded. first is the reference's initial value, or nil.
 func (r *reader) load(object *sharedObject, p *plan, first unsafe.Pointer) {
 	if object.plan != nil {
 		return
@@ -48,12 +49,12 @@ func (r *reader) load(object *sharedObject, p *plan, first unsafe.Pointer) {
 		}
 		made := p.elem.clone(target(object.holder))
 		*(*unsafe.Pointer)(object.holder) = made
-		r.soon(func() { r.value(p.elem, made) })
+		r.readOrDefer(func() { r.value(p.elem, made) })
 	})
 }
 
-// soon reads the next value into a shared object that was just made: now, or after the rest of the state.
-func (r *reader) soon(read func()) {
+// readOrDefer reads the next value into a new shared object. From readDepth on, it defers the read.
+func (r *reader) readOrDefer(read func()) {
 	if r.depth < readDepth {
 		r.depth++
 		read()
@@ -61,43 +62,43 @@ func (r *reader) soon(read func()) {
 		return
 	}
 	text, within := r.skip(), r.within
-	r.later = append(r.later, func() {
+	r.deferred = append(r.deferred, func() {
 		r.within = within
 		r.readFrom(text, read)
 	})
 }
 
-// whole reads something for the author's code, which would not wait for the parts that were put off.
+// whole runs read and then the reads that it deferred, so that the machine's code sees a complete value.
 func (r *reader) whole(read func()) {
 	if r.loader == nil {
 		read()
 		return
 	}
-	before := len(r.later)
+	before := len(r.deferred)
 	read()
-	r.catchUp(before)
+	r.readDeferred(before)
 }
 
-// catchUp reads what was put off, but for so many that were so before.
-func (r *reader) catchUp(before int) {
+// readDeferred runs deferred reads until only the oldest `before` remain.
+func (r *reader) readDeferred(before int) {
 	r.depth++
-	for len(r.later) > before && r.err == nil {
-		next := r.later[len(r.later)-1]
-		r.later = r.later[:len(r.later)-1]
+	for len(r.deferred) > before && r.err == nil {
+		next := r.deferred[len(r.deferred)-1]
+		r.deferred = r.deferred[:len(r.deferred)-1]
 		next()
 	}
 	r.depth--
 }
 
-// ref reads the bare form of a `~#ref`.
+// ref reads the content of a `~#ref` tag.
 func (r *reader) ref(p *plan, at unsafe.Pointer) {
 	object := r.sharedObject()
 	switch {
 	case object == nil:
-	case object.spent || !p.isReference() && object.plan != nil:
+	case object.isCopied || !p.isReference() && object.plan != nil:
 		r.fail("is shared with another place, and a value cannot be; let both be pointers")
 	case !p.isReference():
-		object.spent, r.loaded = true, append(r.loaded, object)
+		object.isCopied, r.loaded = true, append(r.loaded, object)
 		r.depth++
 		r.readFrom(object.text, func() { r.value(p, at) })
 		r.depth--
@@ -111,13 +112,13 @@ func (r *reader) ref(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// part reads the bare form of a `~#part`.
+// part reads the content of a `~#part` tag.
 func (r *reader) part(p *plan, at unsafe.Pointer) {
 	r.enter('[')
 	object := r.sharedObject()
 	r.expect(',')
 	name := string(r.quoted())
-	if r.err == nil && object.plan == nil && !object.spent {
+	if r.err == nil && object.plan == nil && !object.isCopied {
 		if t := r.declared(name); t != nil && planOf(t).isReference() {
 			r.load(object, planOf(t), nil)
 		}
@@ -142,7 +143,7 @@ func (r *reader) part(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// step goes to a field, an item or a range of items. It returns the zero Value if there is none.
+// step reads a path segment, and returns that field, element or subslice of v, or the zero Value if it is missing.
 func (r *reader) step(v reflect.Value) reflect.Value {
 	length := -1
 	if v.Kind() == reflect.Array || v.Kind() == reflect.Slice {

@@ -7,15 +7,15 @@ import (
 	"unicode/utf8"
 )
 
-// A scanner takes JSON apart. After its first fault it stands at the end of the text, so that every loop ends.
+// A scanner tokenizes JSON. After the first error it moves to the end of the input, so that every loop terminates.
 type scanner struct {
 	text []byte
 	pos  int
-	// depth counts the open brackets, of which there may be as many as limit.
+	// depth is the current nesting depth, and limit is its maximum.
 	depth, limit int
 	err          *fault
-	// halves is set when a text has half of a surrogate pair.
-	halves bool
+	// hasLoneSurrogate is set when a string contains half of a surrogate pair.
+	hasLoneSurrogate bool
 }
 
 func (s *scanner) fail(format string, values ...any) {
@@ -25,7 +25,7 @@ func (s *scanner) fail(format string, values ...any) {
 	s.pos = len(s.text)
 }
 
-// mismatch says that something else stands where a value of some kind should.
+// mismatch records an error that shows the expected and the actual input.
 func (s *scanner) mismatch(wanted string) {
 	if s.peek(); s.pos == len(s.text) {
 		s.fail("want %s, but the text ends", wanted)
@@ -38,7 +38,7 @@ func (s *scanner) mismatch(wanted string) {
 	s.fail("want %s, not %s", wanted, bytes.ToValidUTF8(found, nil))
 }
 
-// peek returns the next byte that is no blank, or 0.
+// peek skips white space and returns the next byte, or 0 at the end of the input.
 func (s *scanner) peek() byte {
 	for ; s.pos < len(s.text); s.pos++ {
 		if c := s.text[s.pos]; c > ' ' || c != ' ' && c != '\n' && c != '\t' && c != '\r' {
@@ -48,14 +48,14 @@ func (s *scanner) peek() byte {
 	return 0
 }
 
-// end wants nothing but blanks.
+// end records an error unless only white space remains.
 func (s *scanner) end() {
 	if s.peek(); s.pos < len(s.text) {
 		s.mismatch("nothing after the value")
 	}
 }
 
-// word takes a word, if it comes next.
+// word consumes a literal if it comes next, and reports whether it did.
 func (s *scanner) word(word string) bool {
 	if s.peek() != word[0] || len(s.text)-s.pos < len(word) || string(s.text[s.pos:s.pos+len(word)]) != word {
 		return false
@@ -72,7 +72,7 @@ func (s *scanner) expect(sign byte) {
 	}
 }
 
-// enter takes an opening bracket.
+// enter consumes an opening bracket.
 func (s *scanner) enter(bracket byte) {
 	switch {
 	case s.peek() == bracket:
@@ -87,14 +87,14 @@ func (s *scanner) enter(bracket byte) {
 	}
 }
 
-// leave takes a closing bracket.
+// leave consumes a closing bracket.
 func (s *scanner) leave(bracket byte) {
 	if s.expect(bracket); s.err == nil {
 		s.depth--
 	}
 }
 
-// more tells whether an item follows those that were read. If not, it takes the closing bracket.
+// more reports whether another item follows, given the number already read. If not, it consumes the closing bracket.
 func (s *scanner) more(bracket byte, read int) bool {
 	switch c := s.peek(); {
 	case s.err != nil:
@@ -120,7 +120,7 @@ func (s *scanner) name() []byte {
 	return name
 }
 
-// quoted reads a text. What it returns may be a part of the input.
+// quoted reads a string. The result may share memory with the input.
 func (s *scanner) quoted() []byte {
 	if s.peek() != '"' {
 		s.mismatch("a text")
@@ -147,7 +147,8 @@ func (s *scanner) quoted() []byte {
 	}
 }
 
-// unescape adds what the escape at the beginning of a text stands for, and returns its size, or 0.
+// unescape appends the character for the escape sequence at the start of text. It returns the length of the sequence,
+// or 0 if the sequence is invalid.
 func (s *scanner) unescape(made, text []byte) ([]byte, int) {
 	if len(text) < 2 || text[0] != '\\' {
 		return made, 0
@@ -165,11 +166,11 @@ func (s *scanner) unescape(made, text []byte) ([]byte, int) {
 	if letter := utf16.DecodeRune(unit, codeUnit(text[6:])); letter != utf8.RuneError {
 		return utf8.AppendRune(made, letter), 12
 	}
-	s.halves = true
+	s.hasLoneSurrogate = true
 	return append(made, 0xe0|byte(unit>>12), 0x80|byte(unit>>6)&0x3f, 0x80|byte(unit)&0x3f), 6
 }
 
-// codeUnit reads an escape with four digits, or returns -1.
+// codeUnit parses a \uXXXX escape sequence, or returns -1.
 func codeUnit(text []byte) rune {
 	if len(text) >= 6 && text[0] == '\\' && text[1] == 'u' {
 		if unit, err := strconv.ParseUint(string(text[2:6]), 16, 16); err == nil {
@@ -179,7 +180,7 @@ func codeUnit(text []byte) rune {
 	return -1
 }
 
-// number reads a number as it is written.
+// number consumes a number and returns its text.
 func (s *scanner) number() []byte {
 	s.peek()
 	size := numberSize(s.text[s.pos:])
@@ -193,7 +194,7 @@ func (s *scanner) number() []byte {
 
 func isNumber(text []byte) bool { return len(text) > 0 && numberSize(text) == len(text) }
 
-// numberSize measures the number at the beginning of a text, or returns 0.
+// numberSize returns the length of the number at the start of text, or 0 if there is none.
 func numberSize(text []byte) int {
 	begin := 0
 	if len(text) > 0 && text[0] == '-' {
@@ -226,8 +227,8 @@ func afterDigits(text []byte, at int) int {
 	return at
 }
 
-// skip reads any value, and returns it as it is written, or nil after a fault. It does not call itself: a stack that
-// grows costs much fuel.
+// skip consumes any value and returns its text, or nil after an error. It avoids recursion, because growing the stack
+// costs a lot of fuel.
 func (s *scanner) skip() []byte {
 	s.peek()
 	begin, closing := s.pos, make([]byte, 0, 32)
@@ -238,7 +239,7 @@ func (s *scanner) skip() []byte {
 			s.quoted()
 		case c == '[' || c == '{':
 			s.enter(c)
-			// Each closing bracket is the second letter after its opening one.
+			// In ASCII, each closing bracket is two positions after its opening bracket.
 			closing, read = append(closing, c+2), 0
 		case s.word("null") || s.word("true") || s.word("false"):
 		default:
@@ -260,7 +261,7 @@ func (s *scanner) skip() []byte {
 	return nil
 }
 
-// isJSON tells whether a text is one value, with at most so many open brackets.
+// isJSON reports whether text is a single JSON value nested at most limit levels deep.
 func isJSON(text []byte, limit int) bool {
 	s := scanner{text: text, limit: limit}
 	s.skip()
@@ -268,7 +269,7 @@ func isJSON(text []byte, limit int) bool {
 	return s.err == nil
 }
 
-// compact adds valid JSON without its blanks. rename may give a member another name.
+// compact appends valid JSON without white space. rename may replace the name of a member.
 func compact(out, text []byte, rename func(name []byte) (string, bool)) []byte {
 	s := scanner{text: text}
 	for c := s.peek(); s.pos < len(text); c = s.peek() {
@@ -290,13 +291,13 @@ func compact(out, text []byte, rename func(name []byte) (string, bool)) []byte {
 	return out
 }
 
-// appendQuoted adds a text as JSON, with the escapes of encoding/json. Like that, it replaces bytes that are not UTF-8.
+// appendQuoted appends a JSON string. Like encoding/json, it replaces invalid UTF-8 and escapes U+2028 and U+2029.
 func appendQuoted(out []byte, text string) []byte {
 	out, _ = appendText(out, text)
 	return out
 }
 
-// appendText is appendQuoted, and tells whether the text is UTF-8.
+// appendText is like appendQuoted, but also reports whether the text was valid UTF-8.
 func appendText(out []byte, text string) (_ []byte, valid bool) {
 	const hex = "0123456789abcdef"
 	out, valid = append(out, '"'), true

@@ -1,6 +1,6 @@
 package coracle
 
-// What a machine tells the host of its methods. docs/reference/contract.md has the format.
+// Builds the schema that describes a machine's methods to the host. See docs/reference/contract.md for the format.
 
 import (
 	"encoding/json"
@@ -19,7 +19,7 @@ func (s *service) schema() []byte {
 		methods = append(methods, m.describe())
 	}
 	for _, e := range s.events {
-		events = append(events, record{"topic": e.topic, "type": shaper{}.shape(planOf(e.typ))})
+		events = append(events, record{"topic": e.topic, "type": schemaBuilder{}.shape(planOf(e.typ))})
 	}
 	schema := record{"methods": methods, "events": events, "timers_by_value": true}
 	// After an error the list of tables is incomplete, and the host would report that instead of the error.
@@ -39,16 +39,16 @@ func (m *Method) describe() record {
 		described["checks_first"] = true
 	}
 	if m.result != nil {
-		described["result"] = shaper{}.shape(m.result.plan)
+		described["result"] = schemaBuilder{}.shape(m.result.plan)
 	}
 	var params []record
 	if m.arguments != nil {
-		// The host would refuse the arguments that the method wants to pass over.
+		// Declare no parameters, or the host would reject the unknown arguments that the method allows.
 		if m.arguments.called.plan.open {
 			return described
 		}
 		for _, p := range m.arguments.parameters {
-			param := record{"name": p.wireName, "type": shaper{isInput: true}.field(p.field)}
+			param := record{"name": p.wireName, "type": schemaBuilder{isInput: true}.field(p.field)}
 			if p.isOptional() {
 				param["optional"] = true
 			}
@@ -59,13 +59,13 @@ func (m *Method) describe() record {
 	return described
 }
 
-// A shaper says in JSON Schema what values look like that are read, or else written.
-type shaper struct {
+// A schemaBuilder produces the JSON Schema of a type: for decoding if isInput is true, and otherwise for encoding.
+type schemaBuilder struct {
 	isInput bool
-	// isRow: the values are those of a table.
+	// isRow is true if the values are stored in a table.
 	isRow bool
-	// around are the types that hold this one. Where a type holds itself, anything is allowed.
-	around []*plan
+	// enclosing lists the types that contain the current type. A recursive occurrence allows any value.
+	enclosing []*plan
 }
 
 func typed(word string) record { return record{"type": word} }
@@ -79,7 +79,7 @@ func either(shapes ...record) record {
 	return record{"anyOf": shapes}
 }
 
-func (s shaper) shape(p *plan) record {
+func (s schemaBuilder) shape(p *plan) record {
 	if p.enum != nil {
 		return record{"title": p.typ.Name(), "enum": p.enum.spelled()}
 	}
@@ -92,7 +92,7 @@ func (s shaper) shape(p *plan) record {
 	switch {
 	case byJSON && p.typ.Name() == "Decimal" && strings.HasSuffix(p.typ.PkgPath(), "/decimal"):
 		return record{"format": "decimal"}
-	case byJSON || slices.Contains(s.around, p):
+	case byJSON || slices.Contains(s.enclosing, p):
 		return record{}
 	case byText && p.typ.Name() == "UUID" && p.typ.ConvertibleTo(reflect.TypeFor[[16]byte]()):
 		return formatted("string", "uuid")
@@ -105,7 +105,7 @@ func (s shaper) shape(p *plan) record {
 	case p.typ == reflect.TypeFor[time.Duration]():
 		return formatted("integer", "nanoseconds")
 	}
-	s.around = append(slices.Clip(s.around), p)
+	s.enclosing = append(slices.Clip(s.enclosing), p)
 	switch p.kind {
 	case kindBool:
 		return typed("boolean")
@@ -134,7 +134,7 @@ func (s shaper) shape(p *plan) record {
 				shape["propertyNames"] = key
 			} else if !s.isRow && p.key.readsText == p.key.writesText {
 				// A key has the same type in arguments as in results.
-				if key = (shaper{around: s.around}).shape(p.key); key["type"] == "integer" || key["enum"] != nil {
+				if key = (schemaBuilder{enclosing: s.enclosing}).shape(p.key); key["type"] == "integer" || key["enum"] != nil {
 					shape["x-keys"] = key
 				}
 			}
@@ -147,7 +147,7 @@ func (s shaper) shape(p *plan) record {
 	return record{}
 }
 
-// integer leaves out the bounds of 64 bits, which the floats of other languages cannot hold.
+// integer returns the schema of an integer type. It omits 64-bit bounds, which floats in other languages would round.
 func integer(p *plan) record {
 	shape, bits := typed("integer"), 8*p.size
 	switch {
@@ -161,9 +161,9 @@ func integer(p *plan) record {
 	return shape
 }
 
-func (s shaper) object(p *plan) record {
+func (s schemaBuilder) object(p *plan) record {
 	if p.wraps(s.isRow) {
-		return s.shape(p.heir.plan)
+		return s.shape(p.delegate.plan)
 	}
 	properties, names, required := record{}, []string{}, []string{}
 	for _, f := range p.all {
@@ -171,7 +171,7 @@ func (s shaper) object(p *plan) record {
 			continue
 		}
 		property := s.field(f)
-		if s.isRow && (f.parent != nil || f.mayBeLeftOut() && f.plan.isReference()) {
+		if s.isRow && (f.parent != nil || f.mayBeOmitted() && f.plan.isReference()) {
 			property[optionalMark] = true
 		}
 		properties[f.name], names = property, append(names, f.name)
@@ -181,11 +181,11 @@ func (s shaper) object(p *plan) record {
 		}
 	}
 	shape := record{"type": "object", "properties": properties, "required": required}
-	// A table stores the shape of its rows, so that form must not change.
+	// The catalog stores the schema of a table's rows, so the format of that schema must not change.
 	if !s.isRow {
 		shape["properties"] = inDeclaredOrder(properties, names)
 	}
-	// The name of a generic type has those of its arguments, with their packages.
+	// Generic types get no title, because their names include the type arguments with their package paths.
 	if name := p.typ.Name(); name != "" && !strings.Contains(name, "[") {
 		shape["title"] = name
 	}
@@ -201,7 +201,7 @@ func inDeclaredOrder(properties record, names []string) json.RawMessage {
 	return json.RawMessage("{" + strings.Join(members, ",") + "}")
 }
 
-func (s shaper) field(f *field) record {
+func (s schemaBuilder) field(f *field) record {
 	switch {
 	case !f.quoted:
 		return s.shape(f.plan)

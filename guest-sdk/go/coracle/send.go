@@ -1,6 +1,6 @@
 package coracle
 
-// How a command sends a message to another machine or to a hook.
+// Sends messages from a command to another machine or to a webhook.
 
 import (
 	"fmt"
@@ -10,13 +10,13 @@ import (
 	"unsafe"
 )
 
-// Send calls a method at the other end of a link, if the command succeeds. The arguments are a struct, whose fields are named as
-// those of a method are, a map, or nil. It takes at most one callback.
+// Send calls a method at the other end of a link if the current command succeeds. arguments is a struct, a map or nil.
+// Struct fields are named by the same rules as method arguments. At most one callback may be passed.
 func Send(link, method string, arguments any, callback ...Callback) {
-	if isBare() {
+	if isDirectCall() {
 		return
 	}
-	if link == "" || len(link) > maxNameBytes || strings.ContainsFunc(link, isOddInLink) {
+	if link == "" || len(link) > maxNameBytes || strings.ContainsFunc(link, isInvalidInLink) {
 		panic(fmt.Sprintf("%.*q is no name of a link; want 1 to %d of a-z, A-Z, 0-9, '_', '-' and '.'", maxShown, link, maxNameBytes))
 	}
 	if err := checkName(method); err != nil {
@@ -34,18 +34,19 @@ func Send(link, method string, arguments any, callback ...Callback) {
 	}
 }
 
-// A Callback is what [Then] and [Bounced] return.
+// A Callback names the method that receives the answer to a message. Create it with [Then] or [Bounced].
 type Callback struct {
 	when              byte
 	method, arguments any
 }
 
-// Then has a timer method called with every answer. Its arguments have a field `Answer coracle.Answer`, which is left empty here.
+// Then returns a callback that calls a timer method with the answer, whatever the outcome. The method's arguments must
+// have a field `Answer coracle.Answer`. Leave that field empty; the host fills it in.
 func Then[A any, M func(A) | func(A) error](method M, arguments A) Callback {
 	return Callback{everyAnswer, method, arguments}
 }
 
-// Bounced is [Then] for only the answers that are not OK.
+// Bounced is like [Then], but calls the method only if the outcome is not OK.
 func Bounced[A any, M func(A) | func(A) error](method M, arguments A) Callback {
 	return Callback{bouncedAnswer, method, arguments}
 }
@@ -56,10 +57,10 @@ const (
 	everyAnswer
 )
 
-// maxMessageBytes is the limit of the host.
+// maxMessageBytes is the host's limit on the size of a message.
 const maxMessageBytes = 256 << 10
 
-func isOddInLink(c rune) bool {
+func isInvalidInLink(c rune) bool {
 	return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("_-.", c)
 }
 
@@ -74,10 +75,10 @@ func endMessage(list []byte, begin int) []byte {
 	return setSize(list, begin)
 }
 
-// sentStructs describes each type that has been the arguments of a message.
+// sentStructs caches the description of each struct type that has been passed to Send.
 var sentStructs = map[reflect.Type]*arguments{}
 
-// appendNamed adds the arguments of a message.
+// appendNamed appends the arguments of a message as a JSON object.
 func appendNamed(list []byte, given any) []byte {
 	value := reflect.Indirect(reflect.ValueOf(given))
 	if !value.IsValid() || value.Kind() == reflect.Map && value.IsNil() {
@@ -125,14 +126,14 @@ func (c Callback) appendTo(list []byte) []byte {
 	head := beginMessage(list, m.name)
 	// A plugin in another language may have taken over when the answer arrives.
 	whole := a.appendGivenFor(forMessage, head)
-	// Not every value of a type can be read again, and by the time of the answer that would strand it.
-	if wrong := a.read(whole[len(head):], false); wrong != nil {
-		panic(fmt.Sprintf("an answer cannot call %s: %v", m.name, wrong))
+	// Some values can be encoded but not decoded. Detect them now, or the answer could never be delivered.
+	if failure := a.read(whole[len(head):], false); failure != nil {
+		panic(fmt.Sprintf("an answer cannot call %s: %v", m.name, failure))
 	}
 	return endMessage(whole, len(list))
 }
 
-// without describes the same struct less one parameter.
+// without returns a description of the same struct that omits one parameter.
 func (a *arguments) without(left *parameter) *arguments {
 	others := slices.DeleteFunc(slices.Clone(a.sorted), func(p *parameter) bool { return p == left })
 	return &arguments{called: newVariable(a.called.plan.typ), given: a.given, parameters: others, sorted: others}

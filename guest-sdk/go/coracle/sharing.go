@@ -1,7 +1,7 @@
 package coracle
 
-// What is reached in two ways. A pointer, a map or a slice that is there twice becomes a `~#ref`; one that leads into the inside
-// of something else becomes a `~#part`.
+// Preserves aliasing in snapshots. A pointer, map or slice that occurs twice is written as a `~#ref` tag. A reference
+// into the interior of another object is written as a `~#part` tag.
 
 import (
 	"cmp"
@@ -12,26 +12,27 @@ import (
 )
 
 const (
-	// hoistDepth is where a state that has shared objects, or is too deep for JSON, goes on in one of them.
+	// hoistDepth is the depth beyond which graphPass moves objects to the shared list, to limit the nesting of the
+	// JSON.
 	hoistDepth = 100
-	// sketchDepth is how far a sketch follows pointers.
-	sketchDepth = 4
-	// pageBytes is how much memory one page of claims stands for.
+	// sortKeyDepth is the maximum number of references that sortKey follows.
+	sortKeyDepth = 4
+	// pageBytes is the amount of memory that one bitmap in claims covers.
 	pageBytes = 1 << 14
 	// maxListedClaims is the number of claims up to which a list is faster than pages.
 	maxListedClaims = 8
 )
 
-// graph is what a writer knows about the objects of a state.
+// graph records which objects of a state a writer has visited, and which are shared.
 type graph struct {
-	// twice has what was claimed more than once.
+	// claims is the memory visited so far, and twice is the memory visited more than once.
 	claims, twice claims
-	// tangled: something is reached twice, or lies too deep.
-	tangled bool
-	// reached has what a survey has met; unvisited are those of them that it has yet to look into.
-	reached, unvisited pile
+	// needsGraph is true if an object is shared or too deeply nested, so that treePass cannot write the state.
+	needsGraph bool
+	// reached contains every reference that surveyPass has found. unvisited contains those not yet followed.
+	reached, unvisited referenceStack
 	places             map[region]*place
-	// shared is the list of that name in the mark.
+	// shared becomes the `shared` list in the snapshot's header line.
 	shared []*place
 	hops   int
 }
@@ -42,20 +43,20 @@ type reference struct {
 	plan *plan
 }
 
-// A pile is a list in pieces. One that is copied whenever it grows would leave five times its size behind.
-type pile [][]reference
+// A referenceStack is a stack stored in chunks. A single growing slice would leave five times its size as garbage.
+type referenceStack [][]reference
 
-const pileItems = 1024
+const stackChunkItems = 1024
 
-func (p *pile) push(ref reference) {
-	if len(*p) == 0 || len((*p)[len(*p)-1]) == pileItems {
-		*p = append(*p, make([]reference, 0, pileItems))
+func (p *referenceStack) push(ref reference) {
+	if len(*p) == 0 || len((*p)[len(*p)-1]) == stackChunkItems {
+		*p = append(*p, make([]reference, 0, stackChunkItems))
 	}
 	last := &(*p)[len(*p)-1]
 	*last = append(*last, ref)
 }
 
-func (p *pile) pop() (ref reference, found bool) {
+func (p *referenceStack) pop() (ref reference, found bool) {
 	for ; len(*p) > 0; *p = (*p)[:len(*p)-1] {
 		if last := &(*p)[len(*p)-1]; len(*last) > 0 {
 			ref, *last = (*last)[len(*last)-1], (*last)[:len(*last)-1]
@@ -65,7 +66,7 @@ func (p *pile) pop() (ref reference, found bool) {
 	return ref, false
 }
 
-// A region is the same for two references if they are one object.
+// A region identifies an object. Two references have equal regions if they refer to the same object.
 type region struct {
 	first  unsafe.Pointer
 	length int
@@ -73,13 +74,13 @@ type region struct {
 	elem *plan
 }
 
-// A place is an object that is written once.
+// A place is a shared object, which is written once and referenced by number.
 type place struct {
 	reference
-	// number is its index in shared, from 1 on; or 0 so far.
+	// number is the object's 1-based position in graph.shared, or 0 if not yet assigned.
 	number int
 	isRoot bool
-	// container has this object as a part.
+	// container is the object that contains this object, or nil.
 	container *place
 }
 
@@ -113,16 +114,16 @@ func (ref reference) size() uintptr {
 	return ref.plan.elem.size
 }
 
-// claims has a bit for each byte of memory that was met.
+// claims is a set of visited memory addresses, with one bit for each byte.
 type claims struct {
-	// few has the first pieces while they are disjoint, so that a row needs no page.
+	// few lists the first ranges while they are disjoint, so that a small row needs no bitmap.
 	few      [][2]uintptr
 	pages    map[uintptr]*[pageBytes / 64]uint64
 	last     *[pageBytes / 64]uint64
 	lastPage uintptr
 }
 
-// claim takes a piece of memory, and tells whether some of it was taken, and some of it was free.
+// claim adds a range to the set. It reports whether any byte was already present, and whether any byte was new.
 func (c *claims) claim(begin, end uintptr) (taken, free bool) {
 	if c.pages == nil {
 		if len(c.few) < maxListedClaims && !c.touches(begin, end) {
@@ -150,7 +151,7 @@ func (c *claims) claim(begin, end uintptr) (taken, free bool) {
 	return taken, free
 }
 
-// touches tells whether some of a piece of memory is taken.
+// touches reports whether any byte of a range is in the set.
 func (c *claims) touches(begin, end uintptr) bool {
 	if c.pages == nil {
 		overlaps := func(piece [2]uintptr) bool { return max(begin, piece[0]) < min(end, piece[1]) }
@@ -172,39 +173,39 @@ func (w *writer) reference(p *plan, at unsafe.Pointer) {
 		w.add("null")
 		return
 	}
-	if w.pass != answering && !w.standsHere(referenceAt(p, at)) {
+	if w.pass != plainPass && !w.writesInline(referenceAt(p, at)) {
 		return
 	}
 	if w.hops++; w.hops > 2*maxDepth {
-		w.tangled = true
+		w.needsGraph = true
 		w.fail("nested more than %d deep, or a cycle", maxDepth)
 	} else if p.kind == kindPointer {
-		w.behindPointer(p, at)
+		w.pointerTarget(p, at)
 	} else {
 		w.contents(p, at)
 	}
 	w.hops--
 }
 
-// standsHere tells whether an object is to be written in this place. If not, it has written what stands for it.
-func (w *writer) standsHere(ref reference) bool {
+// writesInline reports whether the caller should write the object here. If not, it writes a reference or placeholder.
+func (w *writer) writesInline(ref reference) bool {
 	if ref.size() == 0 || ref.first == nil {
 		return true
 	}
 	switch w.pass {
-	case hoping:
+	case treePass:
 		if taken, _ := w.claims.claim(ref.begin(), ref.end()); taken {
-			w.tangled = true
+			w.needsGraph = true
 			w.fail("is shared")
 		}
 		return w.err == nil
-	case surveying:
-		w.meet(ref)
+	case surveyPass:
+		w.recordReference(ref)
 		return false
-	case sketching:
+	case sortKeyPass:
 		if place := w.places[ref.region()]; place != nil && place.number > 0 {
 			w.add("#" + strconv.Itoa(place.number))
-		} else if ref.plan.kind == kindPointer && w.hops < sketchDepth || ref.plan.isBytes {
+		} else if ref.plan.kind == kindPointer && w.hops < sortKeyDepth || ref.plan.isBytes {
 			return true
 		} else {
 			w.add("#")
@@ -228,16 +229,16 @@ func (w *writer) standsHere(ref reference) bool {
 	return false
 }
 
-// dissolves tells whether the fields behind an embedded pointer can stand in its place.
-func (w *writer) dissolves(f *field, at unsafe.Pointer) bool {
+// canInline reports whether the fields of an embedded pointer's target can be written in the enclosing object.
+func (w *writer) canInline(f *field, at unsafe.Pointer) bool {
 	ref := referenceAt(f.plan, at)
 	switch {
-	case w.pass == answering:
+	case w.pass == plainPass:
 		return true
-	case len(f.inner) == 0 || w.pass == surveying || w.pass == sketching:
+	case len(f.inner) == 0 || w.pass == surveyPass || w.pass == sortKeyPass:
 		return false
-	case w.pass == hoping:
-		return w.standsHere(ref)
+	case w.pass == treePass:
+		return w.writesInline(ref)
 	}
 	return w.places[ref.region()] == nil
 }
@@ -254,14 +255,14 @@ func (w *writer) numberOf(object *place) {
 	w.add(strconv.Itoa(object.number - 1))
 }
 
-// sketch gives a text to sort by, which is the same wherever the value lies in memory.
-func (w *writer) sketch(p *plan, at unsafe.Pointer) string {
-	sketcher := writer{pass: sketching, sees: w.sees, state: w.state, graph: graph{places: w.places}}
-	sketcher.value(p, at)
-	return string(sketcher.out)
+// sortKey returns a string by which to sort a value. The string does not depend on memory addresses.
+func (w *writer) sortKey(p *plan, at unsafe.Pointer) string {
+	keyWriter := writer{pass: sortKeyPass, maxRole: w.maxRole, state: w.state, graph: graph{places: w.places}}
+	keyWriter.value(p, at)
+	return string(keyWriter.out)
 }
 
-func (w *writer) meet(ref reference) {
+func (w *writer) recordReference(ref reference) {
 	w.add("0")
 	w.reached.push(ref)
 	taken, free := w.claims.claim(ref.begin(), ref.end())
@@ -273,11 +274,11 @@ func (w *writer) meet(ref reference) {
 	}
 }
 
-// survey finds the objects of a state that need a place. Faults are left to the pass that writes it, which knows the way to them.
-func survey(state *keeper, sees role) map[region]*place {
-	w := writer{pass: surveying, sees: sees, state: state}
+// survey finds the shared objects of a state. It ignores errors, which the following pass reports with their paths.
+func survey(state *keeper, maxRole role) map[region]*place {
+	w := writer{pass: surveyPass, maxRole: maxRole, state: state}
 	root := state.reference()
-	w.meet(root)
+	w.recordReference(root)
 	for next, found := w.unvisited.pop(); found; next, found = w.unvisited.pop() {
 		w.out, w.err, w.depth = w.out[:0], nil, 0
 		w.contents(next.plan, unsafe.Pointer(&next.sliceHeader))
@@ -302,7 +303,8 @@ func survey(state *keeper, sees role) map[region]*place {
 	return places
 }
 
-// placeTogether gives places to references that overlap. One of them has the others as parts; or else a slice does that spans them.
+// placeTogether assigns places to overlapping references. The container is the outermost reference, or a new slice that
+// spans them all.
 func placeTogether(refs []reference, end uintptr, places map[region]*place) {
 	whole := refs[0]
 	for _, ref := range refs[1:] {
@@ -326,7 +328,7 @@ func placeTogether(refs []reference, end uintptr, places map[region]*place) {
 	}
 }
 
-// isOuter tells whether a rather holds b than b holds a.
+// isOuter reports whether a is a better choice than b as the container of both.
 func isOuter(a, b reference, places map[region]*place) bool {
 	switch {
 	case a.plan.kind == kindMap || places[b.region()] != nil:
@@ -344,10 +346,10 @@ func isOuter(a, b reference, places map[region]*place) bool {
 	return a.length > b.length
 }
 
-// part writes the container of an object, the type of that, and the steps from there.
+// part writes a `~#part` tag: the object's container, the container's type, and the path to the object.
 func (w *writer) part(object *place) {
 	container := object.container
-	steps, found := stepsTo(container.plan, object.begin()-container.begin(), object.plan.elem.typ, object.length, w.sees)
+	steps, found := stepsTo(container.plan, object.begin()-container.begin(), object.plan.elem.typ, object.length, w.maxRole)
 	if !found || object.begin() < container.begin() || object.end() > container.end() {
 		w.fail("leads into a part of a %v that is not saved by itself; let it have a copy", container.plan.typ)
 		return
@@ -360,9 +362,9 @@ func (w *writer) part(object *place) {
 	})
 }
 
-// stepsTo spells the way from where a pointer or a slice leads to the elem at an offset, or to so many of them if length is not
-// negative.
-func stepsTo(from *plan, offset uintptr, elem reflect.Type, length int, sees role) (steps string, found bool) {
+// stepsTo formats the path from the target of a pointer or slice to the elem at an offset. If length is not negative,
+// the path ends at a subslice of that length.
+func stepsTo(from *plan, offset uintptr, elem reflect.Type, length int, maxRole role) (steps string, found bool) {
 	t := from.typ
 	if from.kind == kindPointer {
 		t = t.Elem()
@@ -384,7 +386,7 @@ func stepsTo(from *plan, offset uintptr, elem reflect.Type, length int, sees rol
 			declared, found := findField(t, func(f reflect.StructField) bool {
 				return f.Offset <= offset && offset < f.Offset+f.Type.Size()
 			})
-			if !found || describeField(declared).role == excluded && sees != excluded {
+			if !found || describeField(declared).role == excluded && maxRole != excluded {
 				return "", false
 			}
 			steps += "," + string(appendQuoted(nil, stepName(t, declared)))
@@ -404,7 +406,7 @@ func findField(t reflect.Type, fits func(reflect.StructField) bool) (reflect.Str
 	return reflect.StructField{}, false
 }
 
-// stepName is the name of a field in JSON, or its selector if an earlier field of the struct has that too.
+// stepName returns a field's JSON name, or its Go name after a dot if an earlier field has the same JSON name.
 func stepName(t reflect.Type, declared reflect.StructField) string {
 	name := describeField(declared).name
 	if first, _ := findField(t, func(f reflect.StructField) bool { return describeField(f).name == name }); first.Name != declared.Name {

@@ -1,6 +1,6 @@
 package coracle
 
-// A stage is what stands in for the host in unit tests.
+// A stage holds the values that replace the host's environment in unit tests.
 type stage struct {
 	isSet  bool
 	time   int64
@@ -9,8 +9,8 @@ type stage struct {
 	config map[string]string
 }
 
-// staged is that of the call that a harness is making.
+// staged is the environment of the harness call in progress.
 var staged stage
 
-// isBare tells whether a test calls a method as it is, without a harness. Its events and timers are dropped then.
-func isBare() bool { return !hosted && !staged.isSet && !running.isCommand }
+// isDirectCall reports whether a test is calling a method without a harness. Effects are then discarded.
+func isDirectCall() bool { return !hosted && !staged.isSet && !running.isCommand }

@@ -9,27 +9,30 @@ import (
 )
 
 const (
-	// formVersion is that of docs/reference/state-form.md.
+	// formVersion is the version of the snapshot format in docs/reference/state-form.md. A snapshot that uses tags has
+	// a header line, the mark, which starts with markPrefix.
 	formVersion = 1
 	markPrefix  = `{"` + tagPrefix + `state":`
-	// fieldsNote stands around a state that UnmarshalJSON would not give back. That has all its fields, and is read without it.
+	// fieldsNote annotates a state that UnmarshalJSON would not restore exactly. Such a state is saved with all its
+	// fields, and is read without calling UnmarshalJSON.
 	fieldsNote   = "fields"
 	fieldsPrefix = `{"` + tagPrefix + `as":["` + fieldsNote + `",`
-	// maxStateDepth has room for the shared objects on the way to the deepest value.
+	// maxStateDepth allows for the shared objects on the path to the deepest value.
 	maxStateDepth = maxDepth + 2*readDepth
 )
 
-// A keeper saves and loads one state.
+// A keeper saves and restores one state or one table row.
 type keeper struct {
 	plan *plan
 	root unsafe.Pointer
-	// first is a shallow copy of the state as main has made it.
+	// first is a shallow copy of the initial state that main created.
 	first unsafe.Pointer
-	// firstSaved is a deep one, for trials. Only a state has it in which a type rereads.
+	// firstSaved is the encoded initial state, for roundTrips. It is set only if some type has only an unmarshal
+	// method.
 	firstSaved []byte
-	// isRow: the state is one row of a table, whose tags count even without a mark.
+	// isRow is true for a table row, in which tags are recognised even without a header line.
 	isRow bool
-	// rowVersion is that of the rows that are being migrated, or 0.
+	// rowVersion is the stored version of the row being migrated, or 0.
 	rowVersion int
 	// dropsUnknown skips the fields that a row type lacks, for a rollback.
 	dropsUnknown bool
@@ -39,13 +42,13 @@ type keeper struct {
 	orders mapOrders
 }
 
-// keep takes a pointer to a state that has its first values. An error says all that is wrong with its types.
+// keep creates a keeper from a pointer to the initial state. The error lists every type that cannot be saved.
 func keep(state any) (*keeper, error) {
 	v := reflect.ValueOf(state)
 	k := &keeper{plan: planOf(v.Type().Elem()), root: v.UnsafePointer()}
 	k.first = k.plan.clone(k.root)
 	checked := checkState(k.plan)
-	if checked.rereads && checked.err() == nil {
+	if checked.readsOnly && checked.err() == nil {
 		if w := k.write(excluded); w.err == nil {
 			k.firstSaved = bytes.Join(w.chunks, nil)
 		}
@@ -57,10 +60,10 @@ func (k *keeper) reference() reference {
 	return referenceAt(planOf(reflect.PointerTo(k.plan.typ)), unsafe.Pointer(&k.root))
 }
 
-// holds tells whether a variable lies in the state itself, and not behind a pointer, in a map or in a slice.
+// holds reports whether a variable lies in the state itself, and not behind a pointer, in a map or in a slice.
 func (k *keeper) holds(at unsafe.Pointer) bool { return uintptr(at)-uintptr(k.root) < k.plan.size }
 
-// firstValue is the address of what a variable had at first, or nil if the state does not hold it.
+// firstValue returns the address of a variable's initial value, or nil if the variable is outside the root value.
 func (k *keeper) firstValue(at unsafe.Pointer) unsafe.Pointer {
 	if !k.holds(at) {
 		return nil
@@ -68,23 +71,24 @@ func (k *keeper) firstValue(at unsafe.Pointer) unsafe.Pointer {
 	return unsafe.Add(k.first, uintptr(at)-uintptr(k.root))
 }
 
-// save returns the state in pieces.
+// save encodes the state and returns it in chunks.
 func (k *keeper) save() ([][]byte, error) { return k.saveWith(new(writer)) }
 
 // saveWith is like save, but reuses the memory of a writer.
 func (k *keeper) saveWith(w *writer) ([][]byte, error) {
 	k.writeWith(w, hidden)
-	if w.err == nil && (w.doubtful || k.plan.rereads && (w.unusual || w.marked)) && !k.comesBack(w.chunks) {
+	if w.err == nil && (w.needsCheck || k.plan.readsOnly && (w.nonstandard || w.marked)) && !k.roundTrips(w.chunks) {
 		w = k.write(excluded)
 	}
 	return w.chunks, w.err.asError()
 }
 
-// comesBack loads what was written into a second state, and compares the two with their private fields.
-func (k *keeper) comesBack(saved [][]byte) (same bool) {
-	// UnmarshalJSON may need something of main that the second state has not.
+// roundTrips loads a snapshot into a second state, and reports whether the states are equal, including unexported
+// fields.
+func (k *keeper) roundTrips(saved [][]byte) (same bool) {
+	// UnmarshalJSON may panic if it depends on setup that main did only for the real state.
 	defer func() { _ = recover() }()
-	trial := &keeper{plan: k.plan, root: k.plan.fresh(), first: k.first, isRow: k.isRow}
+	trial := &keeper{plan: k.plan, root: k.plan.allocate(), first: k.first, isRow: k.isRow}
 	if k.firstSaved != nil && trial.read(k.firstSaved) != nil || trial.read(bytes.Join(saved, nil)) != nil {
 		return false
 	}
@@ -92,18 +96,18 @@ func (k *keeper) comesBack(saved [][]byte) (same bool) {
 	return own.err == nil && tried.err == nil && slices.EqualFunc(own.chunks, tried.chunks, bytes.Equal)
 }
 
-// write returns a writer whose chunks have the state, with the fields up to a role.
-func (k *keeper) write(sees role) *writer { return k.writeWith(new(writer), sees) }
+// write encodes the fields up to maxRole, and returns the writer that holds the chunks.
+func (k *keeper) write(maxRole role) *writer { return k.writeWith(new(writer), maxRole) }
 
-func (k *keeper) writeWith(w *writer, sees role) *writer {
-	for pass, escapes := hoping, k.isRow; ; {
-		*w = writer{pass: pass, sees: sees, state: k, typed: k.isRow, escapes: escapes}
+func (k *keeper) writeWith(w *writer, maxRole role) *writer {
+	for pass, escapes := treePass, k.isRow; ; {
+		*w = writer{pass: pass, maxRole: maxRole, state: k, typed: k.isRow, escapes: escapes}
 		w.out = make([]byte, 0, usualRowBytes)
 		w.run()
 		switch {
-		case w.tangled && w.pass == hoping:
-			pass = sharing
-		case w.marked && w.lookalike && !w.escapes && w.err == nil:
+		case w.needsGraph && w.pass == treePass:
+			pass = graphPass
+		case w.marked && w.hasTagLikeKey && !w.escapes && w.err == nil:
 			escapes = true
 		default:
 			return w
@@ -111,18 +115,19 @@ func (k *keeper) writeWith(w *writer, sees role) *writer {
 	}
 }
 
-// beforePass frees what the last pass over a state has left, where memory is short.
+// beforePass collects the garbage of the previous pass in a plugin, where memory is limited. In unit tests it does
+// nothing.
 var beforePass = func() {}
 
 func (w *writer) run() {
-	if w.sees != excluded && !w.state.isRow {
+	if w.maxRole != excluded && !w.state.isRow {
 		beforePass()
 	}
 	state, root := w.state, uintptr(w.state.root)
-	if w.claims.claim(root, root+state.plan.size); w.pass == sharing {
-		w.places = survey(state, w.sees)
+	if w.claims.claim(root, root+state.plan.size); w.pass == graphPass {
+		w.places = survey(state, w.maxRole)
 	}
-	if w.sees == excluded {
+	if w.maxRole == excluded {
 		w.tagNamed("as", fieldsNote, func() { w.value(state.plan, state.root) })
 	} else {
 		w.value(state.plan, state.root)
@@ -134,7 +139,7 @@ func (w *writer) run() {
 	w.chunks, w.out = nil, fmt.Appendf(nil, "%s%d", markPrefix, formVersion)
 	if len(w.shared) > 0 {
 		w.add(`,"shared":[`)
-		// The list grows meanwhile.
+		// Writing a shared object may append more objects to the list.
 		for index := 0; index < len(w.shared); index++ {
 			object := w.shared[index]
 			w.separate(index)
@@ -149,7 +154,7 @@ func (w *writer) run() {
 	w.chunks = append(append(w.chunks, w.out), body...)
 }
 
-// load gives the state what was saved. It must have its first values.
+// load restores a snapshot. The state must still have its initial values.
 func (k *keeper) load(saved []byte) error {
 	if bytes.HasPrefix(saved, []byte(markPrefix)) && k.firstSaved != nil && bytes.Contains(saved, []byte("\n"+fieldsPrefix)) {
 		fmt.Println("WARN the state is restored without UnmarshalJSON, which would not give it back as it was; migrate with Migrate")
@@ -158,14 +163,14 @@ func (k *keeper) load(saved []byte) error {
 }
 
 func (k *keeper) read(saved []byte) error {
-	r := reader{scanner: scanner{limit: maxStateDepth}, state: k, sees: private, loader: &loader{}}
+	r := reader{scanner: scanner{limit: maxStateDepth}, state: k, maxRole: private, loader: &loader{}}
 	root := k.reference()
 	r.root = sharedObject{plan: root.plan, holder: unsafe.Pointer(&root.first)}
 	mark, state := cutMark(saved)
 	if r.marked = mark != nil || k.isRow; mark != nil {
 		r.readFrom(mark, r.mark)
 		if bytes.HasPrefix(state, []byte(fieldsPrefix)) {
-			r.sees = excluded
+			r.maxRole = excluded
 		}
 	}
 	r.readFrom(state, func() {
@@ -176,11 +181,12 @@ func (k *keeper) read(saved []byte) error {
 			r.value(p, k.root)
 		}
 	})
-	r.catchUp(0)
+	r.readDeferred(0)
 	return r.err.asError()
 }
 
-// cutMark returns the two lines of a marked state, which may come in either order; or nil, and a plain state.
+// cutMark splits a snapshot into its header line and its state, which may be in either order. mark is nil for plain
+// JSON.
 func cutMark(saved []byte) (mark, state []byte) {
 	first, second, _ := bytes.Cut(bytes.TrimSpace(saved), []byte("\n"))
 	isMark := func(line []byte) bool { return bytes.HasPrefix(line, []byte(markPrefix)) }

@@ -29,8 +29,8 @@ func TestAnEmptyFieldDoesNotGetItsFirstValueBack(t *testing.T) {
 	}
 	first := func() *shop { return &shop{true, map[string]int{"a": 1}, limits{10}, &limits{10}} }
 	empty := shop{Stock: map[string]int{}, Spare: &limits{}}
-	same(t, comesBack(t, first, func(s *shop) { *s = empty }), `{"open":false,"limits":{"most":0},"spare":{}}`)
-	comesBack(t, first, func(s *shop) { *s = shop{} })
+	same(t, roundTrips(t, first, func(s *shop) { *s = empty }), `{"open":false,"limits":{"most":0},"spare":{}}`)
+	roundTrips(t, first, func(s *shop) { *s = shop{} })
 	same(t, *mustLoad(t, first(), `{"limits":{},"spare":{}}`), empty)
 }
 
@@ -78,7 +78,7 @@ func TestAnEmbeddedTypeDoesNotTakeOver(t *testing.T) {
 		*big.Int
 		Unit string
 	}{big.NewInt(5), "kg"})
-	comesBack(t, zero, func(l *lease) { l.Owner = "ann" })
+	roundTrips(t, zero, func(l *lease) { l.Owner = "ann" })
 	savedAs(t, map[lease]int{{then, "ann"}: 1, {then, "bob"}: 2})
 }
 
@@ -90,7 +90,7 @@ func TestFieldsThatHideEachOtherAreKept(t *testing.T) {
 		ID, Id int
 		sync.Mutex
 	}
-	saved := comesBack(t, zero, func(s *state) { s.Base, s.other, s.ID, s.Id = Base{"a", "b"}, other{"c"}, 1, 2 })
+	saved := roundTrips(t, zero, func(s *state) { s.Base, s.other, s.ID, s.Id = Base{"a", "b"}, other{"c"}, 1, 2 })
 	same(t, saved, `{"Base.ID":"a","Base.Name":"b","other.Name":"c","ID":1,"Id":2}`)
 }
 

@@ -1,6 +1,6 @@
 package coracle
 
-// How the answers of the interface `store` are read. docs/reference/contract-tables.md has its rules.
+// Decodes the results of the host's `store` interface. See docs/reference/contract-tables.md.
 
 import (
 	"encoding/binary"
@@ -15,14 +15,14 @@ const (
 	maxTables         = 256
 )
 
-// A storedRow is a row as the host has it.
+// A storedRow is an encoded row as the host stores it.
 type storedRow struct {
 	key    string
 	layout uint32
 	value  []byte
 }
 
-// packed is what is left of an answer.
+// packed is the unread remainder of a binary result from the host.
 type packed []byte
 
 func (p *packed) take(size uint32) (taken []byte) {
@@ -43,7 +43,7 @@ func getStored(table, key string) (storedRow, bool) {
 	return storedRow{key, layout, list}, true
 }
 
-// A keySpan is the keys from start to below end, in a direction.
+// A keySpan is the key range [start, end) with a scan direction.
 type keySpan struct {
 	start, end string
 	reverse    bool
@@ -53,7 +53,7 @@ func keysWith(prefix string) keySpan { return keySpan{start: prefix, end: prefix
 
 func (s *keySpan) has(key string) bool { return s.start <= key && key < s.end }
 
-// pass leaves only what comes after a key.
+// pass shrinks the span to the keys that follow key in the scan direction.
 func (s *keySpan) pass(key string) {
 	if s.reverse {
 		s.end = key
@@ -62,29 +62,29 @@ func (s *keySpan) pass(key string) {
 	}
 }
 
-// page fetches the first rows, and tells whether more may follow.
-func (s *keySpan) page(table string, most int) (rows []storedRow, more bool) {
+// page fetches the first rows, and reports whether more may follow.
+func (s *keySpan) page(table string, maximum int) (rows []storedRow, more bool) {
 	if s.start >= s.end {
 		return nil, false
 	}
-	return unpackPage(hostStore.Scan(table, s.start, s.end, s.reverse, uint32(most)), most)
+	return unpackPage(hostStore.Scan(table, s.start, s.end, s.reverse, uint32(maximum)), maximum)
 }
 
 // indexPage is like page for an index. Each entry has the value of its row, which is empty if the host lacks the row.
-func (s *keySpan) indexPage(table string, x *tableIndex, most int) (rows []storedRow, more bool) {
+func (s *keySpan) indexPage(table string, x *tableIndex, maximum int) (rows []storedRow, more bool) {
 	if s.start >= s.end {
 		return nil, false
 	}
-	list := hostStore.ScanIndex(table, x.table, uint32(len(x.fields)), s.start, s.end, s.reverse, uint32(most))
-	return unpackPage(list, most)
+	list := hostStore.ScanIndex(table, x.table, uint32(len(x.fields)), s.start, s.end, s.reverse, uint32(maximum))
+	return unpackPage(list, maximum)
 }
 
 // unpackPage returns keys and values that share memory with the list.
-func unpackPage(list packed, most int) (rows []storedRow, more bool) {
+func unpackPage(list packed, maximum int) (rows []storedRow, more bool) {
 	const headerBytes = 12
-	rows, more = make([]storedRow, 0, min(most, len(list)/headerBytes)), len(list) >= maxScanBytes
+	rows, more = make([]storedRow, 0, min(maximum, len(list)/headerBytes)), len(list) >= maxScanBytes
 	for len(list) > 0 {
 		rows = append(rows, storedRow{view(list.sized()), list.number(), list.sized()})
 	}
-	return rows, more || len(rows) == most
+	return rows, more || len(rows) == maximum
 }

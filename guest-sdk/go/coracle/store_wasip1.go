@@ -1,12 +1,12 @@
 package coracle
 
-// The interfaces `store` and `rows` of the host. In unit tests, native.Store takes their place.
+// Imports the host's `store` and `rows` interfaces. Unit tests use native.Store instead.
 
 type importedStore struct{}
 
 var (
 	hostStore importedStore
-	// storeAnswer is not on the stack, which may move while the host has room made for a list.
+	// storeAnswer is global because the stack may move when the host calls the allocator for a result.
 	storeAnswer [2]uint32
 )
 
@@ -21,8 +21,8 @@ func (importedStore) Put(table, key string, version uint32, value []byte) {
 
 func (importedStore) Remove(table, key string) bool { return storeRemove(table, key) != 0 }
 
-func (importedStore) Scan(table, start, end string, reverse bool, most uint32) []byte {
-	storeScan(table, start, end, reverse, most, &storeAnswer)
+func (importedStore) Scan(table, start, end string, reverse bool, maximum uint32) []byte {
+	storeScan(table, start, end, reverse, maximum, &storeAnswer)
 	return lent[:storeAnswer[1]]
 }
 
@@ -45,10 +45,10 @@ func storePut(table, key string, version uint32, value string)
 func storeRemove(table, key string) uint32
 
 //go:wasmimport coracle:fsm/store@0.1.0 scan
-func storeScan(table, start, end string, reverse bool, most uint32, list *[2]uint32)
+func storeScan(table, start, end string, reverse bool, maximum uint32, list *[2]uint32)
 
 //go:wasmimport coracle:fsm/rows@0.1.0 scan-index
-func rowsScanIndex(table, index string, fields uint32, start, end string, reverse bool, most uint32, list *[2]uint32)
+func rowsScanIndex(table, index string, fields uint32, start, end string, reverse bool, maximum uint32, list *[2]uint32)
 
 //go:wasmimport coracle:fsm/store@0.1.0 count
 func storeCount(table string) uint64

@@ -1,6 +1,6 @@
 package coracle
 
-// How structs are read, and how their fields change from one build to the next.
+// Decodes structs, and migrates their fields between builds.
 
 import (
 	"fmt"
@@ -10,9 +10,14 @@ import (
 	"unsafe"
 )
 
-// Old has the fields of a saved struct that this build has no place for: it has none of their name, or one of another type.
+// Old returns a migration access to the saved fields that this build has removed, renamed or given a different type.
 //
-// A struct of the state, at any depth, may have the method
+// Any struct in the state, at any depth, may have the method
+//
+//	Migrate(old *coracle.Old) error
+//
+// Migrate is called each time the struct is restored. It must take or drop every such field, or the upgrade is refused.
+// In a [Table], Migrate is called only for rows of an earlier version, during the upgrade.
 //
 //	Migrate(old *coracle.Old) error
 //
@@ -30,11 +35,12 @@ type migrator interface{ Migrate(old *Old) error }
 type leftover struct {
 	name string
 	text []byte
-	// why says what is wrong if it stays.
-	why *fault
+	// cause is the error to report if Migrate neither takes nor drops the field.
+	cause *fault
 }
 
-// Take reads a field into a variable, and tells whether it is there. If it does not fit, the upgrade is refused.
+// Take decodes a saved field into a variable, and reports whether it succeeded. If the field exists but does not fit,
+// the upgrade is refused unless a later Take or Drop handles the field.
 func (old *Old) Take(name string, into any) bool {
 	at := old.index(name)
 	if at < 0 {
@@ -46,37 +52,37 @@ func (old *Old) Take(name string, into any) bool {
 		return false
 	}
 	p, address := planOf(variable.Type().Elem()), variable.UnsafePointer()
-	why := r.attempt(p, address, func() { r.readFrom(old.left[at].text, func() { r.value(p, address) }) })
-	if old.left[at].why = why; why == nil {
+	cause := r.attempt(p, address, func() { r.readFrom(old.left[at].text, func() { r.value(p, address) }) })
+	if old.left[at].cause = cause; cause == nil {
 		old.left = slices.Delete(old.left, at, at+1)
 	}
-	return why == nil
+	return cause == nil
 }
 
-// Drop throws fields away, if they are there.
+// Drop discards the named fields. Names that do not exist are ignored.
 func (old *Old) Drop(names ...string) {
 	old.left = slices.DeleteFunc(old.left, func(l leftover) bool { return slices.Contains(names, l.name) })
 }
 
-// Lacks tells whether the saved struct has no field of this name.
+// Lacks reports whether the saved struct has no field of this name.
 func (old *Old) Lacks(name string) bool {
 	f := old.plan.find([]byte(name), hidden)
 	return old.index(name) < 0 && (f == nil || !old.seen[f.index])
 }
 
-// Version returns that of the row of a [Table]. It is 0 in the rest of the state.
+// Version returns the stored version of the [Table] row being migrated, or 0 outside a table.
 func (old *Old) Version() int { return old.reader.state.rowVersion }
 
 func (old *Old) index(name string) int {
 	return slices.IndexFunc(old.left, func(l leftover) bool { return l.name == name })
 }
 
-// attempt reads into a variable. If it does not fit, all stays as it was.
-func (r *reader) attempt(p *plan, at unsafe.Pointer, read func()) (why *fault) {
+// attempt runs read. On failure, it restores the variable and the reader, and returns the error.
+func (r *reader) attempt(p *plan, at unsafe.Pointer, read func()) (cause *fault) {
 	if r.err != nil {
 		return r.err
 	}
-	before, first, loaded, later := r.scanner, p.clone(at), len(r.loaded), len(r.later)
+	before, first, loaded, deferred := r.scanner, p.clone(at), len(r.loaded), len(r.deferred)
 	if r.whole(read); r.err == nil {
 		return nil
 	}
@@ -84,8 +90,8 @@ func (r *reader) attempt(p *plan, at unsafe.Pointer, read func()) (why *fault) {
 		*object = sharedObject{text: object.text}
 	}
 	p.value(at).Set(p.value(first))
-	why, r.scanner, r.loaded, r.later = r.err, before, r.loaded[:loaded], r.later[:later]
-	return why
+	cause, r.scanner, r.loaded, r.deferred = r.err, before, r.loaded[:loaded], r.deferred[:deferred]
+	return cause
 }
 
 func (r *reader) object(p *plan, base unsafe.Pointer) {
@@ -112,7 +118,7 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 		if r.marked {
 			name = unescapedName(name)
 		}
-		f := p.find(name, r.sees)
+		f := p.find(name, r.maxRole)
 		if f == nil && r.isAnswer {
 			f = p.findSnakeCase(string(name))
 		}
@@ -124,17 +130,17 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 		case f == nil && r.state == nil:
 			r.fail("no such field; there are %s", p.publicNames())
 		case migrates && (f == nil || seen[f.index]):
-			left = append(left, leftover{string(name), r.skip(), goneFault(p)})
+			left = append(left, leftover{string(name), r.skip(), removedFieldFault(p)})
 		case f == nil && r.state.dropsUnknown:
 			r.skip()
 		case f == nil:
-			r.err, r.pos = goneFault(p), len(r.text)
+			r.err, r.pos = removedFieldFault(p), len(r.text)
 		case seen[f.index]:
 			r.fail("the field comes twice")
 		case migrates:
 			at := locate(f, base, seen)
-			if why := r.attempt(f.plan, at, func() { r.member(f, at) }); why != nil {
-				left, seen[f.index] = append(left, leftover{string(name), r.skip(), why}), false
+			if cause := r.attempt(f.plan, at, func() { r.member(f, at) }); cause != nil {
+				left, seen[f.index] = append(left, leftover{string(name), r.skip(), cause}), false
 			}
 		default:
 			r.member(f, locate(f, base, seen))
@@ -161,12 +167,12 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 // inMember adds a name from the input to the path of a fault.
 func (f *fault) inMember(name []byte) { f.inField(fmt.Sprintf("%.*s", maxShown, name)) }
 
-// isReadByFields tells whether a saved value goes through object, which calls Migrate.
+// isReadByFields reports whether a saved value goes through object, which calls Migrate.
 func (p *plan) isReadByFields() bool {
 	return p.kind == kindStruct && !p.readsJSON && !p.readsText && !p.wraps(true)
 }
 
-func goneFault(p *plan) *fault {
+func removedFieldFault(p *plan) *fault {
 	gone := faultf("the saved state has this field, and %s has not; keep it, or let a method Migrate take or drop it", p.name)
 	gone.isUnknown = true
 	return gone
@@ -192,7 +198,7 @@ func (p *plan) publicNames() string {
 	return "[" + strings.Join(names, ", ") + "]"
 }
 
-// locate notes that a field is there, and returns its address. It makes what embedded pointers on the way lead to.
+// locate marks a field as seen and returns its address, allocating the targets of embedded pointers as needed.
 func locate(f *field, base unsafe.Pointer, seen []bool) unsafe.Pointer {
 	if f.parent != nil {
 		made := seen[f.parent.index]
@@ -227,9 +233,9 @@ func (r *reader) allMissing(fields []*field, base unsafe.Pointer, seen []bool) {
 	}
 }
 
-// missing gives its value to a field that a state lacks. It was left out because it was empty, or it is new.
+// missing sets a field that is absent from the saved state, either because it was empty or because it is new.
 func (r *reader) missing(f *field, at unsafe.Pointer) {
-	isEmpty := f.mayBeLeftOut()
+	isEmpty := f.mayBeOmitted()
 	switch {
 	case f.role > hidden || f.isStored:
 	case r.state.holds(at) && (isEmpty && f.staysMap(at) || !isEmpty && f.plan.kind == kindMap && target(at) == nil):
@@ -243,7 +249,7 @@ func (r *reader) migrate(old *Old, at unsafe.Pointer) {
 	if err := old.plan.receiver(at).(migrator).Migrate(old); err != nil {
 		r.fail("Migrate of %s: %v", old.plan.name, err)
 	} else if len(old.left) > 0 && r.err == nil {
-		r.err, r.pos = old.left[0].why, len(r.text)
+		r.err, r.pos = old.left[0].cause, len(r.text)
 		r.err.inField(old.left[0].name)
 	}
 }

@@ -89,7 +89,7 @@ func (w *writer) orderedMembers(fields []orderedField, base unsafe.Pointer) int 
 	for n := range fields {
 		f := &fields[n]
 		// The general code divides a state into chunks.
-		if f.omitEmpty || f.omitZero || w.pass != answering && len(out) >= fullChunkBytes {
+		if f.omitEmpty || f.omitZero || w.pass != plainPass && len(out) >= fullChunkBytes {
 			w.out = out
 			return n
 		}

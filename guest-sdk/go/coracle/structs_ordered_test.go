@@ -19,8 +19,8 @@ func TestOrderedMembersAgreeWithTheGeneralCode(t *testing.T) {
 	general.ordered = nil
 	outcome := func(p *plan, text string) string {
 		var value sample
-		if wrong := readCommand(p, unsafe.Pointer(&value), []byte(text)); wrong != nil {
-			return wrong.Error()
+		if failure := readCommand(p, unsafe.Pointer(&value), []byte(text)); failure != nil {
+			return failure.Error()
 		}
 		return fmt.Sprintf("%#v %s", value, appendValue(nil, p, unsafe.Pointer(&value)))
 	}

@@ -1,6 +1,6 @@
 package coracle
 
-// Tables as an author uses them.
+// The public API of tables.
 
 import (
 	"iter"
@@ -21,22 +21,22 @@ import (
 // stored if the command succeeds. An invalid write, such as a duplicate in a unique index, refuses the command.
 type Table[K, V any] struct{ id tableID }
 
-// Get returns the row, or nil. The pointer is good until the command ends.
+// Get returns the row with this key, or nil. The pointer is valid until the command ends.
 func (t *Table[K, V]) Get(key K) *V {
-	rows := t.id.reading()
+	rows := t.id.forReading()
 	return (*V)(rows.fetch(rows.keys.encode(reflect.ValueOf(key))).at)
 }
 
-// Has tells whether there is a row.
+// Has reports whether a row with this key exists.
 func (t *Table[K, V]) Has(key K) bool {
-	rows := t.id.reading()
+	rows := t.id.forReading()
 	return rows.has(rows.keys.encode(reflect.ValueOf(key)))
 }
 
 // Set adds or replaces a row with a copy of the value, and returns the new row. As with a map, the result of an earlier
 // Get keeps the old value. Assigning to that old value fails the command, because no row would change.
 func (t *Table[K, V]) Set(key K, row V) *V {
-	rows := t.id.writing()
+	rows := t.id.forWriting()
 	encoded := rows.keys.encode(reflect.ValueOf(key))
 	rows.detach(encoded)
 	at := (*V)(rows.insert(encoded).at)
@@ -48,7 +48,7 @@ func (t *Table[K, V]) Set(key K, row V) *V {
 //
 // Deprecated: Use [Table.Set].
 func (t *Table[K, V]) Put(key K, row V) *V {
-	rows := t.id.writing()
+	rows := t.id.forWriting()
 	encoded := rows.keys.encode(reflect.ValueOf(key))
 	if held := rows.heldValue(encoded); held != nil && !rows.haveSameMemory(held, unsafe.Pointer(&row)) {
 		warnOnce("Put has overwritten a fetched row of the table `" + rows.name + "`, so earlier pointers to " +
@@ -59,17 +59,17 @@ func (t *Table[K, V]) Put(key K, row V) *V {
 	return at
 }
 
-// Delete removes a row, and tells whether there was one.
+// Delete removes a row, and reports whether it existed.
 func (t *Table[K, V]) Delete(key K) bool {
-	rows := t.id.writing()
+	rows := t.id.forWriting()
 	return rows.remove(rows.keys.encode(reflect.ValueOf(key)))
 }
 
 // Len returns the number of rows, in constant time.
-func (t *Table[K, V]) Len() int { return t.id.reading().count() }
+func (t *Table[K, V]) Len() int { return t.id.forReading().count() }
 
 // Clear removes all rows, in constant time.
-func (t *Table[K, V]) Clear() { t.id.writing().clear() }
+func (t *Table[K, V]) Clear() { t.id.forWriting().clear() }
 
 // All yields the keys and the rows, in the order of the keys.
 func (t *Table[K, V]) All() iter.Seq2[K, *V] { return t.Scan().All() }
@@ -80,10 +80,9 @@ func (t *Table[K, V]) Scan(prefix ...any) Range[K, V] {
 	return Range[K, V]{selection{id: t.id, prefix: prefix, limit: math.MaxInt}}
 }
 
-// By selects the rows whose first fields in an index have these values. They come in the order of its fields, and then of their
-// keys.
+// By selects the rows whose leading index fields equal values. Rows are ordered by the index fields, and then by key.
 func (t *Table[K, V]) By(index string, values ...any) Range[K, V] {
-	return Range[K, V]{selection{id: t.id, index: t.id.reading().indexNamed(index), prefix: values, limit: math.MaxInt}}
+	return Range[K, V]{selection{id: t.id, index: t.id.forReading().indexNamed(index), prefix: values, limit: math.MaxInt}}
 }
 
 func (t *Table[K, V]) attach(s *service, f *field) error {
@@ -94,45 +93,45 @@ func (t *Table[K, V]) attach(s *service, f *field) error {
 	return databaseOf(s).declare(s, f, &t.id, reflect.TypeFor[K](), newRowCodec(planFor[V](), clone))
 }
 
-// A Range is a part of a [Table], which is fetched while it is read. Its bounds go on where the values given to Scan or By end:
-// with the other fields of the index, and then the key. A bound of Scan may also be a whole key.
+// A Range is a selection of rows from a [Table], fetched lazily. Its bounds apply to the fields that follow the values
+// passed to Scan or By: first the remaining index fields, and then the key. With Scan, a bound may also be a whole key.
 type Range[K, V any] struct{ selected selection }
 
-// From sets the lower bound, which is included.
+// From sets the inclusive lower bound.
 func (r Range[K, V]) From(bound ...any) Range[K, V] {
 	r.selected.from = bound
 	return r
 }
 
-// Below sets the upper bound, which is left out.
+// Below sets the exclusive upper bound.
 func (r Range[K, V]) Below(bound ...any) Range[K, V] {
 	r.selected.below = bound
 	return r
 }
 
-// After begins behind the last row of a page, in either direction.
+// After resumes after the last row of the previous page, in either direction.
 func (r Range[K, V]) After(last ...any) Range[K, V] {
 	r.selected.after = last
 	return r
 }
 
-// Reverse begins at the upper end.
+// Reverse selects descending order.
 func (r Range[K, V]) Reverse() Range[K, V] {
 	r.selected.reverse = true
 	return r
 }
 
-// Limit ends after so many rows. With 0 or less there are none.
-func (r Range[K, V]) Limit(most int) Range[K, V] {
-	r.selected.limit = most
+// Limit sets the maximum number of rows. A limit of 0 or less selects no rows.
+func (r Range[K, V]) Limit(maximum int) Range[K, V] {
+	r.selected.limit = maximum
 	return r
 }
 
-// All yields the keys and the rows. The loop may change the table. As with a map, a row that it adds or moves may come or not, a
-// deleted one does not, and none comes twice.
+// All yields the keys and rows. The loop may modify the table. As with a map, rows that the loop adds or moves may or
+// may not be yielded, deleted rows are not yielded, and no row is yielded twice.
 func (r Range[K, V]) All() iter.Seq2[K, *V] {
 	return func(yield func(K, *V) bool) {
-		t := r.selected.id.reading()
+		t := r.selected.id.forReading()
 		r.selected.each(t, func(row *heldRow) bool {
 			var key K
 			t.db.must(t.readKey(t.keys, row.key, reflect.ValueOf(&key).Elem()))
@@ -141,9 +140,9 @@ func (r Range[K, V]) All() iter.Seq2[K, *V] {
 	}
 }
 
-// Rows returns copies of the rows, as for a result.
+// Rows returns copies of the rows, for example to return them from a query.
 func (r Range[K, V]) Rows() (rows []V) {
-	if t := r.selected.id.reading(); t.db.access == readAccess && len(t.held) == 0 {
+	if t := r.selected.id.forReading(); t.db.access == readAccess && len(t.held) == 0 {
 		r.selected.copyRows(t, func(count int) unsafe.Pointer {
 			rows = append(rows, make([]V, count)...)
 			return unsafe.Pointer(unsafe.SliceData(rows[len(rows)-count:]))

@@ -1,13 +1,14 @@
 package coracle
 
-// What happens to tables at the beginning and the end of a call.
+// Controls access to tables during a call, and stores the changes when the call ends.
 
 import (
 	"fmt"
 	"reflect"
 )
 
-// A tableID is the place of a table in its database, from 1 on. A pointer would make the SDK's own data a part of the state.
+// A tableID is the 1-based position of a table in its database. A pointer would make the SDK's own data part of the
+// state.
 type tableID int
 
 // access is what the running code may do to tables.
@@ -19,7 +20,7 @@ const (
 	writeAccess
 )
 
-// A database has the tables of a machine.
+// A database contains the tables of a machine.
 type database struct {
 	tables  []*table
 	dropped []string
@@ -27,9 +28,9 @@ type database struct {
 	names int
 
 	access access
-	// hasWritten: the host has seen a write of this call.
+	// hasWritten is true once the current call has sent a write to the host.
 	hasWritten bool
-	// refusal ends the call, even if the author recovers from its panic.
+	// refusal is the error passed to must. It refuses the call even if the machine recovers from the panic.
 	refusal *fault
 	// kept are the parts of rows that the machine has kept from earlier commands.
 	kept []keptPart
@@ -37,7 +38,7 @@ type database struct {
 	keepingTypes map[reflect.Type]bool
 }
 
-func (id tableID) reading() *table {
+func (id tableID) forReading() *table {
 	if id == 0 {
 		panic("coracle.Serve does not know this table; it must be a field of the machine, and never be assigned")
 	}
@@ -47,8 +48,8 @@ func (id tableID) reading() *table {
 	return databaseOf(served).tables[id-1]
 }
 
-func (id tableID) writing() *table {
-	t := id.reading()
+func (id tableID) forWriting() *table {
+	t := id.forReading()
 	t.mustBeWritable()
 	return t
 }
@@ -59,11 +60,11 @@ func (t *table) mustBeWritable() {
 	}
 }
 
-// must refuses the call if something is wrong. It panics, so that no method of a table needs to return an error.
-func (db *database) must(wrong *fault) {
-	if wrong != nil {
-		db.refusal = wrong
-		panic(wrong)
+// must refuses the call if its argument is not nil. It panics, so that table methods need not return errors.
+func (db *database) must(failure *fault) {
+	if failure != nil {
+		db.refusal = failure
+		panic(failure)
 	}
 }
 
@@ -77,13 +78,13 @@ func (db *database) call(m *Method, list []byte) (_ []byte, mustUndo bool, err e
 		return err
 	})
 	if err != nil {
-		// A method that checks first has not reckoned with the refusals of a table.
+		// ChecksFirst does not cover refusals by a table, which may occur after the method has changed the state.
 		return list, db.hasWritten || db.refusal != nil, err
 	}
 	return answered, false, nil
 }
 
-// transact runs code that uses tables, stores what it has changed if it succeeds, and forgets all rows.
+// transact calls run with access to the tables, stores the changed rows on success, and then releases all rows.
 func (db *database) transact(allowed access, run func() error) (err error) {
 	db.access, db.hasWritten, db.refusal = allowed, false, nil
 	defer func() {

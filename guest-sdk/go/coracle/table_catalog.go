@@ -53,9 +53,9 @@ func (t *table) open() *fault {
 	return nil
 }
 
-// adopt moves the map that a saved state has in the place of a table into that.
+// adopt moves the entries of a saved map into the table that has replaced the map's field.
 func (db *database) adopt(r *reader, id tableID) {
-	t := id.writing()
+	t := id.forWriting()
 	if !t.key.Comparable() {
 		r.fail("no map has keys of the type %v; let a method Migrate take the field, and put its entries", t.key)
 		return
@@ -88,7 +88,7 @@ func (db *database) adopt(r *reader, id tableID) {
 			db.must(faultf("both the saved map and the table `%s` have the key %s; give the table another name", t.name, showKey(key)))
 		}
 		t.row.value(t.insert(key).at).Set(saved.value.MapIndex(inMap))
-		// Holding the rows would need the memory of the map twice more.
+		// Store each row immediately, because holding all rows would triple the memory that the map uses.
 		t.commit()
 		t.workingSet = workingSet{}
 	}

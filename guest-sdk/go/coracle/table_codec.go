@@ -7,23 +7,23 @@ import (
 	"unsafe"
 )
 
-// usualRowBytes is the first capacity of an encoded row.
+// usualRowBytes is the initial capacity of the buffer for an encoded row.
 const usualRowBytes = 128
 
-// A rowCodec has what a table knows about the type of its rows.
+// A rowCodec describes the row type of a table.
 type rowCodec struct {
 	row  *plan
 	zero unsafe.Pointer
 	// clone makes a shallow copy without reflection.
 	clone func(from unsafe.Pointer) unsafe.Pointer
-	// isFlat: a row has no pointers, maps or slices, so every change shows in its own memory.
+	// isFlat is true if a row has no pointers, maps or slices, so that comparing its memory detects every change.
 	isFlat bool
 	// spare is reused from row to row. It is nil while in use, because the author's marshalling may read a table.
 	spare *rowScratch
 }
 
 func newRowCodec(row *plan, clone func(unsafe.Pointer) unsafe.Pointer) rowCodec {
-	return rowCodec{row: row, zero: row.fresh(), clone: clone, isFlat: !mayRefer(row.typ)}
+	return rowCodec{row: row, zero: row.allocate(), clone: clone, isFlat: !mayRefer(row.typ)}
 }
 
 type rowScratch struct {
@@ -38,7 +38,7 @@ func (t *table) takeScratch() *rowScratch {
 	if t.spare = nil; s == nil {
 		s = &rowScratch{keeper: *t.keeperOf(nil)}
 		s.loader.root = sharedObject{plan: s.keeper.reference().plan, holder: unsafe.Pointer(&s.keeper.root)}
-		s.reader = reader{state: &s.keeper, sees: private, marked: true, loader: &s.loader}
+		s.reader = reader{state: &s.keeper, maxRole: private, marked: true, loader: &s.loader}
 		s.reader.limit = maxStateDepth
 	}
 	return s
@@ -64,13 +64,13 @@ func (t *table) encode(key string, at unsafe.Pointer) []byte {
 
 func (t *table) decode(stored storedRow) (row unsafe.Pointer, parts []reference) {
 	row = t.clone(t.zero)
-	parts, wrong := t.readInto(row, &stored)
-	t.mustBeReadable(stored.key, wrong)
+	parts, failure := t.readInto(row, &stored)
+	t.mustBeReadable(stored.key, failure)
 	return row, parts
 }
 
 // readInto fills a row that has its zero value.
-func (t *table) readInto(row unsafe.Pointer, stored *storedRow) (parts []reference, wrong *fault) {
+func (t *table) readInto(row unsafe.Pointer, stored *storedRow) (parts []reference, failure *fault) {
 	if stored.layout == t.layout && !bytes.HasPrefix(stored.value, []byte(markPrefix)) {
 		if parts, isRead := t.readUnmarked(row, stored.value); isRead {
 			return parts, nil
@@ -78,16 +78,17 @@ func (t *table) readInto(row unsafe.Pointer, stored *storedRow) (parts []referen
 		t.row.value(row).SetZero()
 	}
 	k := t.keeperOf(row)
-	wrong = t.readWith(k, stored.value, t.versions[stored.layout])
-	return k.parts, wrong
+	failure = t.readWith(k, stored.value, t.versions[stored.layout])
+	return k.parts, failure
 }
 
-// readUnmarked reads the usual row without making a reader. It returns false for any fault, such as a trailing mark.
+// readUnmarked is the fast path for a row without a header line. It returns false on any error, including a header line
+// after the row.
 func (t *table) readUnmarked(row unsafe.Pointer, value []byte) (parts []reference, isRead bool) {
 	s := t.takeScratch()
 	r := &s.reader
 	s.keeper.root, r.text, r.pos, r.borrows = row, value, 0, t.db.access == readAccess
-	if r.value(t.row, row); r.err != nil || r.pos < len(value) || len(r.later) > 0 {
+	if r.value(t.row, row); r.err != nil || r.pos < len(value) || len(r.deferred) > 0 {
 		return nil, false
 	}
 	parts = s.keeper.parts
@@ -95,15 +96,15 @@ func (t *table) readUnmarked(row unsafe.Pointer, value []byte) (parts []referenc
 	return parts, true
 }
 
-func (t *table) mustBeReadable(key string, wrong *fault) {
-	if wrong != nil {
-		t.db.must(faultf("the row %s of the table `%s` cannot be read: %v", showKey(key), t.name, wrong))
+func (t *table) mustBeReadable(key string, failure *fault) {
+	if failure != nil {
+		t.db.must(faultf("the row %s of the table `%s` cannot be read: %v", showKey(key), t.name, failure))
 	}
 }
 
 // readRow migrates a value of an earlier version. The flags and orders are those of a conversion.
 func (t *table) readRow(value []byte, version int, flags byte, orders mapOrders) (*keeper, *fault) {
-	k := t.keeperOf(t.row.fresh())
+	k := t.keeperOf(t.row.allocate())
 	k.dropsUnknown, k.orders = flags&dropUnknownFields != 0, orders
 	return k, t.readWith(k, value, version)
 }

@@ -54,9 +54,9 @@ func (db *database) convert(list, request []byte) (_ []byte, status byte) {
 	if !isValid || at < 0 {
 		return append(list, convertMethod+": the request is malformed, or names an unknown table"...), statusBadCall
 	}
-	row, wrong := db.tables[at].convert(c)
-	if wrong != nil {
-		return append(list, wrong.Error()...), statusRefused
+	row, failure := db.tables[at].convert(c)
+	if failure != nil {
+		return append(list, failure.Error()...), statusRefused
 	}
 	list = appendSized(appendSized(list, row.key), view(row.value))
 	for _, entry := range row.entries {
@@ -65,17 +65,17 @@ func (db *database) convert(list, request []byte) (_ []byte, status byte) {
 	return list, statusOK
 }
 
-func (t *table) convert(c conversion) (row convertedRow, wrong *fault) {
+func (t *table) convert(c conversion) (row convertedRow, failure *fault) {
 	storedKeys, key := t.keys, reflect.New(t.key).Elem()
 	if c.flags&hasFormerKey != 0 {
 		storedKeys, _ = storedKeys.former()
 	}
-	if wrong = t.readKey(storedKeys, c.key, key); wrong != nil {
-		return row, wrong
+	if failure = t.readKey(storedKeys, c.key, key); failure != nil {
+		return row, failure
 	}
-	k, wrong := t.readRow(c.value, c.version, c.flags, mapOrders{})
-	if wrong != nil {
-		return row, wrong
+	k, failure := t.readRow(c.value, c.version, c.flags, mapOrders{})
+	if failure != nil {
+		return row, failure
 	}
 	converted := t.keeperOf(k.root)
 	converted.orders = k.orders
@@ -85,10 +85,10 @@ func (t *table) convert(c conversion) (row convertedRow, wrong *fault) {
 	}
 	row = convertedRow{t.keys.encode(key), bytes.Join(chunks, nil), make([]string, len(t.indexes))}
 	if t.traits.hasCustomReader {
-		k, wrong = t.readRow(row.value, t.version, 0, nil)
+		k, failure = t.readRow(row.value, t.version, 0, nil)
 	}
-	for at := 0; at < len(t.indexes) && wrong == nil; at++ {
-		row.entries[at], wrong = t.indexes[at].entry(row.key, k.root)
+	for at := 0; at < len(t.indexes) && failure == nil; at++ {
+		row.entries[at], failure = t.indexes[at].entry(row.key, k.root)
 	}
-	return row, wrong
+	return row, failure
 }

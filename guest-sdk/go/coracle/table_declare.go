@@ -1,6 +1,6 @@
 package coracle
 
-// How the tables of a machine are found, and their declarations checked.
+// Finds the tables of a machine and validates their declarations.
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 	"unsafe"
 )
 
-// A tableSet is all that the rest of the SDK knows of tables. Only Table and DropTable make one, so without them the linker drops
-// its code and the imports of `store`.
+// A tableSet is the interface through which the rest of the SDK uses tables. Only Table and DropTable create an
+// implementation, so the linker removes the table code and the `store` imports from other plugins.
 type tableSet interface {
 	describe() record
 	convert(list, request []byte) (_ []byte, status byte)
@@ -109,7 +109,7 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 	return checkState(row).err()
 }
 
-// pointerTo finds the fields that lead from a type to a pointer to a row.
+// pointerTo returns the path of fields from a type to a pointer to the row type, if such a path exists.
 func pointerTo(row, from *plan, seen map[*plan]bool) (path string, found bool) {
 	if from == nil || from == row || seen[from] {
 		return "", false
@@ -148,7 +148,7 @@ func (t *table) declareIndex(name string, unique bool) error {
 		}
 		bare := *planOf(pointee(f.plan.typ))
 		bare.enum = nil
-		kind, _ := shaper{isRow: true}.shape(&bare)["type"].(string)
+		kind, _ := schemaBuilder{isRow: true}.shape(&bare)["type"].(string)
 		if kind == "number" || kind == "array" || kind == "object" {
 			return fmt.Errorf("%s is a %s; want a string, an integer, a bool, or a pointer to one", f.selector, f.plan.name)
 		}

@@ -97,13 +97,13 @@ func (m *menu) Migrate(old *Old) error {
 func TestAConversionKeepsTheOrderOfMaps(t *testing.T) {
 	enterDepot(t)
 	menus := *databaseOf(served).tables[0]
-	menus.row, menus.zero, menus.indexes, menus.version = planFor[menu](), planFor[menu]().fresh(), nil, 2
+	menus.row, menus.zero, menus.indexes, menus.version = planFor[menu](), planFor[menu]().allocate(), nil, 2
 	rest := `,"Sizes":{"~#map":[[2.5,1],[1.5,2]]},"Extra":[{"b":1,"a":2},{"a":1,"b":2}]}`
 	wanted := `{"Prices":{"tea":1,"ale":2,"added":0}` + rest
 	for version, stored := range map[int]string{1: `{"Costs":{"tea":1,"gone":3,"ale":2}` + rest, 2: wanted} {
-		row, wrong := menus.convert(conversion{version: version, key: "\x03", value: []byte(stored)})
-		if wrong != nil || !strings.Contains(string(row.value), wanted) {
-			t.Errorf("version %d: %s, %v", version, row.value, wrong)
+		row, failure := menus.convert(conversion{version: version, key: "\x03", value: []byte(stored)})
+		if failure != nil || !strings.Contains(string(row.value), wanted) {
+			t.Errorf("version %d: %s, %v", version, row.value, failure)
 		}
 	}
 }

@@ -62,9 +62,9 @@ func (x *tableIndex) encoding() string {
 
 func isInteger(p *plan) bool { return p.kind == kindInt || p.kind == kindUint }
 
-// isOnlyTime tells whether a type has the memory layout of time.Time.
+// isOnlyTime reports whether a type has the memory layout of time.Time.
 func isOnlyTime(t reflect.Type) bool {
-	return modelledOn(t) == kindTime || t.Kind() == reflect.Struct && t.NumField() == 1 && isOnlyTime(t.Field(0).Type)
+	return underlyingKind(t) == kindTime || t.Kind() == reflect.Struct && t.NumField() == 1 && isOnlyTime(t.Field(0).Type)
 }
 
 func containsTime(p *plan) bool {
@@ -81,8 +81,8 @@ func sortsChronologically(p *plan) bool {
 	start := time.Date(2029, 9, 9, 9, 0, 0, 0, time.UTC)
 	storedForm := func(sample time.Time) (part []byte, stored time.Time) {
 		text := appendValue(nil, p, unsafe.Pointer(&sample))
-		if wrong := readCommand(p, unsafe.Pointer(&stored), text); wrong != nil {
-			panic(wrong)
+		if failure := readCommand(p, unsafe.Pointer(&stored), text); failure != nil {
+			panic(failure)
 		}
 		return appendFieldPart(nil, p, unsafe.Pointer(&sample)), stored
 	}
@@ -98,7 +98,7 @@ func sortsChronologically(p *plan) bool {
 	return true
 }
 
-// accepts tells whether a caller may search the field for a part of this kind.
+// accepts reports whether a caller may search the field for a part of this kind.
 func (f indexedField) accepts(kind string) bool {
 	return f.kind == "" || f.kind == kind || f.order == byUnderlyingValue && kind == partKind(f.base.typ)
 }
@@ -118,7 +118,7 @@ func (f indexedField) appendPart(list []byte, p *plan, at unsafe.Pointer) []byte
 	}
 	if f.order != byJSON && !isInteger(f.base) {
 		if instant, isTime := instantAt(p, at); isTime {
-			return appendTextPart(list, stringPart, spellInstant(instant))
+			return appendTextPart(list, stringPart, formatInstant(instant))
 		}
 	}
 	return appendFieldPart(list, p, at)
@@ -127,7 +127,7 @@ func (f indexedField) appendPart(list []byte, p *plan, at unsafe.Pointer) []byte
 // underlyingPart encodes the integer or time that a JSON string stands for, or returns nil.
 func (f indexedField) underlyingPart(text []byte) []byte {
 	// Unlike an argument, a stored value need not be in the list given to Enum.
-	r, value := reader{scanner: scanner{text: text, limit: maxCommandDepth}}, f.base.fresh()
+	r, value := reader{scanner: scanner{text: text, limit: maxCommandDepth}}, f.base.allocate()
 	if r.peek() != '"' {
 		return nil
 	}
@@ -137,5 +137,5 @@ func (f indexedField) underlyingPart(text []byte) []byte {
 	case isInteger(f.base):
 		return appendPart(nil, f.base.value(value))
 	}
-	return appendTextPart(nil, stringPart, spellInstant(*(*time.Time)(value)))
+	return appendTextPart(nil, stringPart, formatInstant(*(*time.Time)(value)))
 }

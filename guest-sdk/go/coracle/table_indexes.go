@@ -1,6 +1,6 @@
 package coracle
 
-// How indexes follow their rows.
+// Keeps indexes consistent with their rows.
 
 import (
 	"fmt"
@@ -10,10 +10,10 @@ import (
 )
 
 type tableIndex struct {
-	// table is what the host calls it.
+	// table is the name of the host table that stores the index entries.
 	name, table string
 	unique      bool
-	// position is its place among those of its table.
+	// position is the index's position in table.indexes.
 	position int
 	fields   []indexedField
 	// isReady is false only in the temporary instance with which the host builds the index.
@@ -49,7 +49,7 @@ func (x *tableIndex) entry(key string, row unsafe.Pointer) (string, *fault) {
 	return view(list), nil
 }
 
-// split takes an entry apart. isClaim tells that no other row may have these values.
+// split divides an entry into the indexed values and the row's key. isClaim is true if the values must be unique.
 func (x *tableIndex) split(entry string) (values, key string, isClaim bool) {
 	key, isClaim = entry, x.unique
 	for range x.fields {
@@ -74,8 +74,8 @@ func (u uniqueValue) check() *fault {
 // reindex replaces the entries of a row with those of a value, which is nil for a deleted row.
 func (t *table) reindex(row *heldRow, value unsafe.Pointer) {
 	for _, x := range t.indexes {
-		entry, wrong := x.entry(row.key, value)
-		t.db.must(wrong)
+		entry, failure := x.entry(row.key, value)
+		t.db.must(failure)
 		before := row.entries[x.position]
 		if entry == before || !x.isReady {
 			continue
@@ -103,13 +103,13 @@ func (t *table) wrongEntry(x *tableIndex, key string) *fault {
 		"and upgrade the fsm", x.table, showKey(key), t.row.name)
 }
 
-// A probe remembers a word of an indexed field. Go does not tell of writes, so each read of an index must look at all held rows,
-// and that must take only a few instructions for each.
+// A probe records one memory word of an indexed field. Go cannot intercept writes, so every index read must check all
+// held rows for changes. Probes make that check take a few instructions per row.
 type probe struct {
 	at   unsafe.Pointer
 	size uintptr
 	was  uint64
-	// pinned keeps the address in the word from being used again.
+	// pinned keeps the word's target alive, so that its address cannot be reused for a different value.
 	pinned unsafe.Pointer
 }
 
@@ -145,7 +145,7 @@ func (t *table) watch(row *heldRow) {
 	}
 }
 
-// appendProbes returns nil for a type whose words do not tell all.
+// appendProbes appends the probes for a field. It returns nil if probes cannot detect every change of the type.
 func appendProbes(probes []probe, t reflect.Type, at unsafe.Pointer) []probe {
 	const word = unsafe.Sizeof(at)
 	add := func(at unsafe.Pointer, size uintptr, pinned unsafe.Pointer) {

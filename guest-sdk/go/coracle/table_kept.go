@@ -29,7 +29,7 @@ var isWatchLimited = hosted
 const keptPartOverhead = 128
 
 func (p keptPart) encode() []byte {
-	k := keeper{plan: p.plan, root: unsafe.Pointer(&p.sliceHeader), first: p.plan.fresh(), isRow: true}
+	k := keeper{plan: p.plan, root: unsafe.Pointer(&p.sliceHeader), first: p.plan.allocate(), isRow: true}
 	return bytes.Join(k.write(hidden).chunks, nil)
 }
 
@@ -92,7 +92,7 @@ func (db *database) warnIfUnsearched(t reflect.Type) {
 	}
 }
 
-// mayKeepPart tells whether a type can hold a reference into a row.
+// mayKeepPart reports whether a type can hold a reference into a row.
 func (db *database) mayKeepPart(p *plan, seen map[*plan]bool) bool {
 	if p == nil || seen[p] {
 		return false
@@ -179,8 +179,8 @@ func (s *referenceSearch) enters(v reflect.Value, size uintptr) bool {
 	return !s.visit(v, v.Pointer(), v.Pointer()+size)
 }
 
-// affords tells whether the search continues with the elements of a pointer, an array, a slice or a map.
-func (s *referenceSearch) affords(v reflect.Value, count, budget int) bool {
+// affords reports whether the search continues with the elements of a pointer, an array, a slice or a map.
+func (s *referenceSearch) fitsBudget(v reflect.Value, count, budget int) bool {
 	if !mayRefer(v.Type().Elem()) {
 		return false
 	}
@@ -196,7 +196,7 @@ func (s *referenceSearch) walk(v reflect.Value, budget int) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Interface:
 		s.walk(v.Elem(), budget)
-	case kind == reflect.Pointer && s.enters(v, v.Type().Elem().Size()) && s.affords(v, 1, budget):
+	case kind == reflect.Pointer && s.enters(v, v.Type().Elem().Size()) && s.fitsBudget(v, 1, budget):
 		s.walk(v.Elem(), budget-1)
 	case kind == reflect.Struct:
 		fields := referringFields(v.Type())
@@ -205,12 +205,12 @@ func (s *referenceSearch) walk(v reflect.Value, budget int) {
 			s.walk(v.Field(at), max(budget/len(fields), 1))
 		}
 	case kind == reflect.Array, kind == reflect.Slice && s.enters(v, uintptr(v.Len())*v.Type().Elem().Size()):
-		if s.affords(v, v.Len(), budget) {
+		if s.fitsBudget(v, v.Len(), budget) {
 			for at := range v.Len() {
 				s.walk(v.Index(at), (budget-1)/v.Len())
 			}
 		}
-	case kind == reflect.Map && s.enters(v, 1) && s.affords(v, v.Len(), budget):
+	case kind == reflect.Map && s.enters(v, 1) && s.fitsBudget(v, v.Len(), budget):
 		for entries := v.MapRange(); entries.Next(); {
 			s.walk(entries.Value(), (budget-1)/v.Len())
 		}

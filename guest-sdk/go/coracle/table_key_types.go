@@ -31,7 +31,7 @@ type keyPart struct {
 }
 
 func isUUID(p *plan) bool {
-	return p.kind == kindArray && shaper{isRow: true}.shape(p)["format"] == "uuid"
+	return p.kind == kindArray && schemaBuilder{isRow: true}.shape(p)["format"] == "uuid"
 }
 
 func keyPartOf(t reflect.Type) keyPart {
@@ -46,16 +46,16 @@ func keyPartOf(t reflect.Type) keyPart {
 	return keyPart{t, asPrimitive, partKind(t)}
 }
 
-// isDate tells whether a type reads and writes ISO 8601 dates. Go has no standard date type.
+// isDate reports whether a type reads and writes ISO 8601 dates. Go has no standard date type.
 func isDate(p *plan) bool {
 	// The methods of another type may panic on the sample.
 	defer func() { _ = recover() }()
 	const sample = `"2031-12-25"`
-	at := p.fresh()
+	at := p.allocate()
 	return p.paired && readCommand(p, at, []byte(sample)) == nil && string(appendValue(nil, p, at)) == sample
 }
 
-// accepts tells whether a value of a type can be a bound for this part.
+// accepts reports whether a value of a type can be a bound for this part.
 func (p keyPart) accepts(t reflect.Type) bool {
 	switch p.encoding {
 	case asInstant:
@@ -70,7 +70,7 @@ func (p keyPart) append(list []byte, v reflect.Value) []byte {
 	switch p.encoding {
 	case asInstant:
 		instant := v.Convert(reflect.TypeFor[time.Time]()).Interface().(time.Time)
-		return appendTextPart(list, stringPart, spellInstant(instant))
+		return appendTextPart(list, stringPart, formatInstant(instant))
 	case asDateText:
 		date := newVariable(p.typ)
 		date.value.Set(v)
@@ -111,7 +111,7 @@ func (p keyPart) decode(stored any, into reflect.Value) bool {
 	return true
 }
 
-// parseInstant reverses spellInstant. Any other text gives a time whose encoding differs from the text.
+// parseInstant reverses formatInstant. Any other text gives a time whose encoding differs from the text.
 func parseInstant(text string) time.Time {
 	if negative, isNegative := strings.CutPrefix(text, "-"); isNegative {
 		digits, rest, _ := strings.Cut(negative, "-")
@@ -169,7 +169,7 @@ func (k keyType) kinds() (kinds []string) {
 	return kinds
 }
 
-// hasTextPrefix tells whether a prefix matches the start of a key, instead of whole parts.
+// hasTextPrefix reports whether a prefix matches the start of a key, instead of whole parts.
 func (k keyType) hasTextPrefix() bool {
 	first := k.parts[0]
 	return !k.isTuple && (first.kind == "string" || first.kind == "bytes") && planOf(first.typ).enum == nil
@@ -190,7 +190,7 @@ func (k keyType) encode(key reflect.Value) string {
 	return view(list)
 }
 
-// decode fills a variable, and tells whether the key fits it.
+// decode fills a variable, and reports whether the key fits it.
 func (k keyType) decode(key string, into reflect.Value) bool {
 	if into.CanInt() && len(key) == integerPartBytes && key[0] == naturalPart {
 		number := int64(binary.BigEndian.Uint64([]byte(key[1:])))
@@ -204,6 +204,6 @@ func (k keyType) decode(key string, into reflect.Value) bool {
 			return false
 		}
 	}
-	// A conversion may have cut something off.
+	// A conversion may have truncated a value, so check that the key round-trips.
 	return k.encode(into) == key
 }

@@ -1,6 +1,7 @@
 package coracle
 
-// The keys of tables and indexes, whose bytes sort as their values do. docs/reference/contract-tables.md has the format.
+// Encodes table and index keys so that byte order matches value order. A key is a sequence of parts, one for each
+// value. See docs/reference/contract-tables.md for the format.
 
 import (
 	"encoding/binary"
@@ -21,17 +22,17 @@ const (
 	bytesPart
 	stringPart
 
-	// beyondParts sorts behind every part.
+	// beyondParts sorts after every encoded part.
 	beyondParts      = "\xff"
 	endOfText        = "\x00\x01"
 	integerPartBytes = 9
-	// usualKeyBytes is the first capacity of a key, which then seldom has to grow.
+	// usualKeyBytes is the initial capacity of the buffer for a key.
 	usualKeyBytes = 32
 	// yearBias is added to a negative year, so that earlier years sort first.
 	yearBias = 1_000_000_000_000
 )
 
-// partKind is the catalog's word for a type, or "" if that cannot be a part.
+// partKind returns the catalog's name for a key type, or "" if the type cannot be part of a key.
 func partKind(t reflect.Type) string {
 	switch kind := t.Kind(); {
 	case kind == reflect.Bool:
@@ -84,7 +85,7 @@ func appendTextPart(list []byte, kind byte, text string) []byte {
 	return append(append(append(list, kind), text...), endOfText...)
 }
 
-// appendFieldPart adds the part that the JSON of a value makes in an index, or returns nil if it makes none.
+// appendFieldPart appends the key part for a value's JSON. It returns nil if the value cannot be indexed.
 func appendFieldPart(list []byte, p *plan, at unsafe.Pointer) []byte {
 	switch {
 	case p.kind == kindPointer && target(at) != nil:
@@ -115,7 +116,7 @@ func appendFieldPart(list []byte, p *plan, at unsafe.Pointer) []byte {
 // isPlainTime is false for a time with methods of its own, which may save less than its instant.
 func (p *plan) isPlainTime() bool { return p.kind == kindTime && p.methods == (methods{}) }
 
-// instantAt reads a time, or whatever is written as one.
+// instantAt returns the time in a time.Time, or in any value that is encoded as a timestamp.
 func instantAt(p *plan, at unsafe.Pointer) (instant time.Time, isTime bool) {
 	switch {
 	case p.kind == kindPointer && target(at) != nil:
@@ -128,13 +129,13 @@ func instantAt(p *plan, at unsafe.Pointer) (instant time.Time, isTime bool) {
 	if !isText {
 		return time.Time{}, false
 	}
-	instant, wrong := new(reader).parseTime(text)
-	return instant, wrong == nil
+	instant, failure := new(reader).parseTime(text)
+	return instant, failure == nil
 }
 
-// spellInstant gives a text that is the same in all zones, and sorts as its time does.
-func spellInstant(instant time.Time) string {
-	// A year has at most 12 digits. A minus sorts before all digits, and a colon behind them.
+// formatInstant formats a time in UTC so that the strings sort chronologically.
+func formatInstant(instant time.Time) string {
+	// A year has at most 12 digits. A minus sign sorts before all digits, and a colon after them.
 	const rest = "-01-02T15:04:05.000000000Z"
 	instant = instant.UTC()
 	switch year := int64(instant.Year()); {
@@ -146,7 +147,7 @@ func spellInstant(instant time.Time) string {
 	return instant.Format("2006" + rest)
 }
 
-// cutPart reads the first part of a key. Null, and what is no part, give nil.
+// cutPart decodes the first part of a key. value is nil for null and for an invalid part.
 func cutPart(key string) (value any, rest string) {
 	switch {
 	case key == "":
@@ -180,7 +181,7 @@ func skipPart(key string) string {
 	return key[1:]
 }
 
-// showKey spells parts for a message.
+// showKey formats an encoded key for an error message.
 func showKey(key string) string {
 	var shown []string
 	for key != "" {

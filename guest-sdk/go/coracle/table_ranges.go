@@ -1,6 +1,6 @@
 package coracle
 
-// How a range of a table or an index is read.
+// Scans ranges of tables and indexes.
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 	"unsafe"
 )
 
-// Pages grow, so that neither a loop that ends early nor a long one pays much.
+// The page size doubles after each fetch, which keeps both short and long scans cheap.
 const firstPageRows, maxPageRows = 16, 1024
 
 // The first page of an index is smaller, because the host looks up each of its rows.
@@ -20,7 +20,7 @@ const firstIndexPageRows = 4
 // A loop with a limit up to maxExpectedRows will probably reach that limit, and gets one page.
 const maxExpectedRows = 128
 
-// A selection is what stands behind a Range.
+// A selection is the non-generic implementation of Range.
 type selection struct {
 	id tableID
 	// index is nil for the order of the keys.
@@ -30,7 +30,7 @@ type selection struct {
 	limit                      int
 }
 
-// bound encodes the prefix and the values behind it. One of a wrong type is a bug, since it would find nothing in silence.
+// bound encodes the prefix followed by values. It panics on a wrong type, which would otherwise silently match nothing.
 func (s *selection) bound(t *table, values []any) string {
 	isWholeKey := len(values) == 1 && (reflect.TypeOf(values[0]) == t.key || !t.keys.isTuple)
 	if s.index != nil || !isWholeKey {
@@ -72,7 +72,7 @@ func (x *tableIndex) checkTextBound(f indexedField, text string) {
 	case p.typ.Kind() != reflect.Struct || isStartOfTime(text):
 		return
 	case f.order != byJSON:
-		if _, wrong := new(reader).parseTime(text); wrong == nil {
+		if _, failure := new(reader).parseTime(text); failure == nil {
 			return
 		}
 	case isStartOfTime(text[:min(len(text), len(time.DateOnly))]) || !readsOnlyDates(p):
@@ -84,7 +84,7 @@ func (x *tableIndex) checkTextBound(f indexedField, text string) {
 
 // readsOnlyDates is false for a wrapper around a string, which also reads and writes dates.
 func readsOnlyDates(p *plan) bool {
-	return isDate(p) && readCommand(p, p.fresh(), []byte(`"2031-99-99"`)) != nil
+	return isDate(p) && readCommand(p, p.allocate(), []byte(`"2031-99-99"`)) != nil
 }
 
 // isStartOfTime accepts a text such as "2026-01", which may end in characters that sort after every time, such as "~".
@@ -116,7 +116,7 @@ func asFieldValue(field *plan, value any) any {
 	return value
 }
 
-// partFor encodes a value that is sought in one of the fields.
+// partFor encodes a search value for the index field at a position.
 func (x *tableIndex) partFor(at int, value any) []byte {
 	if value == nil {
 		return []byte{nullPart}
@@ -165,11 +165,11 @@ func (s *selection) span(t *table) keySpan {
 	return span
 }
 
-// page fetches the next rows or entries, once the host knows what the call has done to them.
-func (s *selection) page(t *table, span keySpan, most int) ([]storedRow, bool) {
+// page sends the call's relevant changes to the host, and then fetches the next rows or index entries.
+func (s *selection) page(t *table, span keySpan, maximum int) ([]storedRow, bool) {
 	if s.index == nil {
 		t.saveAdded()
-		return span.page(t.name, most)
+		return span.page(t.name, maximum)
 	}
 	if !s.index.isReady {
 		t.db.must(faultf("the index `%s` is still filling; read the index in OnStart, not in Migrate", s.index.table))
@@ -177,7 +177,7 @@ func (s *selection) page(t *table, span keySpan, most int) ([]storedRow, bool) {
 	if t.db.access == writeAccess {
 		t.reindexAll()
 	}
-	return span.indexPage(t.name, s.index, most)
+	return span.indexPage(t.name, s.index, maximum)
 }
 
 func (s *selection) firstPageRows() int {
@@ -190,7 +190,7 @@ func (s *selection) firstPageRows() int {
 	return firstPageRows
 }
 
-// copyRows reads rows without holding them, for a query. grow returns the first of so many new, adjacent rows.
+// copyRows decodes rows for a query without tracking changes. grow allocates count adjacent rows and returns the first.
 func (s *selection) copyRows(t *table, grow func(count int) unsafe.Pointer) {
 	span := s.span(t)
 	for left, more := s.limit, true; left > 0 && more; {
@@ -209,16 +209,16 @@ func (s *selection) copyRows(t *table, grow func(count int) unsafe.Pointer) {
 }
 
 func (s *selection) copyRow(t *table, stored *storedRow, into unsafe.Pointer) {
-	_, wrong := t.readInto(into, stored)
-	if wrong == nil && !t.traits.hasCustomReader {
+	_, failure := t.readInto(into, stored)
+	if failure == nil && !t.traits.hasCustomReader {
 		return
 	}
 	if s.index == nil {
-		t.mustBeReadable(stored.key, wrong)
+		t.mustBeReadable(stored.key, failure)
 		return
 	}
 	_, key, _ := s.index.split(stored.key)
-	t.mustBeReadable(key, wrong)
+	t.mustBeReadable(key, failure)
 	if entry, _ := s.index.entry(key, into); entry != stored.key {
 		t.db.must(t.wrongEntry(s.index, key))
 	}
@@ -226,7 +226,7 @@ func (s *selection) copyRow(t *table, stored *storedRow, into unsafe.Pointer) {
 
 func (s *selection) each(t *table, yield func(*heldRow) bool) {
 	span, clears := s.span(t), t.clears
-	// A loop that moves its rows ahead in an index would meet them for ever.
+	// Without this set, a loop that moves its rows forward in the index would never end.
 	yielded := map[*heldRow]bool{}
 	var page []storedRow
 	left, size, more := s.limit, s.firstPageRows(), true
@@ -255,10 +255,10 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 			}
 			if entry, _ := s.index.entry(key, row.at); entry != next.key {
 				if row.at != nil && row.entries[s.index.position] != next.key && s.index.has(next.key) {
-					// The call has not moved the row, so it is read otherwise than when it got the entry.
+					// The call has not moved the row, so the row decodes differently than when it was indexed.
 					t.db.must(t.wrongEntry(s.index, key))
 				}
-				// The page lacks the place to which the row has moved.
+				// The fetched page does not contain the row's new position, so fetch again.
 				if row.at != nil && span.has(entry) {
 					page, more, size = nil, true, firstIndexPageRows
 				}

@@ -1,6 +1,6 @@
 package coracle
 
-// The rows that a call holds, and how they get from and to the host.
+// Tracks the rows that a call uses, loading them from the host and writing changes back.
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 	"unsafe"
 )
 
-// A table is what stands behind a Table.
+// A table is the non-generic implementation of Table.
 type table struct {
 	db      *database
 	name    string
@@ -22,7 +22,7 @@ type table struct {
 	traits  rowTraits
 	rowCodec
 
-	// layout is that of the rows which this build writes, and versions has the author's version of each.
+	// layout is the catalog's number for the row format of this build. versions maps each layout to its `version` tag.
 	layout   uint32
 	versions map[uint32]int
 
@@ -32,40 +32,40 @@ type table struct {
 // maxListedRows is the number of rows up to which a list is faster than a map.
 const maxListedRows = 6
 
-// A workingSet lasts for one command or query.
+// A workingSet contains the rows of one table that the current command or query has used.
 type workingSet struct {
 	// byKey is nil until more than maxListedRows are held.
 	byKey map[string]*heldRow
-	// held has the rows in the order of their first use, which is that of their writes.
+	// held lists the rows in order of first use. They are written in the same order.
 	held []*heldRow
-	// added are those whose keys the host may not have yet.
+	// added lists the new rows that may not have been sent to the host yet.
 	added []*heldRow
-	// claimed are the new values in unique indexes. They are checked at the end, so that two rows can swap theirs.
+	// claimed lists the new values in unique indexes. They are checked at commit, so that two rows can swap values.
 	claimed []uniqueValue
 	// replaced has the values that Set has taken out of the table.
 	replaced []replacedValue
-	// clears tells a scan that its page is gone.
+	// clears counts the calls to Clear, so that a running scan can detect that its page is stale.
 	clears int
 }
 
-// A heldRow is what a call knows of a key.
+// A heldRow is the current call's view of one key.
 type heldRow struct {
 	key string
-	// at is nil if there is no row.
+	// at points to the decoded row. It is nil if the row does not exist.
 	at unsafe.Pointer
 	// saved is the JSON of the row while it is unchanged, or nil if it must be written.
 	saved []byte
 	// original is a copy of a flat row as it was read, until the row is saved or deleted.
 	original unsafe.Pointer
-	// isOwn: this build has spelled saved. Another SDK may spell the same row differently.
+	// isOwn is true if this build encoded saved. Another SDK may encode the same row differently.
 	isOwn bool
-	// isWritten: this call has stored the row.
+	// isWritten is true if the current call has stored the row.
 	isWritten bool
 	// parts are the pointers, maps and slices that were made when the row was read.
 	parts []reference
-	// entries are its keys in the indexes, as the host has them; "" is none.
+	// entries contains the row's stored key in each index, or "" if the row has no entry.
 	entries []string
-	// probes notice a change of those. It is nil if only making them again can tell.
+	// probes detect changes to the indexed fields. If probes is nil, the entries must be recomputed and compared.
 	probes []probe
 }
 
@@ -107,7 +107,7 @@ func (t *table) fetch(key string) *heldRow {
 	return t.hold(&heldRow{key: key})
 }
 
-// holdStored prefers what the call knows of the key, which may be newer.
+// holdStored decodes a row into the working set. If the key is already held, it returns that row, which may be newer.
 func (t *table) holdStored(stored storedRow) *heldRow {
 	if row := t.find(stored.key); row != nil {
 		return row
@@ -135,8 +135,8 @@ func (t *table) has(key string) bool {
 	return found
 }
 
-// replacing reads the former row only if an index needs its fields.
-func (t *table) replacing(key string) *heldRow {
+// holdForWrite holds a key whose row will be replaced or deleted. It reads the old row only if an index needs it.
+func (t *table) holdForWrite(key string) *heldRow {
 	if t.find(key) != nil || len(t.indexes) > 0 {
 		return t.fetch(key)
 	}
@@ -158,7 +158,7 @@ func (t *table) heldValue(key string) unsafe.Pointer {
 	return nil
 }
 
-// detach gives a row new memory, so that earlier pointers keep their value.
+// detach returns a row new memory, so that earlier pointers keep their value.
 func (t *table) detach(key string) {
 	if at := t.heldValue(key); at != nil {
 		t.replaced = append(t.replaced, replacedValue{key, at, t.clone(at)})
@@ -195,7 +195,7 @@ func (t *table) insert(key string) *heldRow {
 			t.db.must(faultf("the key %s of the table `%s` is not UTF-8; use bytes for such keys", showKey(key), t.name))
 		}
 	}
-	row := t.replacing(key)
+	row := t.holdForWrite(key)
 	if row.at == nil {
 		row.at, t.added = t.clone(t.zero), append(t.added, row)
 	}
@@ -206,7 +206,7 @@ func (t *table) remove(key string) bool {
 	if len(key) > maxKeyBytes {
 		return false
 	}
-	row := t.replacing(key)
+	row := t.holdForWrite(key)
 	wasHeld := row.at != nil
 	row.at, row.saved, row.original, row.probes = nil, nil, nil, nil
 	t.reindex(row, nil)
@@ -226,7 +226,8 @@ func (t *table) clear() {
 	t.workingSet = workingSet{clears: t.clears + 1}
 }
 
-// saveAdded gives the host all keys. A scan or a count needs no more, since held rows stand in for the host's.
+// saveAdded writes the new rows, so that the host has every key. That suffices for a scan or a count, because held rows
+// override the host's values.
 func (t *table) saveAdded() {
 	for _, row := range t.added {
 		t.save(row)
@@ -244,7 +245,8 @@ func (t *table) commit() {
 	}
 	t.reindexAll()
 	for _, row := range t.held {
-		// The author's code may reject or alter what it has written. Such a row could not be read or deleted later.
+		// A custom unmarshal method may reject or alter the stored value. Decode the row now, or it might be impossible
+		// to read or delete later.
 		if t.traits.hasCustomReader && row.isWritten && row.at != nil {
 			stored, _ := t.decode(storedRow{row.key, t.layout, row.saved})
 			t.reindex(row, stored)
@@ -263,7 +265,7 @@ func (t *table) save(row *heldRow) {
 	}
 	row.original = nil
 	text := t.encode(row.key, row.at)
-	// If a command has changed the memory of a flat row, a different text is not merely another spelling.
+	// If a command changed a flat row's memory, different JSON is a real change and not another SDK's formatting.
 	isChanged := before != nil && t.db.access == writeAccess
 	if row.saved != nil && !row.isOwn && !isChanged && !bytes.Equal(text, row.saved) {
 		before, _ = t.decode(storedRow{row.key, t.layout, row.saved})

@@ -11,7 +11,7 @@ import (
 
 const sdkName = "go"
 
-// optionalMark is on a field that a row may lack. One that merely has a default is always written.
+// optionalMark marks a field that a stored row may omit. A field that merely has a default is always written.
 const optionalMark = "x-optional"
 
 func (db *database) describe() record {
@@ -40,7 +40,7 @@ func (t *table) migrates() bool {
 }
 
 func (t *table) rowType() record {
-	shape := shaper{isRow: true}.shape(t.row)
+	shape := schemaBuilder{isRow: true}.shape(t.row)
 	if t.traits.hasCustomReader || t.traits.hasInterface {
 		shape["x-opaque"] = true
 	}
@@ -79,18 +79,18 @@ func (r *rowTraits) addLimit(path string, limit ...any) {
 	r.limits = append(r.limits, fmt.Sprint(path, ": ", limit))
 }
 
-func (r *rowTraits) visit(p *plan, path string, around []*plan) {
-	if depth := slices.Index(around, p); depth >= 0 {
+func (r *rowTraits) visit(p *plan, path string, enclosing []*plan) {
+	if depth := slices.Index(enclosing, p); depth >= 0 {
 		r.addLimit(path, "recursive", depth)
 		return
 	}
-	r.types, around = append(r.types, p), append(around, p)
+	r.types, enclosing = append(r.types, p), append(enclosing, p)
 	switch {
 	case isUUID(p):
 	case p.paired && p.kind == kindStruct && isForeign(p.typ) && !strings.Contains(p.name, "["):
 		// The format of a library's type, such as a decimal, does not change with the machine's code.
 		r.addLimit(path, p.name)
-	case p.paired || p.rereads || p.kind == kindHook:
+	case p.paired || p.readsOnly || p.kind == kindHook:
 		r.hasCustomReader = true
 	case p.kind == kindInterface:
 		r.hasInterface = true
@@ -103,19 +103,19 @@ func (r *rowTraits) visit(p *plan, path string, around []*plan) {
 		return
 	}
 	if p.key != nil {
-		if r.visit(p.key, path+"[key]", around); p.key.kind != kindString {
+		if r.visit(p.key, path+"[key]", enclosing); p.key.kind != kindString {
 			r.addLimit(path+"[key]", p.key.typ.Kind())
 		}
 	}
 	if p.elem != nil {
-		r.visit(p.elem, path+"[]", around)
+		r.visit(p.elem, path+"[]", enclosing)
 	}
 	for _, f := range p.all {
 		if f.role > hidden || f.flat {
 			continue
 		}
-		if r.visit(f.plan, path+"."+f.name, around); f.quoted || f.role == hidden {
-			r.addLimit(path+"."+f.name, string(appendAny(nil, shaper{isRow: true}.shape(f.plan))))
+		if r.visit(f.plan, path+"."+f.name, enclosing); f.quoted || f.role == hidden {
+			r.addLimit(path+"."+f.name, string(appendAny(nil, schemaBuilder{isRow: true}.shape(f.plan))))
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestKeysAreThoseOfAllSDKs(t *testing.T) {
 				}
 			}
 			if value == nil {
-				made = appendFieldPart(made, planFor[*int](), planFor[*int]().fresh())
+				made = appendFieldPart(made, planFor[*int](), planFor[*int]().allocate())
 			} else {
 				made = appendPart(made, reflect.ValueOf(value))
 			}
@@ -71,8 +71,8 @@ func TestATypeFitsIfItTakesAllFormerValues(t *testing.T) {
 		{`{"type":"object","properties":{"a":` + text + `}}`, `{"type":"object","additionalProperties":` + text + `}`, false},
 	} {
 		narrow, wide := layoutRecord{Type: []byte(c.narrow)}, layoutRecord{Type: []byte(c.wide)}
-		if wrong := misfit(narrow.shape(), wide.shape()); wrong != nil || (misfit(wide.shape(), narrow.shape()) == nil) != c.isSame {
-			t.Errorf("%+v: %v", c, wrong)
+		if failure := checkFits(narrow.shape(), wide.shape()); failure != nil || (checkFits(wide.shape(), narrow.shape()) == nil) != c.isSame {
+			t.Errorf("%+v: %v", c, failure)
 		}
 	}
 }

@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// zoneNote begins the note with the name of a fixed zone, which other languages have no use for.
+// zoneNote is the prefix of the annotation that holds the name of a fixed zone. Other SDKs ignore the annotation.
 const zoneNote = "zone "
 
-// time writes a time, with its tag if no type says what it is.
+// time writes a time. tagged adds a `~#time` tag, which a time in an interface needs.
 func (w *writer) time(t time.Time, tagged bool) {
 	if t.Location() == time.UTC && !tagged {
 		begin := len(w.out)
 		w.out = append(t.AppendFormat(append(w.out, '"'), time.RFC3339Nano), '"')
-		w.unusual = w.unusual || w.out[begin+len(`"2006`)] != '-'
+		w.nonstandard = w.nonstandard || w.out[begin+len(`"2006`)] != '-'
 		return
 	}
-	text, fixedZone := w.spellTime(t)
+	text, fixedZone := w.formatTime(t)
 	write := func() { w.text(text) }
 	if tagged {
 		write = func() { w.tagText("time", text) }
@@ -31,37 +31,38 @@ func (w *writer) time(t time.Time, tagged bool) {
 	}
 }
 
-// spellTime gives RFC 3339, as far as that goes, and tells whether the name of a fixed zone is missing in it.
+// formatTime formats a time as RFC 3339, with extensions where needed. fixedZone is true if the text alone does not
+// preserve a fixed zone.
 //
-// Of the two zones without an offset, UTC is "Z" and time.Local "+00:00". They differ for ==, and so as keys of a map.
-func (w *writer) spellTime(t time.Time) (text string, fixedZone bool) {
+// UTC is written as "Z" and time.Local as "+00:00", because == and map keys distinguish them.
+func (w *writer) formatTime(t time.Time) (text string, fixedZone bool) {
 	if w.use == forTimerKey {
 		t = t.UTC()
 	}
 	zone := t.Location()
 	_, offset := t.Zone()
 	layout := "2006-01-02T15:04:05.999999999-07:00"
-	if offset == 0 && (zone == time.UTC || w.pass == answering) {
+	if offset == 0 && (zone == time.UTC || w.pass == plainPass) {
 		layout = time.RFC3339Nano
 	}
 	if offset%60 != 0 {
-		text = t.Format("2006-01-02T15:04:05.999999999") + spellOffset(offset)
+		text = t.Format("2006-01-02T15:04:05.999999999") + formatOffset(offset)
 	} else {
 		text = t.Format(layout)
 	}
-	w.unusual = w.unusual || offset%60 != 0 || max(offset, -offset) >= 24*3600 || text[4] != '-'
-	if zone == time.UTC || zone == time.Local || w.pass == answering {
+	w.nonstandard = w.nonstandard || offset%60 != 0 || max(offset, -offset) >= 24*3600 || text[4] != '-'
+	if zone == time.UTC || zone == time.Local || w.pass == plainPass {
 		return text, false
 	}
 	if from, until := t.ZoneBounds(); from.IsZero() && until.IsZero() {
 		_, local := t.Local().Zone()
 		return text, zone.String() != "" || offset == local
 	}
-	w.unusual = true
+	w.nonstandard = true
 	return text + "[" + zone.String() + "]", false
 }
 
-func spellOffset(offset int) string {
+func formatOffset(offset int) string {
 	sign := '+'
 	if offset < 0 {
 		sign, offset = '-', -offset
@@ -69,7 +70,7 @@ func spellOffset(offset int) string {
 	return fmt.Sprintf("%c%02d:%02d:%02d", sign, offset/3600, offset/60%60, offset%60)
 }
 
-// parseTime is the reverse of spellTime.
+// parseTime is the reverse of formatTime.
 func (r *reader) parseTime(whole string) (time.Time, *fault) {
 	// With this length and a two-digit hour, a text has at most nine decimals.
 	const longest, colon = len("2006-01-02T15:04:05.999999999Z"), len("2006-01-02T15")
@@ -111,13 +112,13 @@ func (r *reader) parseTime(whole string) (time.Time, *fault) {
 	return t.In(zones[zone]), nil
 }
 
-// maxZones is more than there are.
+// maxZones limits the zone cache. It exceeds the number of zones in the time zone database.
 const maxZones = 1000
 
-// zones are kept, for it takes long to load one.
+// zones caches locations, which are expensive to load.
 var zones = map[string]*time.Location{}
 
-// parseWideTime takes what RFC 3339 has no room for: any year, and any offset.
+// parseWideTime parses a time whose year or offset is outside the range of RFC 3339.
 func parseWideTime(text string) (time.Time, bool) {
 	const leapYear = "2000"
 	if text == "" {
@@ -141,7 +142,7 @@ func parseWideTime(text string) (time.Time, bool) {
 		if text[clockEnd] == '-' {
 			offset = -offset
 		}
-		if spelled := spellOffset(offset); read < 2 || spelled != text[clockEnd:] && spelled != text[clockEnd:]+":00" {
+		if spelled := formatOffset(offset); read < 2 || spelled != text[clockEnd:] && spelled != text[clockEnd:]+":00" {
 			return clock, false
 		}
 		zone = time.FixedZone("", offset)
@@ -154,13 +155,13 @@ func parseWideTime(text string) (time.Time, bool) {
 	return t, t.Day() == clock.Day()
 }
 
-// spellSeconds gives the bare form of a length of time.
-func spellSeconds(length time.Duration) string {
+// formatSeconds formats a duration as decimal seconds, the content of a `~#duration` tag.
+func formatSeconds(length time.Duration) string {
 	seconds := big.NewRat(int64(length), int64(time.Second)).FloatString(9)
 	return strings.TrimSuffix(strings.TrimRight(seconds, "0"), ".")
 }
 
-// parseDuration takes seconds, as in "1.5", or what time.ParseDuration takes.
+// parseDuration accepts decimal seconds, such as "1.5", and the syntax of time.ParseDuration.
 func parseDuration(text string) (time.Duration, bool) {
 	if !isNumber([]byte(text)) {
 		length, err := time.ParseDuration(text)

@@ -11,10 +11,10 @@ import (
 	"unsafe"
 )
 
-// Register declares a type that the state holds in an interface, such as any, by value or by pointer. Call it before Run. Types
-// that the fields of the state or of a command name need not be declared.
+// Register declares a type that the state stores in an interface such as any, by value or by pointer. Call it before
+// Serve or Run. Types that appear in the fields of the state or of a command are registered automatically.
 //
-// A state has the name of the type. After a change of that name, give the former one.
+// Snapshots contain the type's name. After renaming the type, pass its previous names as formerNames.
 func Register[T any](formerNames ...string) {
 	t := pointee(reflect.TypeFor[T]())
 	registered = append(registered, t)
@@ -23,8 +23,8 @@ func Register[T any](formerNames ...string) {
 	}
 }
 
-// Hook lets states, commands and answers have a type of somebody else's, as a value of another type. Call it before Run. load is
-// given a zero T to fill.
+// Hook defines how a third-party type T is encoded in states, commands and results, by converting it to and from the
+// type Saved. load receives a zero T to fill. Call Hook before Serve or Run.
 func Hook[T, Saved any](save func(*T) Saved, load func(*T, Saved) error) {
 	hooks[reflect.TypeFor[T]()] = &hook{
 		saved: reflect.TypeFor[Saved](),
@@ -50,13 +50,13 @@ type hook struct {
 var (
 	hooks      = map[reflect.Type]*hook{}
 	registered []reflect.Type
-	// commandTypes are those of commands and questions, which a state may hold in an interface.
+	// commandTypes lists the argument types of commands and queries, which a state may store in an interface.
 	commandTypes []reflect.Type
-	// named has the types that a state can name.
+	// named maps the type names that may appear in a snapshot to their types.
 	named = map[string]reflect.Type{}
-	// standard are those of them that every build has.
+	// standard is the set of types that every build registers.
 	standard = map[reflect.Type]bool{}
-	// fixedNames are those that would else depend on the release of Go.
+	// fixedNames defines the names that would otherwise depend on the Go version.
 	fixedNames = map[string]reflect.Type{
 		"any":             reflect.TypeFor[any](),
 		"json.Number":     reflect.TypeFor[json.Number](),
@@ -89,7 +89,7 @@ func isComposed(t reflect.Type) bool {
 	return t.Name() == "" && (kind == reflect.Pointer || kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map)
 }
 
-// nameOf spells a type as the package main does.
+// nameOf returns a type's name as it would be written in package main.
 func nameOf(t reflect.Type) string {
 	if !isComposed(t) {
 		for name, fixed := range fixedNames {
@@ -110,7 +110,7 @@ func nameOf(t reflect.Type) string {
 	return "map[" + nameOf(t.Key()) + "]" + nameOf(t.Elem())
 }
 
-// maxNamedBytes is the size of the largest array that a state can ask for by the name of a type.
+// maxNamedBytes is the maximum size of an array type that a snapshot may specify by name.
 const maxNamedBytes = 1 << 30
 
 // typeNamed is the reverse of nameOf. It returns nil for a type that this build does not declare.

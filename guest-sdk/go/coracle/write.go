@@ -13,33 +13,34 @@ import (
 )
 
 const (
-	// maxDepth is how many brackets may be open in what is written. It is the limit of encoding/json.
+	// maxDepth is the maximum nesting depth of the output, and equals the limit of encoding/json.
 	maxDepth = 10_000
-	// chunkBytes is the size of the pieces in which a state is kept until it is whole. One list would be copied whenever it grows.
+	// chunkBytes is the size of the chunks that buffer a snapshot. A single slice would be copied each time it grows.
 	chunkBytes     = 64 << 10
 	fullChunkBytes = chunkBytes * 15 / 16
-	// tagPrefix begins the name of each tag, and keyPrefix each escaped key. See docs/reference/state-form.md.
+	// A tag is an object such as {"~#bytes":...} for a value that plain JSON cannot represent. tagPrefix starts the
+	// name of each tag, and keyPrefix starts each escaped key. See docs/reference/state-form.md.
 	tagPrefix = "~#"
 	keyPrefix = "~#:"
 )
 
-// A pass is what a writer is used for. That decides what it does at a pointer, a map or a slice.
+// A pass is a writer's mode, which determines how pointers, maps and slices are handled.
 type pass uint8
 
 const (
-	// answering writes an answer, which has no tags.
-	answering pass = iota
-	// hoping writes a state in which nothing is shared, and gives up if something is.
-	hoping
-	// surveying finds out what is shared. What it writes is thrown away.
-	surveying
-	// sharing writes a state with what a survey has found.
-	sharing
-	// sketching writes enough of a key to sort by it.
-	sketching
+	// plainPass writes JSON without tags, for results, events and arguments.
+	plainPass pass = iota
+	// treePass writes a state on the assumption that nothing is shared, and fails at the first shared object.
+	treePass
+	// surveyPass finds the shared objects. Its output is discarded.
+	surveyPass
+	// graphPass writes a state with references to the objects that surveyPass found.
+	graphPass
+	// sortKeyPass writes enough of a map entry to sort by.
+	sortKeyPass
 )
 
-// A use says where the JSON of the pass `answering` goes, which decides how some numbers are written.
+// A use is the destination of the output of plainPass, which determines how some numbers are written.
 type use uint8
 
 const (
@@ -48,36 +49,36 @@ const (
 	forResult
 	forMessage
 	forTimer
-	// forOldTimer gives the name that SDKs up to 0.3.0 gave a timer. They altered some numbers.
+	// forOldTimer reproduces the timer names of SDKs up to 0.3.0, which altered some numbers.
 	forOldTimer
 	// forTimerKey writes times in UTC, so that a harness can compare timers by value.
 	forTimerKey
 )
 
-// A writer makes JSON of values. After its first fault, what it has written is of no use.
+// A writer encodes values as JSON. Its output is invalid once err is set.
 type writer struct {
 	out    []byte
 	chunks [][]byte
 	pass   pass
 	use    use
-	// typed: a schema describes what is written, so a nil slice or map is an empty one.
+	// typed is true if a schema describes the output. Nil slices and maps are then written as empty instead of null.
 	typed bool
-	// sees is the last role of the fields that are written.
-	sees  role
-	depth int
-	err   *fault
-	// state is nil for an answer.
+	// maxRole is the highest role of the fields that are written.
+	maxRole role
+	depth   int
+	err     *fault
+	// state is nil in plainPass.
 	state *keeper
 	graph
 
-	// marked: there is a tag or an escaped key.
+	// marked is true if the output contains a tag or an escaped key, and so needs a header line.
 	marked bool
-	// lookalike: a key begins like a tag. It is escaped only if escapes is set.
-	lookalike, escapes bool
-	// unusual: encoding/json might not read something as it was.
-	unusual bool
-	// doubtful: only a trial can tell whether the state comes back.
-	doubtful bool
+	// hasTagLikeKey is true if a key starts with tagPrefix. Such keys are escaped only if escapes is set.
+	hasTagLikeKey, escapes bool
+	// nonstandard is true if encoding/json might not decode the output to the original value.
+	nonstandard bool
+	// needsCheck is true if only keeper.roundTrips can determine whether the output restores the state exactly.
+	needsCheck bool
 }
 
 func (w *writer) fail(format string, values ...any) {
@@ -88,11 +89,11 @@ func (w *writer) fail(format string, values ...any) {
 
 func (w *writer) add(text string) { w.out = append(w.out, text...) }
 
-// open adds a bracket, and tells whether there may be one more.
+// open writes an opening bracket. It returns false after an error, such as exceeding maxDepth.
 func (w *writer) open(bracket byte) bool {
 	w.out = append(w.out, bracket)
 	if w.depth++; w.depth > maxDepth {
-		w.tangled = true
+		w.needsGraph = true
 		w.fail("nested more than %d deep, or a cycle", maxDepth)
 	}
 	return w.err == nil
@@ -103,24 +104,24 @@ func (w *writer) close(bracket byte) {
 	w.depth--
 }
 
-// separate begins an item of a list or an object.
+// separate writes the comma before an item if needed, and starts a new chunk if the current chunk is full.
 func (w *writer) separate(written int) {
 	if written > 0 {
 		w.out = append(w.out, ',')
 	}
-	if len(w.out) < fullChunkBytes || w.pass == answering || w.pass == sketching {
+	if len(w.out) < fullChunkBytes || w.pass == plainPass || w.pass == sortKeyPass {
 		return
 	}
-	if w.pass == surveying {
+	if w.pass == surveyPass {
 		w.out = w.out[:0]
 		return
 	}
 	w.chunks, w.out = append(w.chunks, w.out), make([]byte, 0, chunkBytes)
 }
 
-// tag writes a tag around a bare form. An answer gets only that.
+// tag wraps the output of bare in a tag. plainPass writes only the content.
 func (w *writer) tag(word string, bare func()) {
-	if w.pass == answering {
+	if w.pass == plainPass {
 		bare()
 	} else if w.marked = true; w.open('{') {
 		w.add(`"` + tagPrefix + word + `":`)
@@ -133,9 +134,9 @@ func (w *writer) tagText(word, text string) {
 	w.tag(word, func() { w.out = appendQuoted(w.out, text) })
 }
 
-// tagNamed writes one of the tags that have a name and a value.
+// tagNamed writes a tag whose content is [name, value].
 func (w *writer) tagNamed(word, name string, value func()) {
-	if w.pass == answering {
+	if w.pass == plainPass {
 		value()
 		return
 	}
@@ -187,7 +188,7 @@ func (w *writer) value(p *plan, at unsafe.Pointer) {
 	case kindTable:
 		w.fail("a table is no value; take its rows, as with Scan().Rows()")
 	case kindHook:
-		w.unusual = true
+		w.nonstandard = true
 		w.value(p.elem, p.hook.save(at))
 	default:
 		if w.add("null"); target(at) != nil {
@@ -199,7 +200,7 @@ func (w *writer) value(p *plan, at unsafe.Pointer) {
 func (w *writer) text(text string) {
 	begin := len(w.out)
 	var valid bool
-	if w.out, valid = appendText(w.out, text); !valid && w.pass != answering {
+	if w.out, valid = appendText(w.out, text); !valid && w.pass != plainPass {
 		w.out = w.out[:begin]
 		w.tag("text", func() { w.bytes([]byte(text)) })
 	}
@@ -223,7 +224,7 @@ func (w *writer) items(elem *plan, first unsafe.Pointer, count int) {
 	w.close(']')
 }
 
-// contents writes what a pointer, a slice or a map leads to.
+// contents writes the target of a pointer, slice or map.
 func (w *writer) contents(p *plan, at unsafe.Pointer) {
 	switch {
 	case p.kind == kindPointer:
@@ -239,11 +240,12 @@ func (w *writer) contents(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// behindPointer writes what a pointer leads to in the place of the pointer, with a tag if it would be taken for the pointer itself.
-func (w *writer) behindPointer(p *plan, at unsafe.Pointer) {
+// pointerTarget writes a pointer's target inline. It adds a `~#some` tag if the target, such as null, could be mistaken
+// for the pointer itself.
+func (w *writer) pointerTarget(p *plan, at unsafe.Pointer) {
 	chunks, begin := len(w.chunks), len(w.out)
 	w.value(p.elem, target(at))
-	if w.err != nil || len(w.chunks) != chunks || w.pass == surveying {
+	if w.err != nil || len(w.chunks) != chunks || w.pass == surveyPass {
 		return
 	}
 	written := w.out[begin:]
@@ -256,12 +258,12 @@ func (w *writer) behindPointer(p *plan, at unsafe.Pointer) {
 }
 
 func (w *writer) object(p *plan, at unsafe.Pointer) {
-	if p.heir != nil {
-		if p.wraps(w.pass != answering) {
-			w.value(p.heir.plan, unsafe.Add(at, p.heir.offset))
+	if p.delegate != nil {
+		if p.wraps(w.pass != plainPass) {
+			w.value(p.delegate.plan, unsafe.Add(at, p.delegate.offset))
 			return
 		}
-		w.unusual = true
+		w.nonstandard = true
 	}
 	if w.open('{') {
 		written := w.orderedMembers(p.ordered, at)
@@ -275,7 +277,7 @@ func (w *writer) object(p *plan, at unsafe.Pointer) {
 	}
 }
 
-// members writes fields after those that are written, and returns how many there are then.
+// members writes fields as object members. It takes and returns the number of members written so far.
 func (w *writer) members(fields []*field, base unsafe.Pointer, written int) int {
 	for _, f := range fields {
 		at := unsafe.Add(base, f.offset)
@@ -286,20 +288,20 @@ func (w *writer) members(fields []*field, base unsafe.Pointer, written int) int 
 			if target(at) == nil {
 				continue
 			}
-			if before := written; w.dissolves(f, at) {
+			if before := written; w.canInline(f, at) {
 				if written = w.members(f.inner, target(at), written); w.err != nil {
 					return written
 				}
-				if written == before && w.pass != answering {
-					// Without a member the pointer would come back as nil.
+				if written == before && w.pass != plainPass {
+					// Without any member, the pointer would be restored as nil.
 					w.separate(written)
 					w.add(f.label + "{}")
-					written, w.unusual = written+1, true
+					written, w.nonstandard = written+1, true
 				}
 				continue
 			}
 		}
-		if (f.role != public || f.omitEmpty || f.omitZero) && w.leavesOut(f, at) {
+		if (f.role != public || f.omitEmpty || f.omitZero) && w.omits(f, at) {
 			continue
 		}
 		w.separate(written)
@@ -314,14 +316,14 @@ func (w *writer) members(fields []*field, base unsafe.Pointer, written int) int 
 			w.err.inField(f.name)
 			return written
 		}
-		if f.quoted && w.pass != surveying {
+		if f.quoted && w.pass != surveyPass {
 			w.quote(begin)
 		}
 	}
 	return written
 }
 
-// quote carries out the option `string`, unless the value is null or has a tag.
+// quote applies the `string` tag option, unless the value is null or has a tag.
 func (w *writer) quote(begin int) {
 	if c := w.out[begin]; c != 'n' && c != '{' {
 		w.out = quoteFrom(w.out, begin)
@@ -332,20 +334,20 @@ func quoteFrom(out []byte, begin int) []byte {
 	return appendQuoted(out[:begin], strings.TrimSuffix(string(out[begin:]), string(durationMark)))
 }
 
-// leavesOut tells whether a field is not written. A state leaves out only what comes back as it is.
-func (w *writer) leavesOut(f *field, at unsafe.Pointer) bool {
-	if w.pass == answering {
-		return f.role != public || f.asksToBeLeftOut(at)
+// omits reports whether a field is skipped. A state omits a public field only if it would be restored unchanged.
+func (w *writer) omits(f *field, at unsafe.Pointer) bool {
+	if w.pass == plainPass {
+		return f.role != public || f.isOmittedByTag(at)
 	}
-	w.unusual = true
+	w.nonstandard = true
 	if f.role != public {
-		w.doubtful = w.doubtful || f.role == private
-		return f.role > w.sees || f.role == excluded && !canBeSaved(f.plan)
+		w.needsCheck = w.needsCheck || f.role == private
+		return f.role > w.maxRole || f.role == excluded && !canBeSaved(f.plan)
 	}
-	if !f.mayBeLeftOut() || !f.asksToBeLeftOut(at) {
+	if !f.mayBeOmitted() || !f.isOmittedByTag(at) {
 		return false
 	}
-	// A row spells its zeros out, because a missing field is null to an index.
+	// Rows include zero values, because an index treats a missing field as null.
 	if w.state.isRow && !f.plan.isReference() {
 		return false
 	}
@@ -353,11 +355,11 @@ func (w *writer) leavesOut(f *field, at unsafe.Pointer) bool {
 	if first != nil && f.staysMap(first) {
 		return target(at) != nil && f.plan.value(at).Len() == 0
 	}
-	// A zero that overrides a first value is spelled out, so that it stays when a later build drops the option.
+	// Write a zero that overrides an initial value, so that it survives if a later build removes the tag option.
 	return isZero(f.plan.value(at)) && (first == nil || f.plan.isReference() || isZero(f.plan.value(first)))
 }
 
-// isZero is that of reflect, but for -0.
+// isZero is like reflect.Value.IsZero, but returns false for negative zero.
 func isZero(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Float32, reflect.Float64:
@@ -387,7 +389,7 @@ func (w *writer) name(name string) {
 	begin := len(w.out)
 	var valid bool
 	w.out, valid = appendText(w.out, name)
-	if w.pass != answering && (!valid || w.mustEscape(name)) {
+	if w.pass != plainPass && (!valid || w.mustEscape(name)) {
 		w.out = w.out[:begin]
 		w.text(name)
 		w.out = appendQuoted(w.out[:begin], keyPrefix+string(w.out[begin:]))
@@ -400,6 +402,6 @@ func (w *writer) mustEscape(name string) bool {
 	if !strings.HasPrefix(name, tagPrefix) {
 		return false
 	}
-	w.lookalike = true
+	w.hasTagLikeKey = true
 	return w.escapes
 }

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Config has settings that clients watch. Each change has a larger version.
+// Config stores settings that clients can watch. Every change gets a higher version.
 type Config struct {
 	Values  map[string]Entry `json:"values"`
 	Version int              `json:"version"`
 }
 
-// Entry has no value in the event of a removal.
+// An Entry is one setting. Value is nil in the event for a removed key.
 type Entry struct {
 	Key     string  `json:"key"`
 	Value   *string `json:"value"`
@@ -76,7 +76,8 @@ func (c *Config) announce(key string, value *string) Entry {
 	return entry
 }
 
-// next returns the version after last. A restore brings an old count back, but the log's index and the microseconds go on.
+// next returns a version greater than last. Restoring a backup resets the counter, so the log index and the time are
+// included to keep versions increasing.
 func next(last int) int {
 	return max(last+1, int(coracle.Index())+int(time.Now().UnixMicro()))
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A Shop has its stock and its orders in tables. An order that is not paid in time gives its stock back.
+// A Shop stores its stock and orders in tables. An order that is not paid in time expires and releases its stock.
 type Shop struct {
 	Stock    coracle.Table[string, Stock] `json:"stock"`
 	Orders   coracle.Table[int, Order]    `json:"orders" index:"customer"`
@@ -68,7 +68,7 @@ type Stats struct {
 
 const maxPage = 100
 
-// timeToRetry is how long an order stays after a charge is declined.
+// timeToRetry is how long an order remains reserved after a charge is declined.
 const timeToRetry = 900 * time.Second
 
 var errCount = errors.New("count must be positive")
@@ -114,7 +114,8 @@ func (s *Shop) Checkout(o OrderID) error {
 	coracle.Cancel(s.Expire, o)
 	s.Charging = append(s.Charging, o.ID)
 	charge := Charge{Order: o.ID, Customer: order.Customer, Item: order.Item, Count: order.Count}
-	// This needs a hook: `coracle dev --hook billing`, or `coracle fsm link shop billing --url URL --secret-file FILE`.
+	// This needs a webhook: run `coracle dev --hook billing`, or
+	// `coracle fsm link shop billing --url URL --secret-file FILE`.
 	coracle.Send("billing", "charge", charge, coracle.Then(s.Charged, Receipt{ID: o.ID}))
 	return nil
 }
@@ -122,7 +123,7 @@ func (s *Shop) Checkout(o OrderID) error {
 func (s *Shop) Charged(r Receipt) {
 	switch order, err := s.unpaid(r.ID); {
 	case err != nil:
-		// The order is paid or gone meanwhile.
+		// The order was paid or removed in the meantime.
 	case r.Answer.OK():
 		s.markPaid(order)
 	case r.Answer.NotApplied():
@@ -130,7 +131,7 @@ func (s *Shop) Charged(r Receipt) {
 		coracle.After(timeToRetry, s.Expire, OrderID{r.ID})
 		coracle.Emit("declined", r.ID)
 	default:
-		// The customer may have been charged. A person finds out, and calls pay.
+		// The customer may have been charged. An operator must check, and call pay if so.
 		coracle.Emit("unsettled", r.ID)
 	}
 }

@@ -10,8 +10,9 @@ import (
 
 const hasClock = true
 
-// stoppedAt has time.Now show a time while run runs. A bubble's clock begins in 2000, and a sleep in it takes no time.
-func stoppedAt(t *testing.T, now time.Time, run func()) {
+// runAt calls run with time.Now fixed at now. The fake clock of synctest starts in 2000, and sleeping advances it
+// instantly.
+func runAt(t *testing.T, now time.Time, run func()) {
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(now))
 		run()

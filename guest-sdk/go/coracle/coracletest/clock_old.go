@@ -9,5 +9,5 @@ import (
 
 const hasClock = false
 
-// stoppedAt only calls run, since nothing can set the clock before Go 1.25.
-func stoppedAt(_ *testing.T, _ time.Time, run func()) { run() }
+// runAt calls run with the real clock, because the clock cannot be set before Go 1.25.
+func runAt(_ *testing.T, _ time.Time, run func()) { run() }

@@ -2,7 +2,7 @@ package coracletest
 
 import "fmt"
 
-// Refused is the error of a call that the machine has refused. As for a client, only the words are left of the machine's error.
+// Refused is returned when the machine refuses a call. As with a real client, only the text of the error is preserved.
 type Refused struct{ Reason string }
 
 func (r *Refused) Error() string { return r.Reason }
@@ -12,7 +12,7 @@ type NotYet struct{ Topic string }
 
 func (n *NotYet) Error() string { return "not yet: waiting for " + n.Topic }
 
-// BadCall tells that there is no such method, or that the arguments do not fit it. The method has not run.
+// BadCall is returned when the method does not exist or the arguments are invalid. The method has not run.
 type BadCall struct{ Reason string }
 
 func (b *BadCall) Error() string { return b.Reason }
@@ -21,7 +21,7 @@ func (b *BadCall) Error() string { return b.Reason }
 type Trap struct {
 	// Call is the method, or the first word of the command.
 	Call string
-	// Value is what was given to panic.
+	// Value is the argument of panic.
 	Value any
 	Stack string
 }

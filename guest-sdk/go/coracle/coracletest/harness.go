@@ -6,8 +6,8 @@
 //	queue.Advance(10 * time.Second)
 //	stats := coracletest.Decode[Stats](t, queue.MustCall("stats", nil))
 //
-// From Go 1.25 on, time.Now shows the machine's time while it runs. That takes a bubble of testing/synctest, so a harness
-// cannot be used within one.
+// With Go 1.25 or later, time.Now returns the machine's time during a call. The harness uses testing/synctest for this,
+// so it cannot be used inside another synctest bubble.
 package coracletest
 
 import (
@@ -25,17 +25,17 @@ import (
 	"time"
 )
 
-// Args are the arguments of a method, by the names that clients use.
+// Args contains the arguments of a method, under the names that clients use.
 type Args = map[string]any
 
-// An Event is what a machine has emitted. Its data is JSON.
+// An Event is an event that the machine emitted. Data is JSON.
 type Event struct{ Topic, Data string }
 
 // A Harness is a machine with its settings, clock, timers and events. Time passes, and timers fire, only in Advance.
 //
 // The error of a call is a [*Refused], a [*NotYet], a [*BadCall] or a [*Trap].
 type Harness struct {
-	// Caller is the name of the access token with which calls come.
+	// Caller is the name of the access token that the machine sees for each call.
 	Caller string
 
 	t       *testing.T
@@ -44,22 +44,22 @@ type Harness struct {
 	world   native.World
 	timers  timers
 	events  []Event
-	// outbox has the messages without an answer, and sends counts all.
-	outbox []queued
+	// outbox contains the unanswered messages, and sends counts all messages ever sent.
+	outbox []queuedMessage
 	sends  int
 	// fullLinks are the links whose queues are full.
 	fullLinks []string
-	// bug is the first bug in a timer that TryAdvance has not returned yet.
+	// bug is the first trap or bad call in a timer that TryAdvance has not yet returned.
 	bug error
 }
 
-// An Option is what [Config] and [Now] return.
+// An Option configures a new harness. See [Config] and [Now].
 type Option func(*Harness)
 
-// Config gives the machine a setting.
+// Config sets a configuration value of the machine.
 func Config(key, value string) Option { return func(h *Harness) { h.world.Config[key] = value } }
 
-// Now lets the machine begin at a time, from the year 2000 on.
+// Now sets the machine's initial time, which must be in the years 2000 to 2261.
 func Now(now time.Time) Option {
 	return func(h *Harness) {
 		if h.world.Time = now.UnixNano(); now.UTC().Year() < 2000 || !h.Now().Equal(now) {
@@ -68,19 +68,19 @@ func Now(now time.Time) Option {
 	}
 }
 
-// begin is where `coracle test` begins too.
+// begin is the default initial time, the same as in `coracle test`.
 const begin = 1_700_000_000 * time.Second
 
-// startCalls are the timers that a cluster of one node sets for a machine that starts.
+// startCalls lists the timer calls that a single-node cluster makes when a machine starts.
 var startCalls = []string{"on_start", `on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}`}
 
-// turn lets parallel tests share the SDK, which serves one call at a time.
-var turn sync.Mutex
+// sdkMutex serializes the calls of parallel tests, because the SDK uses global variables.
+var sdkMutex sync.Mutex
 
 // A plugin's local time is UTC.
 func init() { time.Local = time.FixedZone("UTC", 0) }
 
-// New makes a machine by running main, and calls its OnStart and OnMembers.
+// New creates a machine by running main, and calls its OnStart and OnMembers methods.
 func New(t *testing.T, main func(), options ...Option) *Harness {
 	t.Helper()
 	h := &Harness{Caller: "test", t: t, world: native.World{Time: int64(begin), Config: map[string]string{}, Store: native.NewStore()}}
@@ -93,7 +93,7 @@ func New(t *testing.T, main func(), options ...Option) *Harness {
 	h.must(h.load(main, nil))
 	for _, call := range startCalls {
 		if h.machine.Kind(methodOf(call)) != "" {
-			_, err := h.run(call, false, &pending{due: h.world.Time})
+			_, err := h.run(call, false, &pendingTimer{due: h.world.Time})
 			h.must(err)
 		}
 	}
@@ -103,14 +103,14 @@ func New(t *testing.T, main func(), options ...Option) *Harness {
 // Call calls a command or query as a client does, and returns its result as JSON. The arguments are the method's own struct,
 // [Args], a json.RawMessage, or nil.
 func (h *Harness) Call(method string, arguments any) (string, error) {
-	call, err := h.spell(method, arguments, "command", "query")
+	call, err := h.encodeCall(method, arguments, "command", "query")
 	if err != nil {
 		return "", err
 	}
 	return h.run(call, h.machine.Kind(method) == "query", nil)
 }
 
-// MustCall is Call, and ends the test at an error.
+// MustCall is like Call, but fails the test on an error.
 func (h *Harness) MustCall(method string, arguments any) string {
 	h.t.Helper()
 	result, err := h.Call(method, arguments)
@@ -118,30 +118,31 @@ func (h *Harness) MustCall(method string, arguments any) string {
 	return result
 }
 
-// Fire calls a method as a timer would that is due now. The timers that are set stay.
+// Fire calls a method as if its timer were due now. Pending timers are not consumed.
 func (h *Harness) Fire(method string, arguments any) error {
-	call, err := h.spell(method, arguments, "command", "timer")
+	call, err := h.encodeCall(method, arguments, "command", "timer")
 	if err == nil {
-		_, err = h.run(call, false, &pending{due: h.world.Time})
+		_, err = h.run(call, false, &pendingTimer{due: h.world.Time})
 	}
 	return err
 }
 
-// Apply gives a command to a machine with one Apply, as `coracle apply` does, and returns the answer.
+// Apply sends a command to a machine created with coracle.Run, as `coracle apply` does, and returns the result.
 func (h *Harness) Apply(command string) (string, error) { return h.run(command, false, nil) }
 
-// Query gives a question to a machine with one Query, and returns the answer.
+// Query sends a query to a machine created with coracle.Run, and returns the result.
 func (h *Harness) Query(question string) (string, error) { return h.run(question, true, nil) }
 
-// Advance lets time pass, and fires each timer at its time. If one has a bug, it ends the test.
+// Advance moves the clock forward, firing each timer at its due time. It fails the test if a timer traps or is a bad
+// call.
 func (h *Harness) Advance(delay time.Duration) {
 	h.t.Helper()
 	h.must(h.TryAdvance(delay))
 }
 
-// TryAdvance is Advance, but returns the first [*Trap].
+// TryAdvance is like Advance, but returns the first error, such as a [*Trap].
 func (h *Harness) TryAdvance(delay time.Duration) (first error) {
-	// The very last time is that of timers that never fire.
+	// The maximum time is reserved for timers that never fire.
 	if delay < 0 || int64(delay) >= math.MaxInt64-h.world.Time {
 		return fmt.Errorf("time cannot advance by %v; want 0 or more, up to the year 2261", delay)
 	}
@@ -157,7 +158,7 @@ func (h *Harness) TryAdvance(delay time.Duration) (first error) {
 
 // fireThrough fires the due timers in order, up to the last whose command matches.
 func (h *Harness) fireThrough(matches func(command string) bool) {
-	isDue := func(timer *pending) bool {
+	isDue := func(timer *pendingTimer) bool {
 		return !timer.isDormant && timer.ready <= h.world.Time && matches(timer.command)
 	}
 	for slices.ContainsFunc(h.timers, isDue) {
@@ -165,7 +166,7 @@ func (h *Harness) fireThrough(matches func(command string) bool) {
 	}
 }
 
-func (h *Harness) fireTimer(timer *pending) {
+func (h *Harness) fireTimer(timer *pendingTimer) {
 	switch _, err := h.run(timer.command, false, timer); err.(type) {
 	case *Trap, *BadCall:
 		h.timers.keepDormant(timer)
@@ -177,26 +178,26 @@ func (h *Harness) fireTimer(timer *pending) {
 	}
 }
 
-// TakeEvents returns the events since it was last called, in their order.
+// TakeEvents returns the events emitted since the previous TakeEvents, in order.
 func (h *Harness) TakeEvents() (events []Event) {
 	events, h.events = h.events, nil
 	return events
 }
 
-// Timers returns those that are set, in the order in which they fire.
+// Timers returns the pending timers in firing order.
 func (h *Harness) Timers() []Timer { return h.timers.listed() }
 
 // Now returns the machine's time.
 func (h *Harness) Now() time.Time { return time.Unix(0, h.world.Time) }
 
-// State returns the pointer that main has given to Serve or Run, to look at. Its tables work only within a call.
+// State returns the pointer that main passed to Serve or Run, for inspection. Its tables work only during a call.
 func (h *Harness) State() any { return h.machine.State() }
 
-// Decode reads a result, or the data of an event, as a T. It ends the test if that does not fit.
+// Decode decodes a result or an event's data as a T. It fails the test on an error.
 func Decode[T any](t *testing.T, json string) (value T) {
 	t.Helper()
-	turn.Lock()
-	defer turn.Unlock()
+	sdkMutex.Lock()
+	defer sdkMutex.Unlock()
 	if err := coracle.Unmarshal([]byte(json), &value); err != nil {
 		t.Fatalf("%s is no %T: %v", json, value, err)
 	}
@@ -210,17 +211,18 @@ func (h *Harness) must(err error) {
 	}
 }
 
-func (h *Harness) spell(method string, arguments any, kinds ...string) (string, error) {
+func (h *Harness) encodeCall(method string, arguments any, kinds ...string) (string, error) {
 	if !slices.Contains(kinds, h.machine.Kind(method)) {
 		return "", &BadCall{fmt.Sprintf("there is no %s %q; there are %s", strings.Join(kinds, " or "), method, h.machine.Methods(kinds...))}
 	}
-	turn.Lock()
-	defer turn.Unlock()
+	sdkMutex.Lock()
+	defer sdkMutex.Unlock()
 	return method + " " + h.machine.Spell(method, arguments), nil
 }
 
-// run undoes what a node would undo. A query runs on a copy there.
-func (h *Harness) run(call string, isQuery bool, timer *pending) (string, error) {
+// run makes one call, and undoes the changes that a node would undo. That includes all changes by a query, which a node
+// runs on a copy of the state.
+func (h *Harness) run(call string, isQuery bool, timer *pendingTimer) (string, error) {
 	answer := h.machine.Query
 	if !isQuery {
 		answer = h.machine.Apply
@@ -231,10 +233,10 @@ func (h *Harness) run(call string, isQuery bool, timer *pending) (string, error)
 		world.Caller, world.Due, timer.blockedBy = "", timer.due, ""
 	}
 	var outcome native.Outcome
-	trap := h.guarded(methodOf(call), func() {
+	trap := h.runGuarded(methodOf(call), func() {
 		undo := checkpoint(h.machine.State())
 		world.Store.Begin(!isQuery)
-		// A panic leaves the outcome as it is here, and is undone.
+		// Set Undo in advance, so that a call that panics is undone.
 		outcome.Undo = true
 		defer func() {
 			if outcome.Undo || isQuery {
@@ -260,15 +262,15 @@ func (h *Harness) run(call string, isQuery bool, timer *pending) (string, error)
 	case outcome.Status == native.BadCall:
 		return "", &BadCall{outcome.Text}
 	}
-	h.keep(outcome.Effects, timer)
+	h.applyEffects(outcome.Effects, timer)
 	return outcome.Text, nil
 }
 
-// guarded runs code of the machine at the machine's time, and makes a trap of its panic.
-func (h *Harness) guarded(call string, run func()) (trap error) {
-	turn.Lock()
-	defer turn.Unlock()
-	stoppedAt(h.t, h.Now(), func() {
+// runGuarded runs the machine's code at the machine's time, and converts a panic to a Trap.
+func (h *Harness) runGuarded(call string, run func()) (trap error) {
+	sdkMutex.Lock()
+	defer sdkMutex.Unlock()
+	runAt(h.t, h.Now(), func() {
 		defer func() {
 			if value := recover(); value != nil {
 				trap = &Trap{Call: call, Value: value, Stack: string(debug.Stack())}
@@ -279,8 +281,8 @@ func (h *Harness) guarded(call string, run func()) (trap error) {
 	return trap
 }
 
-// keep takes in effects as docs/reference/contract.md spells them.
-func (h *Harness) keep(effects []byte, by *pending) {
+// applyEffects records events, timers and messages. See docs/reference/contract.md for their encoding.
+func (h *Harness) applyEffects(effects []byte, by *pendingTimer) {
 	const emit, set, send = 0, 1, 3
 	take := func(length uint32) (taken []byte) {
 		taken, effects = effects[:length], effects[length:]
@@ -298,7 +300,7 @@ func (h *Harness) keep(effects []byte, by *pending) {
 			h.timers.set(command, due, h.world.Time, by)
 		case send:
 			h.sends++
-			message := queued{number: h.sends, link: text(), command: text()}
+			message := queuedMessage{number: h.sends, link: text(), command: text()}
 			if message.when = take(1)[0]; message.when != noAnswer {
 				message.callback = text()
 			}

@@ -1,6 +1,6 @@
 package coracletest
 
-// What only the harness for Go has. tests/languages/kits has the cases that all of them share.
+// Tests features specific to the Go harness. The cases for all SDKs are in tests/languages/kits.
 
 import (
 	"errors"

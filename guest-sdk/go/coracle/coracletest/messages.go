@@ -1,6 +1,6 @@
 package coracletest
 
-// The messages of a machine, and answers that a test gives by hand.
+// Lets a test inspect a machine's outgoing messages and answer them.
 
 import (
 	"bytes"
@@ -13,10 +13,10 @@ import (
 	"unicode/utf8"
 )
 
-// A Message is what a machine has sent. Its arguments are JSON.
+// A Message is a message that the machine sent. Arguments is JSON.
 type Message struct{ Link, Method, Arguments string }
 
-type queued struct {
+type queuedMessage struct {
 	number                  int
 	link, command, callback string
 	when                    byte
@@ -29,14 +29,14 @@ const (
 	answerMark              = ` { "answer":`
 )
 
-// undecided are the statuses from 400 to 499 that are no refusal.
+// undecided lists the 4xx status codes that do not count as a refusal.
 var undecided = []int{401, 403, 408, 409, 425, 429}
 
 // Sent returns the messages that have no answer yet, the oldest first.
 func Sent(h *Harness) (messages []Message) {
 	for _, message := range h.outbox {
 		method, arguments, _ := strings.Cut(message.command, " ")
-		// The tab that marks a duration is of no interest to a test.
+		// Remove the tabs that mark durations, so that tests can compare plain JSON.
 		messages = append(messages, Message{message.link, method, strings.ReplaceAll(arguments, "\t", "")})
 	}
 	return messages
@@ -63,7 +63,7 @@ func (h *Harness) fullLink(effects []byte) string {
 		return ""
 	}
 	trial := Harness{machine: h.machine}
-	trial.keep(effects, nil)
+	trial.applyEffects(effects, nil)
 	for _, message := range trial.outbox {
 		if slices.Contains(h.fullLinks, message.link) {
 			return message.link
@@ -72,8 +72,8 @@ func (h *Harness) fullLink(effects []byte) string {
 	return ""
 }
 
-// Answer answers the oldest message on a link, and fills in Link and ID. It returns the error of the callback, and the answer then
-// stays as a dormant timer. It ends the test if there is no such message or outcome.
+// Answer answers the oldest message on a link, filling in Link and ID. If the callback fails, Answer returns its error
+// and keeps the answer as a dormant timer. It fails the test if no message is pending or the outcome is invalid.
 func Answer(h *Harness, link string, answer coracle.Answer) error {
 	h.t.Helper()
 	at := h.oldest(link)
@@ -99,7 +99,7 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 	}
 	// Older answers that an upgrade has made due again come first.
 	h.fireThrough(isAnswer)
-	timer := &pending{command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time, due: h.world.Time}
+	timer := &pendingTimer{command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time, due: h.world.Time}
 	_, err := h.run(timer.command, false, timer)
 	if err != nil {
 		h.timers.keepDormant(timer)
@@ -107,7 +107,7 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 	return err
 }
 
-// Respond is [Answer] with the last response of a hook's server.
+// Respond is like [Answer], but takes the final HTTP response of a webhook.
 func Respond(h *Harness, link string, status int, body string) error {
 	h.t.Helper()
 	answer := coracle.Answer{Outcome: coracle.OutcomeUnknown, Reason: fmt.Sprint("the server has answered ", status), Status: status, Body: body}
@@ -148,12 +148,12 @@ func depthOf(result json.RawMessage) (deepest int) {
 }
 
 func (h *Harness) oldest(link string) int {
-	return slices.IndexFunc(h.outbox, func(message queued) bool { return message.link == link })
+	return slices.IndexFunc(h.outbox, func(message queuedMessage) bool { return message.link == link })
 }
 
 func isAnswer(timer string) bool { return strings.HasPrefix(timer, methodOf(timer)+answerMark) }
 
-// checkCallbacks refuses a machine that could not take the answers that are still to come.
+// checkCallbacks refuses an upgrade to a machine that lacks the callback for an outstanding answer.
 func (h *Harness) checkCallbacks(next native.Machine) error {
 	var methods []string
 	for _, message := range h.outbox {

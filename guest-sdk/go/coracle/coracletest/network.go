@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// A Network has harnesses by the names of their fsms. Each keeps its own clock and its own queues.
+// A Network connects harnesses, identified by fsm name. Each harness keeps its own clock and queues.
 type Network struct {
-	// Limit is the number of messages after which a delivery is taken to go in a circle.
+	// Limit is the maximum number of messages in one Deliver call. It stops endless message loops.
 	Limit int
 
 	t        *testing.T
@@ -29,7 +29,7 @@ func NewNetwork(t *testing.T, machines map[string]*Harness) *Network {
 	return &Network{Limit: maxDeliveries, t: t, machines: maps.Clone(machines)}
 }
 
-// Link leads the sender's link of this name to the receiver.
+// Link connects the sender's named link to the receiver.
 func (n *Network) Link(sender, link, receiver string) {
 	n.t.Helper()
 	for _, name := range []string{sender, receiver} {
@@ -44,8 +44,8 @@ func (n *Network) Link(sender, link, receiver string) {
 	n.routes = append(n.routes, route{sender, link, receiver})
 }
 
-// Deliver carries messages and answers until its links are quiet, and counts the messages. It ends the test at the error of a
-// callback, or beyond the limit.
+// Deliver delivers messages and answers until all links are empty, and returns the number of messages. It fails the
+// test if a callback returns an error or Limit is exceeded.
 func (n *Network) Deliver() int {
 	n.t.Helper()
 	count, err := n.TryDeliver()
@@ -55,7 +55,7 @@ func (n *Network) Deliver() int {
 	return count
 }
 
-// TryDeliver is Deliver, but returns the error.
+// TryDeliver is like Deliver, but returns the error.
 func (n *Network) TryDeliver() (count int, err error) {
 	for before := -1; count > before; {
 		before = count

@@ -22,7 +22,7 @@ var work func() error
 func do() error  { return work() }
 func ask() error { return work() }
 
-// serving is the main of any state. Its command checks first, so that only the SDK asks for an undo.
+// serving returns a main function for a state type. Its command uses ChecksFirst, so only the SDK requests an undo.
 func serving[S any](more ...coracle.Declaration) func() {
 	return func() { coracle.Serve(new(S), append(more, coracle.Command(do).ChecksFirst(), coracle.Query(ask))...) }
 }

@@ -10,22 +10,24 @@ import (
 	"time"
 )
 
-// A Timer is one that is set.
+// A Timer describes a pending timer.
 type Timer struct {
 	Method string
 	// Arguments are JSON.
 	Arguments string
 	Due       time.Time
-	// Dormant tells that its method has had a bug or has not taken an answer, so that it waits for an upgrade.
+	// Dormant is true if the timer's method failed or refused an answer, so that the timer waits for an upgrade, or if
+	// the timer waits for space in a link's queue.
 	Dormant bool
 }
 
-// maxChainLength timers may set each other with no delay before a second passes. On a node, time passes by itself.
+// After maxChainLength timers have set each other without a delay, the next is postponed by a second. Otherwise Advance
+// would never return, because the clock does not move by itself as on a node.
 const maxChainLength = 100
 
-type pending struct {
+type pendingTimer struct {
 	command string
-	// ready is when it fires: at its due time, or at once if it was set into the past.
+	// ready is the firing time: the due time, or the time when the timer was set if that is later.
 	ready, due int64
 	// chainLength counts the timers that have set each other with no delay, up to this one.
 	chainLength int
@@ -38,10 +40,10 @@ type pending struct {
 }
 
 // timers are sorted by their times, and then in the order in which they were set.
-type timers []*pending
+type timers []*pendingTimer
 
-func (all *timers) set(command string, due, now int64, by *pending) {
-	timer := &pending{command: command, ready: max(due, now), due: due}
+func (all *timers) set(command string, due, now int64, by *pendingTimer) {
+	timer := &pendingTimer{command: command, ready: max(due, now), due: due}
 	if by != nil && due <= now {
 		timer.chainLength = by.chainLength + 1
 	}
@@ -51,27 +53,27 @@ func (all *timers) set(command string, due, now int64, by *pending) {
 	all.insert(timer)
 }
 
-func (all *timers) keepDormant(timer *pending) {
+func (all *timers) keepDormant(timer *pendingTimer) {
 	timer.isDormant = true
 	all.insert(timer)
 }
 
-func (all *timers) insert(timer *pending) {
+func (all *timers) insert(timer *pendingTimer) {
 	all.cancel(timer.command)
-	at, _ := slices.BinarySearchFunc(*all, timer, func(a, b *pending) int {
+	at, _ := slices.BinarySearchFunc(*all, timer, func(a, b *pendingTimer) int {
 		return cmp.Or(cmp.Compare(a.ready, b.ready), cmp.Compare(a.due, b.due), -1)
 	})
 	*all = slices.Insert(*all, at, timer)
 }
 
 func (all *timers) cancel(command string) {
-	*all = slices.DeleteFunc(*all, func(timer *pending) bool { return timer.command == command })
+	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool { return timer.command == command })
 }
 
 // cancelEqual also removes the timers whose arguments are equal but written differently.
 func (all *timers) cancelEqual(command string, machine native.Machine) {
 	key := machine.TimerKey(command)
-	*all = slices.DeleteFunc(*all, func(timer *pending) bool {
+	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool {
 		if timer.keyedBy != machine {
 			timer.key, timer.keyedBy = machine.TimerKey(timer.command), machine
 		}
@@ -80,11 +82,11 @@ func (all *timers) cancelEqual(command string, machine native.Machine) {
 }
 
 func (all *timers) cancelMethod(method string) {
-	*all = slices.DeleteFunc(*all, func(timer *pending) bool { return methodOf(timer.command) == method })
+	*all = slices.DeleteFunc(*all, func(timer *pendingTimer) bool { return methodOf(timer.command) == method })
 }
 
-// pop removes the first one, if it fires by a time.
-func (all *timers) pop(until int64) *pending {
+// pop removes and returns the first active timer that fires no later than until, or returns nil.
+func (all *timers) pop(until int64) *pendingTimer {
 	for _, timer := range *all {
 		if !timer.isDormant && timer.ready <= until {
 			all.cancel(timer.command)

@@ -1,6 +1,6 @@
 package coracletest
 
-// Puts a state back as it was, in the same places. A node does that with the whole memory.
+// Rolls a state back in place, preserving its addresses. A node does the same with the plugin's whole memory.
 
 import (
 	"bytes"
@@ -18,12 +18,12 @@ type place struct {
 
 type recorder struct {
 	seen map[place]bool
-	// todo has values whose parts are yet to be noted. A long chain would exhaust the stack.
+	// todo contains the values still to be recorded. Recursion would overflow the stack on a long chain.
 	todo  []reflect.Value
 	undos []func()
 }
 
-// checkpoint notes all that a pointer reaches, and returns the function that brings it back.
+// checkpoint records everything reachable from a pointer, and returns a function that restores it.
 func checkpoint(state any) func() {
 	r := recorder{seen: map[place]bool{}, todo: []reflect.Value{reflect.ValueOf(state)}}
 	for len(r.todo) > 0 {
@@ -41,17 +41,17 @@ func checkpoint(state any) func() {
 func (r *recorder) note(value reflect.Value) {
 	switch value.Kind() {
 	case reflect.Pointer:
-		// A zone is shared with the whole program, and fills itself once.
+		// Skip time zones, which are shared by the whole program and initialised lazily.
 		if value.Type() != reflect.TypeFor[*time.Location]() && r.isNew(value, 0) {
-			r.noteElements(reflect.SliceAt(value.Type().Elem(), value.UnsafePointer(), 1))
+			r.recordElements(reflect.SliceAt(value.Type().Elem(), value.UnsafePointer(), 1))
 		}
 	case reflect.Slice:
 		if r.isNew(value, value.Len()) {
-			r.noteElements(value)
+			r.recordElements(value)
 		}
 	case reflect.Map:
 		if r.isNew(value, 0) {
-			r.noteEntries(value)
+			r.recordEntries(value)
 		}
 	case reflect.Interface:
 		r.reach(value.Elem())
@@ -65,7 +65,7 @@ func (r *recorder) note(value reflect.Value) {
 			copied.Set(value)
 			value = copied
 		}
-		// By its address, a field that is not exported can be changed like any other.
+		// Access fields by address, which makes unexported fields settable.
 		for at := range value.NumField() {
 			field := value.Field(at)
 			r.reach(reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem())
@@ -86,11 +86,11 @@ func (r *recorder) isNew(value reflect.Value, length int) bool {
 	return isNew
 }
 
-func (r *recorder) noteElements(elements reflect.Value) {
+func (r *recorder) recordElements(elements reflect.Value) {
 	saved := reflect.MakeSlice(elements.Type(), elements.Len(), elements.Len())
 	reflect.Copy(saved, elements)
 	r.undos = append(r.undos, func() {
-		// What has not changed may be in memory that cannot be written.
+		// Unchanged values may be in read-only memory.
 		if !bytes.Equal(memoryOf(saved), memoryOf(elements)) {
 			reflect.Copy(elements, saved)
 		}
@@ -104,7 +104,7 @@ func memoryOf(slice reflect.Value) []byte {
 	return unsafe.Slice((*byte)(slice.UnsafePointer()), slice.Len()*int(slice.Type().Elem().Size()))
 }
 
-func (r *recorder) noteEntries(table reflect.Value) {
+func (r *recorder) recordEntries(table reflect.Value) {
 	var entries [][2]reflect.Value
 	for key, value := range table.Seq2() {
 		entries = append(entries, [2]reflect.Value{key, value})

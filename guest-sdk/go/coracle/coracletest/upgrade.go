@@ -17,7 +17,7 @@ import (
 func (h *Harness) Upgrade(main func()) (err error) {
 	h.t.Helper()
 	var saved []byte
-	if trap := h.guarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil || err != nil {
+	if trap := h.runGuarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil || err != nil {
 		return errors.Join(trap, err)
 	}
 	if err := h.load(main, saved); err != nil {
@@ -38,7 +38,7 @@ func (h *Harness) Upgrade(main func()) (err error) {
 	return nil
 }
 
-// Restore takes the machine through a snapshot, as an upgrade to the same main does. It ends the test at an error.
+// Restore saves and restores a snapshot, as an upgrade to the same main does. It fails the test on an error.
 func (h *Harness) Restore() {
 	h.t.Helper()
 	h.must(h.Upgrade(h.main))
@@ -49,7 +49,7 @@ func (h *Harness) load(main func(), saved []byte) error {
 	var machine native.Machine
 	var unfit error
 	h.world.Store.Begin(true)
-	trap := h.guarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
+	trap := h.runGuarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
 	if trap == nil && unfit == nil {
 		unfit = cmp.Or(h.checkCallbacks(machine), h.checkMethods(machine))
 	}
@@ -61,7 +61,7 @@ func (h *Harness) load(main func(), saved []byte) error {
 	return nil
 }
 
-// checkMethods refuses a machine with one Apply while there are messages or timers.
+// checkMethods refuses an upgrade to a machine without methods while messages or timers are pending.
 func (h *Harness) checkMethods(next native.Machine) error {
 	if next.HasMethods() {
 		return nil

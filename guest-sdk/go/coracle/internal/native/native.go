@@ -1,7 +1,7 @@
-// Package native joins the SDK and coracletest, so that what one needs of the other is not public.
+// Package native connects the SDK to coracletest without adding to the public API of either.
 package native
 
-// World is what a node would tell the machine during a call.
+// World is the environment that a node would provide to the machine during a call.
 type World struct {
 	// Time and Due are in nanoseconds since the Unix epoch. Due is 0 unless a timer calls.
 	Time, Due int64
@@ -22,29 +22,29 @@ const (
 	BadCall
 )
 
-// An Outcome is the end of a call without a panic.
+// An Outcome is the result of a call that did not panic.
 type Outcome struct {
 	Status Status
 	// Text is the result, the reason or the topic.
 	Text string
-	// Undo is set if a node would put the memory back.
+	// Undo is true if a node would roll back the plugin's memory.
 	Undo bool
-	// Effects are spelled as in docs/reference/contract.md.
+	// Effects is encoded as described in docs/reference/contract.md.
 	Effects []byte
 }
 
-// A Machine is what one run of main has made. Only one of all may be in use at a time.
+// A Machine is the instance created by one run of main. Only one Machine in the process may be in use at a time.
 type Machine interface {
 	State() any
-	// HasMethods is false for a machine with one Apply.
+	// HasMethods is false for a machine created with coracle.Run.
 	HasMethods() bool
 	// Kind is "command", "query" or "timer", or "" if there is no such method.
 	Kind(method string) string
-	// Methods lists those of some kinds.
+	// Methods lists the methods of the given kinds, for error messages.
 	Methods(kinds ...string) string
-	// Spell writes arguments as JSON. It panics if it cannot.
+	// Spell encodes a method's arguments as JSON, and panics on failure.
 	Spell(method string, arguments any) string
-	// TimerKey is equal for two commands if a node takes them for the same timer.
+	// TimerKey returns the same key for two commands if a node treats them as the same timer.
 	TimerKey(command string) string
 	Apply(world World, command string) Outcome
 	Query(world World, question string) Outcome

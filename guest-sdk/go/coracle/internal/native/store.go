@@ -1,6 +1,6 @@
 package native
 
-// The interface `store` in memory, with the rules of docs/reference/contract-tables.md.
+// Implements the host's `store` interface in memory, following docs/reference/contract-tables.md.
 
 import (
 	"encoding/binary"
@@ -23,7 +23,7 @@ type row struct {
 	version    uint32
 }
 
-// A Store has sorted tables, and answers in the host's formats. It panics where the host traps.
+// A Store holds sorted tables and returns results in the host's formats. It panics where the host would trap.
 type Store struct {
 	// Reads and Writes count the calls since Begin.
 	Reads, Writes int
@@ -36,7 +36,7 @@ type Store struct {
 	retained                 map[string]*retainedTable
 }
 
-// NewStore makes an empty one.
+// NewStore returns an empty store.
 func NewStore() *Store {
 	return &Store{tables: map[string][]row{}, retained: map[string]*retainedTable{}}
 }
@@ -44,10 +44,10 @@ func NewStore() *Store {
 // Begin starts a call of the machine.
 func (s *Store) Begin(mayWrite bool) { s.Reads, s.Writes, s.mayWrite, s.undos = 0, 0, mayWrite, nil }
 
-// Undo takes back all writes since Begin.
+// Undo reverts all writes since Begin.
 func (s *Store) Undo() { s.undoTo(0) }
 
-// Savepoint returns a function that takes back all later writes.
+// Savepoint returns a function that reverts all later writes.
 func (s *Store) Savepoint() (undo func()) {
 	count := len(s.undos)
 	return func() { s.undoTo(count) }
@@ -60,7 +60,7 @@ func (s *Store) undoTo(count int) {
 	s.undos = s.undos[:count]
 }
 
-// Abandon hands the store to a machine without tables, which cannot take over rows.
+// Abandon prepares the store for a machine without tables. It returns an error if any table has rows.
 func (s *Store) Abandon() error {
 	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
 		if !strings.HasPrefix(table, ".") {
@@ -71,7 +71,7 @@ func (s *Store) Abandon() error {
 	return nil
 }
 
-// find returns the rows with a key as a range, which is empty if there is none.
+// find returns the index range of the row with a key, or an empty range at the insertion point.
 func (s *Store) find(table, key string) (from, to int) {
 	at, found := slices.BinarySearchFunc(s.tables[table], key, func(r row, key string) int { return strings.Compare(r.key, key) })
 	if found {
@@ -95,7 +95,7 @@ func (s *Store) write(table string, from, to int, rows ...row) {
 	replace(to, rows)
 }
 
-// Get returns the version and the value, or nothing.
+// Get returns a row's version followed by its value, or nil if the row does not exist.
 func (s *Store) Get(table, key string) []byte {
 	s.Reads++
 	if from, to := s.find(table, key); from < to {
@@ -130,12 +130,12 @@ func (s *Store) Count(table string) uint64 {
 	return uint64(len(s.tables[table]))
 }
 
-// Scan returns the rows from start to below end.
+// Scan returns the rows with keys in [start, end).
 func (s *Store) Scan(table, start, end string, reverse bool, most uint32) (list []byte) {
 	return s.scan(table, start, end, reverse, most, func(r row) row { return r })
 }
 
-// ScanIndex returns the entries from start to below end, each with the version and the value of its row.
+// ScanIndex returns the index entries in [start, end), each with the version and value of its row.
 func (s *Store) ScanIndex(table, index string, fields uint32, start, end string, reverse bool, most uint32) []byte {
 	return s.scan(index, start, end, reverse, most, func(entry row) row {
 		if from, to := s.find(table, skipParts(entry.key, fields)); from < to {
@@ -178,7 +178,7 @@ func (s *Store) scan(table, start, end string, reverse bool, most uint32, resolv
 	return list
 }
 
-// Tables lists those that have rows, and counts these by their versions.
+// Tables lists the non-empty tables, with the number of rows of each version.
 func (s *Store) Tables() (list []byte) {
 	s.Reads++
 	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
