@@ -154,8 +154,8 @@ export class Fsm {
   /** The node tries it again, since a "not yet" that it answers uses the key up. To hang up does not. */
   async #keyed(command: Uint8Array<ArrayBuffer> | string, key: string, options: CommandOptions): Promise<Applied> {
     if (typeof key !== "string" || key.length > MAX_KEY_LENGTH || !/^[!-~]+$/.test(key)) {
-      const want = `want a text of 1 to ${MAX_KEY_LENGTH} visible ASCII characters`;
-      throw new BadCall(`${JSON.stringify(String(key).slice(0, 200))} is no idempotency key; ${want}`, "bad-call");
+      const want = `expected a string of 1 to ${MAX_KEY_LENGTH} visible ASCII characters`;
+      throw new BadCall(`${JSON.stringify(String(key).slice(0, 200))} is not a valid idempotency key; ${want}`, "bad-call");
     }
     const until = performance.now() + Math.max(0, options.waitMs || 0);
     const attempt = {
@@ -176,14 +176,14 @@ export class Fsm {
       return fromJson(text(reply), this.#cluster.settings.bigInts);
     } catch {
       const shown = JSON.stringify(text(reply.subarray(0, 80)));
-      const message = `the call has succeeded, but ${shown} is not JSON; use apply for an fsm without methods`;
+      const message = `the call succeeded, but ${shown} is not JSON; use apply for an fsm without methods`;
       throw new CoracleError(message, "bad-reply", index);
     }
   }
 }
 
 function encoded(method: string, args: object | undefined): string {
-  if (!/^\w+$/.test(method)) throw new BadCall(`${JSON.stringify(method)} is no name of a method`, "bad-call");
+  if (!/^\w+$/.test(method)) throw new BadCall(`${JSON.stringify(method)} is not a valid method name`, "bad-call");
   let why = "";
   try {
     const json = toJson(args ?? {});
@@ -191,5 +191,5 @@ function encoded(method: string, args: object | undefined): string {
   } catch (error) {
     why = `: ${error}`;
   }
-  throw new BadCall(`the arguments of ${method}: want JSON values by name${why}`, "bad-call");
+  throw new BadCall(`invalid arguments for ${method}: expected an object of JSON values${why}`, "bad-call");
 }

@@ -30,7 +30,7 @@ export function escaped(part: string): string {
   try {
     return encodeURIComponent(part);
   } catch {
-    throw new BadCall(`${JSON.stringify(part)} has half a surrogate pair`, "bad-call");
+    throw new BadCall(`${JSON.stringify(part)} contains an unpaired surrogate`, "bad-call");
   }
 }
 

@@ -59,7 +59,7 @@ export function findSettings(options: Options): Settings {
   const context = isNode ? findContext(options.context || variable("CORACLE_CONTEXT")) : {};
   const given = options.endpoints?.length ? options.endpoints : variable("CORACLE_ENDPOINTS");
   const urls = given || context.endpoints || (isNode ? DEFAULT_ENDPOINT : undefined);
-  if (!urls) throw wrong("there is no context here; give `endpoints` and `token`");
+  if (!urls) throw wrong("no CLI context is available outside Node.js; set the options `endpoints` and `token`");
   const endpoints = (typeof urls === "string" ? urls.split(",") : urls).map((it) => it.trim().replace(/\/$/, ""));
   const ca = options.ca || variable("CORACLE_CA") || context.authority;
   const settings = {
@@ -71,13 +71,13 @@ export function findSettings(options: Options): Settings {
     isBrowser: !isNode && "location" in globalThis,
     fetch: options.fetch ?? (isNode ? undefined : fetch),
   };
-  if (!(settings.timeoutMs > 0)) throw wrong(`timeoutMs is ${settings.timeoutMs}; want a number above 0`);
-  if (!/^[!-~]*$/.test(settings.token)) throw wrong("the token has characters that no token has; copy it again");
+  if (!(settings.timeoutMs > 0)) throw wrong(`timeoutMs is ${settings.timeoutMs}; expected a number above 0`);
+  if (!/^[!-~]*$/.test(settings.token)) throw wrong("the token contains invalid characters; copy it again");
   for (const url of settings.endpoints) {
     if (!isEndpoint(url)) {
       // A password may stand before an @.
       const shown = JSON.stringify(url.replace(/^.*@/s, "...@"));
-      throw wrong(`${shown} is not an endpoint; want http://HOST:PORT or https://HOST:PORT`);
+      throw wrong(`${shown} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT`);
     }
     if (url.startsWith("https:") && !settings.ca && !settings.fetch) {
       throw wrong(`${url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt`);
@@ -114,7 +114,7 @@ function certificate(ca: string): string {
     new (process.getBuiltinModule("node:crypto").X509Certificate)(text);
     return text;
   } catch (error) {
-    throw wrong(`cannot read ${isText ? "the certificate" : ca}: ${error}; want ca.crt of the cluster`);
+    throw wrong(`cannot read ${isText ? "the certificate" : ca}: ${error}; expected the cluster's ca.crt`);
   }
 }
 

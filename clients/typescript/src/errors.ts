@@ -105,9 +105,9 @@ export function readProblem(text: string, status = 0): Problem {
       index: said.index,
     };
   } catch {
-    if (status === 413) return { code: "too-large", detail: "a proxy in front of the node takes no body of this size" };
+    if (status === 413) return { code: "too-large", detail: "a proxy in front of the node rejected the request as too large" };
     // A proxy's page, say, which does not tell how far the request got.
-    return lost(`the answer is not that of a Coracle node: ${JSON.stringify(text.slice(0, 80))}`);
+    return lost(`the response is not from a Coracle node: ${JSON.stringify(text.slice(0, 80))}`);
   }
 }
 

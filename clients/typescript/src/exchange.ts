@@ -95,14 +95,14 @@ export class Exchange {
     if (isHeld && this.#turns) {
       this.allow(Math.min((isWatch ? deadline : until) - performance.now(), LONGEST_WAIT), this.cut);
       await this.#turns.take(this, isUrgent);
-      if (this.#controller.signal.aborted) return unreachable("the browser has no connection to spare");
+      if (this.#controller.signal.aborted) return unreachable("the browser has no free connection");
     }
     try {
       return await this.#send(isHeld);
     } catch (error) {
       this.end();
       if (error instanceof NotSent) return unreachable(`${this.endpoint} cannot be reached: ${error.message}`);
-      return lost(`${this.endpoint} gave no answer: ${error}`);
+      return lost(`${this.endpoint} did not respond: ${error}`);
     }
   }
 
@@ -115,12 +115,12 @@ export class Exchange {
       for await (const piece of stream) {
         pieces.push(piece);
         size += piece.length;
-        if (size > MAX_REPLY_BYTES * (this.#attempt.replies ?? 1)) throw new RangeError("it does not end");
+        if (size > MAX_REPLY_BYTES * (this.#attempt.replies ?? 1)) throw new RangeError("the response exceeds the size limit");
       }
       // An answer without a length ends as if it were whole when the client hangs up.
       if (this.#controller.signal.aborted) throw new Error("timed out");
     } catch (error) {
-      problem = lost(`the answer of ${this.endpoint} broke off: ${error}`);
+      problem = lost(`the response from ${this.endpoint} was interrupted: ${error}`);
       this.abort();
     }
     this.end();

@@ -51,10 +51,10 @@ export class Follower<T> {
 
   constructor(cluster: Cluster, fsm: string, { topics = [], after, index, patienceMs, signal }: WatchOptions) {
     if (after !== undefined && index !== undefined) {
-      throw new BadCall("a watch begins at one place: give `after` or `index`", "bad-call");
+      throw new BadCall("a watch accepts `after` or `index`, but not both", "bad-call");
     }
     this.#patience = patienceMs ?? Infinity;
-    if (!(this.#patience > 0)) throw new BadCall(`patienceMs is ${patienceMs}; want a number above 0`, "bad-call");
+    if (!(this.#patience > 0)) throw new BadCall(`patienceMs is ${patienceMs}; expected a number above 0`, "bad-call");
     this.#cluster = cluster;
     this.#fsm = fsm;
     this.#path = `${fsmPath(fsm)}/watch?`;
@@ -172,7 +172,7 @@ export class Follower<T> {
     if (id === undefined) return undefined;
     if (name === undefined) {
       const event = readEvent<T>(data, this.#cluster.settings.bigInts);
-      if (!event) return { code: "bad-reply", detail: `${source.exchange.endpoint} has sent no event` };
+      if (!event) return { code: "bad-reply", detail: `${source.exchange.endpoint} sent an invalid event` };
       this.ready.push(event);
     }
     // Every stream has a first frame, also one that always breaks off behind it.
@@ -188,7 +188,7 @@ export class Follower<T> {
 }
 
 function broken({ endpoint }: Exchange): Problem {
-  return lost(`the stream of ${endpoint} broke off`);
+  return lost(`the event stream from ${endpoint} was interrupted`);
 }
 
 function readEvent<T>(text: string, bigInts: boolean | undefined): Event<T> | undefined {

@@ -78,12 +78,12 @@ async function read(plugin: CreateFsmOptions["plugin"]): Promise<{ digest: strin
   try {
     const isFile = typeof plugin === "string";
     const bytes = isFile ? await process.getBuiltinModule("node:fs").promises.readFile(plugin) : plugin;
-    if (!(bytes.byteLength > 0)) throw new RangeError("it is empty");
+    if (!(bytes.byteLength > 0)) throw new RangeError("the plugin is empty");
     const file = new Uint8Array(bytes);
     const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", file));
     return { digest: Array.from(digest, (it) => it.toString(16).padStart(2, "0")).join(""), file };
   } catch (error) {
-    throw new BadCall(`cannot read the plugin: ${error}; want its bytes, its SHA-256 or its file`, "bad-call");
+    throw new BadCall(`cannot read the plugin: ${error}; expected bytes, a SHA-256 digest or a file path`, "bad-call");
   }
 }
 
@@ -94,6 +94,6 @@ function infos({ body }: Response, member?: string): FsmInfo[] {
     return fsms.map(({ name, plugin, config, limits, state }) => ({ name, plugin, config, limits, state }));
   } catch {
     const shown = JSON.stringify(text(body.subarray(0, 80)));
-    throw new CoracleError(`the answer is not that of a Coracle node: ${shown}`, "bad-reply");
+    throw new CoracleError(`the response is not from a Coracle node: ${shown}`, "bad-reply");
   }
 }

@@ -46,7 +46,7 @@ function toBase64(bytes: Uint8Array): string {
 function membersOf(map: Map<unknown, unknown>, path: string): object {
   const members = Object.fromEntries(map);
   if (Object.keys(members).length < map.size || [...map.keys()].some((it) => typeof it === "object")) {
-    throw new TypeError(`${path}: the keys of a Map have to be different texts or numbers`);
+    throw new TypeError(`${path}: the keys of a Map must be distinct strings or numbers`);
   }
   return members;
 }

@@ -82,7 +82,7 @@ export class Lane {
     const applied = new Promise<Applied>((resolve, reject) => {
       signal?.throwIfAborted();
       if (this.#queued >= MAX_QUEUED) {
-        throw new NotApplied(`${MAX_QUEUED} commands wait in this client; make fewer calls at once`, "busy");
+        throw new NotApplied(`${MAX_QUEUED} commands are queued in this client; make fewer calls at once`, "busy");
       }
       const job = { command, deadline, resolve, reject, isOver: false };
       stopListening = signal && onAbort(signal, () => fail(job, signal.reason));
@@ -113,7 +113,7 @@ export class Lane {
       this.#queued -= jobs.length;
       if (performance.now() - this.#used > SESSION_IDLE) this.#session = undefined;
       this.#inDoubt = false;
-      const problem = await this.#conclude(jobs).catch((error) => lost(`the client has failed: ${error}`));
+      const problem = await this.#conclude(jobs).catch((error) => lost(`internal client error: ${error}`));
       this.#used = performance.now();
       // Nobody knows which numbers are used up.
       if (jobs.length > 0) this.#session = undefined;
@@ -124,7 +124,7 @@ export class Lane {
 
   /** Takes the jobs from the list as they are answered, and says what is wrong with the rest. */
   async #conclude(jobs: Job[]): Promise<Problem> {
-    let problem: Problem = { code: "busy", detail: "earlier commands of this client took all of its time" };
+    let problem: Problem = { code: "busy", detail: "timed out waiting for earlier commands of this client" };
     let [pause, isRenewed] = [FIRST_PAUSE, false];
     while (!this.#cluster.isClosed) {
       const now = performance.now();
@@ -169,7 +169,7 @@ export class Lane {
     const response = await this.#cluster.send({ path: this.#path, fsm: this.#fsm, deadline, headers, body });
     if (response.problem) return response.problem;
     [this.#session, this.#answered] = [response.header("coracle-session"), 0];
-    return this.#session ? undefined : lost("the node has opened no session");
+    return this.#session ? undefined : lost("the node did not open a session");
   }
 
   async #send(session: string, jobs: Job[], deadline: number): Promise<Problem | undefined> {
@@ -214,7 +214,7 @@ export class Lane {
     }
     jobs.splice(0, count);
     this.#answered += count;
-    return jobs.length > 0 ? (problem ?? lost("the answer broke off")) : undefined;
+    return jobs.length > 0 ? (problem ?? lost("the response was interrupted")) : undefined;
   }
 }
 
@@ -242,7 +242,7 @@ function tell(job: Job, status: number, applied: Applied): void {
     return fail(job, errorOf(problem, problem.unknown));
   }
   if (status === FORGOTTEN) {
-    return fail(job, new Unknown("the command had its turn, and its answer is no longer kept", "forgotten"));
+    return fail(job, new Unknown("the command was processed, but its reply is no longer stored", "forgotten"));
   }
-  fail(job, new Unknown(`the answer has the status ${status}; use the library of the cluster's release`, "no-answer"));
+  fail(job, new Unknown(`unknown reply status ${status}; use the client of the cluster's release`, "no-answer"));
 }

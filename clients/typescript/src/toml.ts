@@ -22,7 +22,7 @@ function unescaped(text: string): string {
 export function readToml(text: string): Map<string, string[]> {
   // The text itself is not shown, since it has tokens.
   const wrong = (at: number) =>
-    new SyntaxError(`line ${text.slice(0, at).split("\n").length}: want a table, a string or a list of strings`);
+    new SyntaxError(`line ${text.slice(0, at).split("\n").length}: expected a table, a string or a list of strings`);
   const tokens: Token[] = [];
   for (let at = 0; at < text.length; at = TOKEN.lastIndex) {
     TOKEN.lastIndex = at;

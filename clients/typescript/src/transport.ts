@@ -78,7 +78,7 @@ function byNode(ca: string | undefined): Transport {
         request.on("socket", (socket) => {
           isConnected = request.reusedSocket;
           if (isConnected) return;
-          const giveUp = () => request.destroy(new Error("no connection in time"));
+          const giveUp = () => request.destroy(new Error("timed out while connecting"));
           // A name may take all of the attempt's time, since the next attempt would have to ask again.
           let timer = net.isIP(request.host) ? setTimeout(giveUp, CONNECT_TIMEOUT_MS) : undefined;
           socket.once("lookup", () => {

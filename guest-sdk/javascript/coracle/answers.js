@@ -102,7 +102,7 @@ export function answerWriter({ hooks }) {
       isAnswering = false;
       drained = undefined;
     }
-    if (text === undefined) throw new TypeError(`a ${typeof value} is no answer`);
+    if (text === undefined) throw new TypeError(`a ${typeof value} cannot be serialized as JSON`);
     return text;
   };
 }

@@ -35,7 +35,7 @@ const build = {
   },
 };
 if ("coracleBuild" in globalThis) {
-  throw new TypeError("two copies of the SDK are loaded: give the projects one by an alias, as in docs/authors/unit-tests.md");
+  throw new TypeError("two copies of the SDK are loaded: use an alias to share one copy, see docs/authors/unit-tests.md");
 }
 Object.defineProperty(globalThis, "coracleBuild", { value: build });
 
@@ -186,11 +186,11 @@ export class Layout {
       }
       for (const [name, to] of own("formerFields")) {
         if (to === null || typeof to === "string" || typeof to === "function") this.former.set(name, to);
-        else classes.faults.push(`${Part.name}.formerFields.${name} is neither a new name, nor null, nor a function`);
+        else classes.faults.push(`${Part.name}.formerFields.${name} must be a new name, null or a function`);
       }
       for (const [name, make] of own("addedFields")) {
         if (typeof make === "function") this.added.set(name, make);
-        else classes.faults.push(`${Part.name}.addedFields.${name} is no function`);
+        else classes.faults.push(`${Part.name}.addedFields.${name} is not a function`);
       }
     }
     /** What a saved instance must have, or else gets a first value for. */
@@ -209,7 +209,7 @@ export class Layout {
     const indent = /( *)\}$/.exec(source)?.[1] ?? "";
     const code = source.replace(new RegExp(STRING, "g"), '""');
     if (!revealed.has(Part) && new RegExp(`^${indent}  (?:async |get |set |\\*)*#`, "m").test(code)) {
-      this.obstacle = "it has private members, and does not stand at the top level of one of your files";
+      this.obstacle = "it has private members, and is not declared at the top level of one of your files";
     }
     let maker = source;
     if (isClass(Part)) {

@@ -243,7 +243,7 @@ class Compiler {
     const left = expected.filter((name) => !layout.methods.has(name));
     const untyped = left.filter((name) => !types.has(name) && !layout.firstValue(name));
     const obstacle = layout.obstacle ?? (untyped.length > 0 && `\`static fieldTypes\` lacks ${untyped.join(", ")}`);
-    if (obstacle && !this.isExact) this.classes.faults.push(`${this.where} cannot make a ${layout.name}: ${obstacle}`);
+    if (obstacle && !this.isExact) this.classes.faults.push(`${this.where} cannot construct a ${layout.name}: ${obstacle}`);
 
     const names = [...types.keys()].filter((name) => name !== OTHERS);
     /** @type {(name: string) => boolean} */

@@ -44,7 +44,7 @@ const LAST = 2n ** 64n - 1n;
 /** @type {(name: string) => void} A test may call methods as they are, and then their effects are dropped. */
 export function outside(name) {
   if (!world.isHosted) return;
-  throw new TypeError(`only a method in \`static commands\` or \`static timers\` can call ${name}(). For the start, use onStart()`);
+  throw new TypeError(`only a method in \`static commands\` or \`static timers\` can call ${name}(). For initialization, use onStart()`);
 }
 
 /** Most commands have the topic of the one before. */
@@ -65,14 +65,14 @@ export function emit(topic, data) {
 
 /** @param {number} seconds @param {string} method @param {object} [args] */
 export function after(seconds, method, args) {
-  if (typeof seconds !== "number" || isNaN(seconds)) throw new TypeError(`after() wants seconds, not ${String(seconds)}`);
+  if (typeof seconds !== "number" || isNaN(seconds)) throw new TypeError(`after() expects seconds, not ${String(seconds)}`);
   add("after", setting(BigInt(running.host?.time() ?? 0) + nanoseconds(Math.max(seconds, 0), 1e9)), method, args);
 }
 
 /** @param {Date | number} time @param {string} method @param {object} [args] */
 export function at(time, method, args) {
   const millis = time instanceof Date ? time.getTime() : time;
-  if (typeof millis !== "number" || isNaN(millis)) throw new TypeError(`at() wants a Date or milliseconds, not ${String(time)}`);
+  if (typeof millis !== "number" || isNaN(millis)) throw new TypeError(`at() expects a Date or milliseconds, not ${String(time)}`);
   const now = Number(running.host?.time() ?? 0) / 1e6;
   // Such a time is in January 1970, so the timer would fire at once.
   if (Math.abs(millis * 1000 - now) < now / 10) {
@@ -119,7 +119,7 @@ function add(verb, head, name, args = {}) {
   if (!reply) return outside(verb);
   const method = running.method(name);
   if (!method || method.kind === "query") {
-    throw new TypeError(`${verb}() wants a name from \`static timers\` or \`static commands\`, not ${shownName(name)}`);
+    throw new TypeError(`${verb}() expects a name from \`static timers\` or \`static commands\`, not ${shownName(name)}`);
   }
   const plain = method.writePlain(args);
   const json = plain ?? canonical(args);

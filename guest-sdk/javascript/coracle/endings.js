@@ -14,7 +14,7 @@ export function checkTopic(topic) {
   const fits = typeof topic === "string" && (topic.length * 3 <= MAX_TOPIC_BYTES || toLetters(topic).length <= MAX_TOPIC_BYTES);
   if (fits && topic !== "" && !CONTROL.test(topic)) return;
   const shown = JSON.stringify(String(topic).slice(0, 80));
-  throw new TypeError(`${shown} is no topic: want a string of 1 to ${MAX_TOPIC_BYTES} bytes without control characters`);
+  throw new TypeError(`${shown} is not a valid topic: expected a string of 1 to ${MAX_TOPIC_BYTES} bytes without control characters`);
 }
 
 export class Refusal extends Error {

@@ -2,7 +2,7 @@
 
 /** @type {[RegExp, string][]} */
 const REASONS = [
-  [/^(Intl|Temporal)$/, "has no data on locales and time zones. Format in the client, or use a package that brings the data"],
+  [/^(Intl|Temporal)$/, "has no data on locales and time zones. Format in the client, or use a package that includes the data"],
   [/^(setTimeout|setInterval|setImmediate)$/, "cannot wait within a call. Set a timer with after() or at()"],
   [/^(fetch|WebSocket|XMLHttpRequest)$/, "has no network. Emit an event, and let a client do the work"],
   [/^(Buffer|process|require|window|document)$/, "runs neither in Node.js nor in a browser. Use Uint8Array, config() and import"],

@@ -38,8 +38,8 @@ const SLICE = 256;
  */
 export function load(root, text) {
   const { state, mark, isExact } = parse(typeof text === "string" ? [text] : text);
-  if (mark && mark["~#state"] !== 1) throw new StateError(`the state has the form ${mark["~#state"]}, and this SDK reads 1`);
-  if (!isPlain(state)) throw new StateError("the snapshot is another one: it has no fields");
+  if (mark && mark["~#state"] !== 1) throw new StateError(`the state has format ${mark["~#state"]}, but this SDK supports only format 1`);
+  if (!isPlain(state)) throw new StateError("the snapshot is in an unrecognized format: expected a JSON object");
   new Reader(root, mark, isExact).machine(state);
 }
 

@@ -31,7 +31,7 @@ import { Integer, typeOf } from "./types.js";
  */
 
 const NAME = /^[A-Za-z_]\w{0,63}$/;
-const WANT_NAME = "want 1 to 64 of a-z, A-Z, 0-9 and _, and no digit first";
+const WANT_NAME = "expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit";
 
 const KEYS = ["takes", "gives", "checksFirst", "doc"];
 
@@ -83,17 +83,17 @@ export function declared(Machine, classes, docs) {
 
 /** @type {(Machine: MachineClass, name: string, kind: string, declaration: Declaration) => string | undefined} */
 function faultOf(Machine, name, kind, declaration) {
-  if (!NAME.test(name)) return `is no name for a method: ${WANT_NAME}`;
-  if (!isPlain(declaration)) return "is no declaration: want {} or { takes, gives, checksFirst }";
+  if (!NAME.test(name)) return `is not a valid method name: ${WANT_NAME}`;
+  if (!isPlain(declaration)) return "is not a valid declaration: expected {} or { takes, gives, checksFirst }";
   const unknown = Object.keys(declaration).find((key) => !KEYS.includes(key));
-  if (unknown) return `has \`${unknown}\`: want only ${KEYS.join(", ")}. Arguments stand within \`takes\``;
-  if (!["string", "undefined"].includes(typeof declaration.doc)) return "has a `doc` that is no string";
-  if (HOOKS.has(wireName(name)) && kind !== "timer") return "is called only by the host: leave it out here";
+  if (unknown) return `has \`${unknown}\`: expected only ${KEYS.join(", ")}. Declare arguments in \`takes\``;
+  if (!["string", "undefined"].includes(typeof declaration.doc)) return "has a `doc` that is not a string";
+  if (HOOKS.has(wireName(name)) && kind !== "timer") return "is called only by the host: remove this declaration";
   const code = Machine.prototype[name];
   if (typeof code !== "function" || code === Reflect.get(Object.prototype, name) || name === "constructor") {
     return `has no method: add \`${name}(args) {}\` to the class`;
   }
-  if (name === "snapshot" || name === "restore") return "is a name that the SDK uses for the state: take another";
+  if (name === "snapshot" || name === "restore") return "is reserved for saving and restoring the state: choose another name";
 }
 
 /** @type {(declaration: unknown, where: string, classes: Classes) => ReturnType<typeof typeOf>} */
@@ -117,12 +117,12 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
   const code = /** @type {Method["code"]} */ (Machine.prototype[name]);
   const type = typed(takes, `${where}.takes`, classes);
   if (type && !["shape", "class", "schema"].includes(type.kind)) {
-    classes.faults.push(`${where}.takes has no names: want an object such as { job: String }`);
+    classes.faults.push(`${where}.takes must name its arguments: expected an object such as { job: String }`);
   }
   const isOpen = Machine.allowUnknownFields === true;
   const { properties, required = [], additionalProperties } = described(type, "input", classes);
   const params = Object.entries(properties ?? {}).map(([name, type]) => {
-    if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is no name for a parameter: ${WANT_NAME}`);
+    if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is not a valid parameter name: ${WANT_NAME}`);
     return { name, type, optional: required.includes(name) ? undefined : /** @type {const} */ (true) };
   });
   const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));

@@ -28,7 +28,7 @@ export function parse(pieces) {
     return { state, mark, isExact: parser.isExact };
   } catch (error) {
     const { message, reason } = /** @type {any} */ (error);
-    throw new StateError(`the snapshot is another one: ${message ?? reason}`);
+    throw new StateError(`the snapshot is in an unrecognized format: ${message ?? reason}`);
   }
 }
 
@@ -70,7 +70,7 @@ class Parser {
 
   #endRun() {
     const whole = this.#open.at(-1)?.whole;
-    if (!whole) throw new SyntaxError("a run ends that has not begun");
+    if (!whole) throw new SyntaxError("unexpected delimiter outside an array or object");
     if (Array.isArray(whole)) {
       for (const item of this.#value(`[${this.#taken()}]`)) whole.push(item);
       return;
@@ -92,7 +92,7 @@ class Parser {
 
   /** The state, and its mark if it has one. */
   end() {
-    if (this.#open.length > 0) throw new SyntaxError("it ends too soon");
+    if (this.#open.length > 0) throw new SyntaxError("unexpected end of input");
     this.#texts.push(this.#rest);
     const text = this.#taken().trim();
     const isFirst = text.startsWith(MARK);

@@ -29,7 +29,7 @@ import { config, world } from "./world.js";
 const CHUNK = 65_536;
 
 const TOO_LARGE =
-  "command_fuel seems too low to collect cycles of garbage in one command. If the machine makes any and its memory grows, " +
+  "command_fuel seems too low to collect cycles of garbage in one command. If the machine creates cycles and its memory grows, " +
   "raise that limit to 16 for each byte of memory, and declare it in `static commandFuel`";
 
 world.isHosted = true;

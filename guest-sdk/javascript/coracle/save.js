@@ -20,7 +20,7 @@ const [FEW, MAX_WRAPPERS] = [16, 3];
 
 const MAX_KEYS = 1_024;
 
-const UNSAVED = "If the constructor can make it anew, name the field in `static unsavedFields`";
+const UNSAVED = "If the constructor can recreate the value, list the field in `static unsavedFields`";
 const HOOK = "Add { class, save, load } for it to `static stateClasses`";
 
 const quoted = JSON.stringify;

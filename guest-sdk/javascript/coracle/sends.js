@@ -46,12 +46,12 @@ export function send(link, method, args = {}, options) {
 }
 
 /** @param {string} given */
-const wrongOption = (given) => new TypeError(`send() wants { then: [method, args] } or { bounced: [method, args] }, not ${given}`);
+const wrongOption = (given) => new TypeError(`send() expects { then: [method, args] } or { bounced: [method, args] }, not ${given}`);
 
 /** @param {string} link */
 function checkLink(link) {
   if (typeof link !== "string" || !/^[\w.-]{1,64}$/.test(link)) {
-    throw new TypeError(`${shownName(link)} is no name of a link: want 1 to 64 of a-z, A-Z, 0-9, "_", "-" and "."`);
+    throw new TypeError(`${shownName(link)} is not a valid link name: expected 1 to 64 characters from a-z, A-Z, 0-9, "_", "-" and "."`);
   }
   if (soundLinks.size === MAX_REMEMBERED) soundLinks.clear();
   soundLinks.add(link);
@@ -61,14 +61,14 @@ function checkLink(link) {
 function checkedSize(call) {
   // A letter takes at most three bytes.
   const bytes = call.length * 3 > MAX_MESSAGE_BYTES ? toLetters(call).length : 0;
-  if (bytes > MAX_MESSAGE_BYTES) throw new RangeError(`a message has ${bytes} bytes, and may have ${MAX_MESSAGE_BYTES}: send it in parts`);
+  if (bytes > MAX_MESSAGE_BYTES) throw new RangeError(`a message has ${bytes} bytes, which exceeds the limit of ${MAX_MESSAGE_BYTES}: send it in parts`);
   return number(call.length);
 }
 
 /** @param {string} method @param {string[]} keys */
 function learnSpelling(method, keys) {
   if (typeof method !== "string" || !/^[A-Za-z_]\w{0,63}$/.test(method)) {
-    throw new TypeError(`a message cannot call ${shownName(method)}: want 1 to 64 of a-z, A-Z, 0-9 and _, and no digit first`);
+    throw new TypeError(`a message cannot call ${shownName(method)}: expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit`);
   }
   const sorted = [...keys].sort(byCodePoints);
   const spelling = { keys, sorted, heads: sorted.map((key, at) => `${at ? "," : `${method} {`}${JSON.stringify(key)}:`) };
@@ -99,7 +99,7 @@ function spelledCall(method, args) {
 /** @type {(method: string, args: Fields) => string} */
 function anyCall(method, args) {
   const json = canonical(args, true);
-  if (json[0] !== "{") throw new TypeError(`the arguments of ${method} are ${json.slice(0, 40)}: want an object that has them by name`);
+  if (json[0] !== "{") throw new TypeError(`the arguments of ${method} are ${json.slice(0, 40)}: expected an object of named arguments`);
   return `${method} ${json}`;
 }
 
@@ -107,12 +107,12 @@ function anyCall(method, args) {
 function spelledCallback(name, args = {}) {
   const callback = running.method(name)?.callback;
   if (!callback) {
-    throw new TypeError(`${shownName(name)} cannot take an answer: want a name from \`static timers\` that takes { answer: Answer }`);
+    throw new TypeError(`${shownName(name)} cannot take an answer: expected a name from \`static timers\` that takes { answer: Answer }`);
   }
   const call = spelledCall(name, args);
   if (callback.surelyFits(args)) return call;
   const json = call.slice(name.length + 1);
-  if (Object.hasOwn(JSON.parse(json), "answer")) throw new TypeError(`the host gives ${name} its \`answer\`: leave that out`);
+  if (Object.hasOwn(JSON.parse(json), "answer")) throw new TypeError(`the host gives ${name} its \`answer\`: omit that argument`);
   try {
     callback.read(json);
   } catch (error) {

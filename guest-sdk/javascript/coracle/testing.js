@@ -71,7 +71,7 @@ export class Harness {
    * @param {{ config?: Record<string, string>, now?: Date | number, from?: Harness }} [options]
    */
   constructor(Machine, { from, config = from ? Object.fromEntries(from.#config) : {}, now = from?.now ?? BEGIN } = {}) {
-    if (!(Number(now) >= 1 && Number(now) < Infinity)) throw new RangeError(`a machine cannot begin at ${now}: want a time after 1970`);
+    if (!(Number(now) >= 1 && Number(now) < Infinity)) throw new RangeError(`a machine cannot start at ${now}: expected a time after 1970`);
     this.#definition = definitionOf(Machine);
     this.#config = new Map(Object.entries(config).map(([name, value]) => [name, String(value)]));
     this.#time = BigInt(Math.floor(Number(now))) * MILLISECOND;
@@ -137,7 +137,7 @@ export class Harness {
 
   /** @param {number} seconds */
   advance(seconds) {
-    if (!Number.isFinite(seconds) || seconds < 0) throw new RangeError(`time cannot advance by ${seconds}: want 0 or more seconds`);
+    if (!Number.isFinite(seconds) || seconds < 0) throw new RangeError(`time cannot advance by ${seconds}: expected 0 or more seconds`);
     return inTurn(this.#advance(BigInt(Math.floor(seconds)) * 1_000_000_000n + BigInt(Math.round((seconds % 1) * 1e9))));
   }
 

@@ -133,7 +133,7 @@ export function typeOf(declared, where, context, outer = []) {
   const inner = (part, step) => typeOf(part, where + step, context, [...outer, declared]);
   if (BUILT_IN.has(declared)) return BUILT_IN.get(declared);
   if (declared === ANSWER_TYPE) {
-    if (!context.isMethod) return fault("is an Answer, which only a timer can take: to keep one, name Object");
+    if (!context.isMethod) return fault("is an Answer, which only a timer can take: to store an answer, declare Object");
     return { kind: "value", declared, want: "an Answer", holds: () => false, convert: answerOf };
   }
   // Within a Harness, a constructor that declares a table sees a stand-in for Date.
@@ -143,7 +143,7 @@ export function typeOf(declared, where, context, outer = []) {
   const isSchema = typeof declared?.["~standard"]?.validate === "function";
   if (!isSchema && (isClass(declared) || context.isHooked(declared))) return classType(declared);
   if (isSchema || typeof declared === "function") {
-    if (context.isState) return fault("is a schema or a function, which only a command can have: name a type, or Object");
+    if (context.isState) return fault("is a schema or a function, which only a command can have: declare a type or Object");
     return { kind: isSchema ? "schema" : "check", declared, want: declared.name, holds: isSchema ? () => false : declared };
   }
   if (declared instanceof Compound) {
@@ -152,7 +152,7 @@ export function typeOf(declared, where, context, outer = []) {
     if (context.isState) return kind === "nullable" ? inner(parts[0], "") : fault(`is a ${kind}, which only a command can have`);
     if (kind === "oneOf") {
       const isSound = parts.length > 0 && parts.every((it) => typeof it === "string" || Number.isFinite(it));
-      if (!isSound) return fault("is a oneOf, which wants one or more strings or numbers");
+      if (!isSound) return fault("is a oneOf, which requires one or more strings or numbers");
       const want = parts.map((it) => JSON.stringify(it)).join(" or ");
       return { kind: "check", declared, want, holds: (value) => parts.includes(value), values: parts };
     }
@@ -164,7 +164,7 @@ export function typeOf(declared, where, context, outer = []) {
     return declared.key.length > 0 ? { ...MAP, key: inner(declared.key[0], "[key]"), item } : { ...SET, item };
   }
   if (Array.isArray(declared)) return { kind: "list", want: "a list", holds: isExactly(Array), item: inner(declared[0], "[]") };
-  if (!isPlain(declared)) return fault("is no type: see the table in coracle.d.ts");
+  if (!isPlain(declared)) return fault("is not a type: see the table in coracle.d.ts");
 
   /** @type {NonNullable<Type["fields"]>} */
   const fields = new Map();

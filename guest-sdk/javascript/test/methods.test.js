@@ -123,11 +123,11 @@ test("a wrong effect is a bug at once", () => {
     [() => after(1, "look"), /not "look"/],
     [() => cancel("count", { n: "1" }), /cannot call count: n: want Integer/],
     [() => after(1, "count", 1), /no JSON object/],
-    [() => after("1", "ring"), /wants seconds/],
-    [() => at(new Date(NaN), "ring"), /wants a Date/],
-    [() => emit("a\nb"), /is no topic/],
-    [() => emit("\u00e9".repeat(129)), /is no topic/],
-    [() => new Wait(""), /is no topic/],
+    [() => after("1", "ring"), /expects seconds/],
+    [() => at(new Date(NaN), "ring"), /expects a Date/],
+    [() => emit("a\nb"), /is not a valid topic/],
+    [() => emit("\u00e9".repeat(129)), /is not a valid topic/],
+    [() => new Wait(""), /is not a valid topic/],
   ]) {
     assert.throws(() => doing(work).apply("run"), said);
   }

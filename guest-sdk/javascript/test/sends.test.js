@@ -103,7 +103,7 @@ test("a transfer arrives or is refunded after a restore", async () => {
   class Deaf extends Bank {
     static timers = {};
   }
-  assert.throws(() => new Harness(Deaf, { from }), /due to refund/);
+  assert.throws(() => new Harness(Deaf, { from }), /pending for refund/);
   const bank = new Harness(Bank, { from });
   assert.equal(await joined(bank, other).deliver(), 2);
   assert.deepEqual([bank.state.money, other.state.money, sent(bank), sent(from).length], [7, 13, [], 2]);
@@ -126,7 +126,7 @@ test("a status decides the outcome", () => {
   }
   const told = bank.state.answers.map((it) => `${it.outcome} ${Answer.json(it)} ${it.truncated}`);
   assert.deepEqual(told, ["ok 1 false", "refused undefined false", "unknown undefined false", "unknown undefined true"]);
-  assert.throws(() => answer(bank, "savings"), /no message waits/);
+  assert.throws(() => answer(bank, "savings"), /no message is pending/);
 });
 
 test("refused answers stay", () => {
@@ -150,12 +150,12 @@ test("mistakes are bugs at the send", () => {
   const fails = (message, ...given) => assert.throws(() => bank.post({ given }), { name: "Trap", message });
   for (const then of ["forged", "deaf", "none", null]) fails(/cannot take an answer/, "a", "b", {}, { then });
   for (const args of [{}, { amount: "5" }, { amount: 5, more: 1 }]) fails(/cannot call refund/, "a", "b", {}, { then: ["refund", args] });
-  fails(/leave that out/, "a", "b", {}, { then: ["note", { answer: { outcome: "ok" } }] });
+  fails(/omit that argument/, "a", "b", {}, { then: ["note", { answer: { outcome: "ok" } }] });
   fails(/not both/, "a", "b", {}, { then: "note", bounced: "note" });
   fails(/not `bounce`/, "a", "b", {}, { bounce: "note" });
-  fails(/no name of a link/, "a b", "b");
+  fails(/not a valid link name/, "a b", "b");
   fails(/cannot call/, "a", "b {}");
-  fails(/want an object/, "a", "b", [1]);
+  fails(/expected an object/, "a", "b", [1]);
   fails(/in parts/, "a", "b", { text: "é".repeat(128 << 10) });
   assert.throws(() => bank.peek(), /can call send/);
 });

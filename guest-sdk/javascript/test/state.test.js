@@ -63,8 +63,8 @@ test("a reader neither rounds nor guesses", () => {
   assertRefused(() => loaded(Box, `${MARK}{"it":{"~#new":1}}`), "~#new");
   assertRefused(() => loaded(Box, `${MARK}{"it":{"~#class":["Gone",{}]}}`), "no class Gone");
   assertRefused(() => loaded(Box, `${MARK}{"it":{"~#ref":0}}`), "no shared object");
-  assertRefused(() => loaded(Box, '{"~#state":2}\n{}'), "form 2");
-  assertRefused(() => loaded(Box, "[1"), "another one");
+  assertRefused(() => loaded(Box, '{"~#state":2}\n{}'), "format 2");
+  assertRefused(() => loaded(Box, "[1"), "unrecognized format");
 });
 
 test("declared types read bare forms at any depth", () => {
@@ -258,7 +258,7 @@ test("a large state is written and read in runs, in pieces of any size", () => {
     assert.deepEqual([[...back.ranks.keys()], [...back.texts.keys()]], [[...large.ranks.keys()], [...large.texts.keys()]]);
     assert.equal(back.items[0], back.items[count]);
   }
-  assertRefused(() => loaded(Large, text.slice(0, text.lastIndexOf("\r\t\r"))), "another one");
+  assertRefused(() => loaded(Large, text.slice(0, text.lastIndexOf("\r\t\r"))), "unrecognized format");
 
   const old = Array.from({ length: count }, (_, euros) => ({ "~#class": ["Item", { euros }] }));
   assert.ok(loaded(Large, MARK + JSON.stringify({ items: old })).items.every(({ cents }, at) => cents === at * 100));

@@ -52,7 +52,7 @@ test("bytes are decoded as in Node.js, wherever they are cut", () => {
     assert.equal(found, outcome(() => new TextDecoder(label, options).decode(input)), `${label} ${input} at ${cut}`);
   }
   assert.equal(new Decoder("latin1").decode(Uint8Array.of(0x80, 0xe9).buffer), "\u20ac\xe9");
-  assert.throws(() => new Decoder("shift_jis"), /cannot decode shift_jis; there are utf-8/);
+  assert.throws(() => new Decoder("shift_jis"), /cannot decode shift_jis; supported encodings: utf-8/);
 });
 
 test("text is encoded as far as it fits, and half a pair is replaced", () => {

@@ -63,7 +63,7 @@ export function declaredTables(fields, layout, classes, store) {
   }
   faults.push(...all.flatMap((rows) => [...faultsOfIndexes(rows)]));
   // The catalog is one, too.
-  if (all.flatMap((rows) => [rows, ...rows.indexes]).length >= MAX_TABLES) faults.push(`want fewer than ${MAX_TABLES} tables and indexes`);
+  if (all.flatMap((rows) => [rows, ...rows.indexes]).length >= MAX_TABLES) faults.push(`a machine must have fewer than ${MAX_TABLES} tables and indexes`);
   if (faults.length > 0) throw new StateError(`these declarations cannot be used: ${faults.join(" | ")}`);
   return { all, dropped };
 }
@@ -71,24 +71,24 @@ export function declaredTables(fields, layout, classes, store) {
 /** @type {(name: string, options: Options, dropped: string[]) => string | undefined} */
 function faultOf(name, { indexes = [], unique = [], version = 1, migrate, ...others }, dropped) {
   if (!isName(name)) return "must be a public field, without a dot or comma in its name";
-  if (dropped.includes(name)) return "is also in `droppedTables`: take one out";
-  if (Object.keys(others).length > 0) return `has \`${Object.keys(others)[0]}\`: want only indexes, unique, version, migrate`;
-  if (!areIndexes(indexes) || !areIndexes(unique)) return 'wants its indexes as public fields, such as ["owner", ["owner", "day"]]';
-  if (version >>> 0 !== version || version < 1) return `has the version ${version}: want a whole number from 1`;
-  if (migrate !== undefined && typeof migrate !== "function") return "has a `migrate` that is no function";
+  if (dropped.includes(name)) return "is also in `droppedTables`: remove the table or that entry";
+  if (Object.keys(others).length > 0) return `has \`${Object.keys(others)[0]}\`: expected only indexes, unique, version, migrate`;
+  if (!areIndexes(indexes) || !areIndexes(unique)) return 'must list its indexes as public fields, such as ["owner", ["owner", "day"]]';
+  if (version >>> 0 !== version || version < 1) return `has the version ${version}: expected a positive integer`;
+  if (migrate !== undefined && typeof migrate !== "function") return "has a `migrate` that is not a function";
 }
 
 /** @param {Rows} rows */
 function* faultsOfIndexes({ name, host, indexes, indexed, values }) {
   const isLong = [host, ...indexes.map((it) => it.host)].some((it) => it.name.length > MAX_NAME_BYTES);
-  if (isLong) yield `the name of the table ${name} may have ${MAX_NAME_BYTES} bytes, with the fields of an index`;
-  if (new Set(indexes.map((it) => it.name)).size < indexes.length) yield `the table ${name} has an index twice: \`unique\` alone makes one`;
+  if (isLong) yield `the name of the table ${name} exceeds the limit of ${MAX_NAME_BYTES} bytes, including index fields`;
+  if (new Set(indexes.map((it) => it.name)).size < indexes.length) yield `the table ${name} has an index twice: \`unique\` already creates an index`;
   for (const field of indexed) {
     const found = values.fieldsOf(values.type)?.get(field);
     const type = found?.type?.kind === "nullable" ? found.type.parts?.[0] : found?.type;
     if (!found) yield `the table ${name} has an index by ${field}, which the type of its rows lacks`;
     else if (type && (type.declared === Number || !["value", "check"].includes(type.kind))) {
-      yield `the table ${name} cannot have an index by ${field}: want String, Integer, BigInt, Boolean, Date or oneOf()`;
+      yield `the table ${name} cannot have an index by ${field}: expected String, Integer, BigInt, Boolean, Date or oneOf()`;
     }
   }
 }

@@ -29,7 +29,7 @@ function prefixEnd(prefix) {
  */
 export function spanOf(range, base, encode) {
   const unknown = isPlain(range) ? Object.keys(range).find(isUnknown) : shown(range);
-  if (unknown) throw new TypeError(`a range is an object with some of ${KEYS.join(", ")}, and not ${unknown}`);
+  if (unknown) throw new TypeError(`a range must be an object with any of ${KEYS.join(", ")}, and not ${unknown}`);
   const limit = range.limit ?? Infinity;
   const reverse = Boolean(range.reverse);
   // A limit mostly comes from a client, so a wrong one is a refusal.

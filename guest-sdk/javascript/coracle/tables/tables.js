@@ -168,10 +168,10 @@ export class Tables {
     }
     const { isTuple, parts } = rows.keys;
     try {
-      if (!(map instanceof Map)) throw new TypeError("it is no Map");
+      if (!(map instanceof Map)) throw new TypeError("the field is not a Map");
       for (const [bare, row] of map) {
         const key = isTuple && bare.length === parts.length ? parts.map((part, at) => valueOf(part, bare[at])) : bare;
-        if (rows.has(key)) throw new TypeError(`the key ${key} would be there twice`);
+        if (rows.has(key)) throw new TypeError(`the key ${key} occurs twice`);
         rows.set(key, row);
         // Otherwise the memory would hold each row twice.
         rows.commit();

@@ -56,7 +56,7 @@ export class RowType {
   /** Writes any row, or throws why it does not fit. `codec` is faster for ordinary rows. @param {unknown} row */
   encode(row) {
     if (isJson(row, this.type, 0)) return JSON.stringify(row);
-    if (row === undefined) throw new TypeError("undefined is no row: use delete()");
+    if (row === undefined) throw new TypeError("undefined is not a valid row: use delete()");
     this.#check(row, this.type, "row", new Set());
     return saveRow(row, this.inState, this.table, this.classes);
   }
@@ -220,7 +220,7 @@ export class RowType {
     if (type?.kind === "class" && this.classes.isHooked(type.declared)) return { "x-opaque": true };
     switch (type?.kind) {
       case "schema":
-        this.classes.faults.push(`a row of ${this.table} has a schema, which only a command can have: name a type, or Object`);
+        this.classes.faults.push(`a row of ${this.table} has a schema, which only a command can have: declare a type or Object`);
         return {};
       case "value":
       case "check":

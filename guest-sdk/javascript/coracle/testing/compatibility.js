@@ -11,7 +11,7 @@ export function obstacleOf(rows, key, { version, type }) {
     return `has keys of (${key}), not (${rows.keys.kinds}). Copy its rows into a table of another name`;
   }
   const stored = `has rows of version ${version}`;
-  if (version > rows.version) return `${stored}, and this build has ${rows.version}. Use a build that knows them`;
+  if (version > rows.version) return `${stored}, and this build has ${rows.version}. Use a build that supports them`;
   if (version < rows.version) return rows.migrate ? undefined : `${stored}. Add \`migrate\` to its options`;
   const loss = lossOf(type, rows.values.form, "row");
   return loss && `has rows of another type: ${loss}. Add \`version: ${version + 1}\` and \`migrate\` to its options`;

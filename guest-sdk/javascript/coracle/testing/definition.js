@@ -37,7 +37,7 @@ import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
 
 /** @type {(Machine: MachineClass) => Definition & { classes: Classes }} */
 export function definitionOf(Machine) {
-  if (typeof Machine !== "function") throw new TypeError("a Harness wants the class of a machine, without `new`");
+  if (typeof Machine !== "function") throw new TypeError("a Harness expects the class of a machine, without `new`");
   /** @type {string[]} */
   const faults = [];
   const definition = withPrintedSources(() => {

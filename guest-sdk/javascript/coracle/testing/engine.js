@@ -21,6 +21,6 @@ function toBase64() {
 
 supply(Uint8Array.prototype, "toBase64", toBase64);
 supply(Uint8Array, "fromBase64", (/** @type {unknown} */ text) => {
-  if (typeof text !== "string") throw new TypeError("base64 is a string");
+  if (typeof text !== "string") throw new TypeError("base64 input must be a string");
   return new Uint8Array(Buffer.from(atob(text), "latin1"));
 });

@@ -43,7 +43,7 @@ export const isAnswer = (timer) => partsOf(timer)[1].startsWith(ANSWER_MARK);
 /** @param {object} harness */
 function endOf(harness) {
   const end = ends.get(harness);
-  if (!end) throw new TypeError(`want a Harness, not ${harness?.constructor?.name}`);
+  if (!end) throw new TypeError(`expected a Harness, not ${harness?.constructor?.name}`);
   return end;
 }
 
@@ -73,9 +73,9 @@ export function setQueueFull(harness, link, full = true) {
 
 /** @param {object} harness @param {string} link @param {string} [outcome] @param {Told} [told] */
 export function answer(harness, link, outcome = "ok", told = {}) {
-  if (!OUTCOMES.includes(outcome)) throw new RangeError(`${JSON.stringify(outcome)} is no outcome: want one of ${OUTCOMES.join(", ")}`);
+  if (!OUTCOMES.includes(outcome)) throw new RangeError(`${JSON.stringify(outcome)} is not a valid outcome: expected one of ${OUTCOMES.join(", ")}`);
   for (const [name, text = ""] of [["reason", told.reason], ["body", told.body]]) {
-    if (typeof text !== "string") throw new TypeError(`the ${name} of an answer is of type ${typeof text}: want a string, as from JSON.stringify`);
+    if (typeof text !== "string") throw new TypeError(`the ${name} of an answer is of type ${typeof text}: expected a string, as from JSON.stringify`);
   }
   return inTurn(settle(endOf(harness), link, { ...told, outcome }));
 }
@@ -90,7 +90,7 @@ export function respond(harness, link, status, body) {
 /** @param {End} end @param {string} link @param {Told} told @returns {Steps<void>} */
 function* settle({ outbox, toJson, ring }, link, { outcome = "ok", result = null, reason = "", status = 0, body = "" }) {
   const at = outbox.queue.findIndex((it) => it.link === link);
-  if (at < 0) throw new RangeError(`no message waits on the link ${JSON.stringify(link)}: sent() lists those that do`);
+  if (at < 0) throw new RangeError(`no message is pending on the link ${JSON.stringify(link)}: see sent()`);
   const [{ number, when, callback }] = outbox.queue.splice(at, 1);
   if (!callback || (when === BOUNCED && outcome === "ok")) return;
   const resultJson = toJson([result], true).slice(1, -1);
@@ -149,7 +149,7 @@ export class Network {
       for (const { sender, link, from, to } of this.#links.values()) {
         const message = from.outbox.queue.find((it) => it.link === link);
         if (!message) continue;
-        if (count++ >= limit) throw new RangeError(`${sender} still sends on ${link} after ${limit} messages: end the circle, or give a higher limit`);
+        if (count++ >= limit) throw new RangeError(`${sender} still sends on ${link} after ${limit} messages: break the loop, or pass a higher limit`);
         yield* settle(from, link, yield* to.receive(message.command, `fsm:${sender}`));
       }
     }

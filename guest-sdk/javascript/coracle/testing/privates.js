@@ -74,7 +74,7 @@ function forEach(objects, values, statement) {
   if (desk.at === objects.length) return values;
   throw new TypeError(
     `a Harness cannot reach a private field of ${objects[desk.at].constructor.name}, to undo its changes. ` +
-      "If the class and an ancestor have one of the same name, rename one",
+      "If the class and an ancestor have private fields with the same name, rename one of them",
   );
 }
 

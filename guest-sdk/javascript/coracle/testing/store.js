@@ -91,7 +91,7 @@ export class MemoryStore {
     const { rows, at, row } = this.#find(table, key);
     const isFull = rows.length === 0 && this.#filled().length >= MAX_TABLES;
     if (isFull || table.length > MAX_NAME_BYTES || key.length > MAX_KEY_BYTES || value.length > MAX_VALUE_BYTES) {
-      throw new RangeError(`a write to ${toLetters(table)} is beyond the limits of the store`);
+      throw new RangeError(`a write to ${toLetters(table)} exceeds the limits of the store`);
     }
     const old = rows.splice(at, row ? 1 : 0, { key: toLetters(key), version, value: toLetters(value) });
     this.#undos.push(() => rows.splice(at, 1, ...old));

@@ -23,7 +23,7 @@ export function checkUpgrade(definition, { queue }, timers, store) {
   const commands = timers.all().map((timer) => timer.command);
   for (const [name] of [...commands.filter(isAnswer), ...queue.map((message) => message.callback)].map(partsOf)) {
     if (name && definition.method(name)?.kind !== "timer") {
-      throw new Refusal(`an answer is due to ${name}: keep it in \`static timers\``);
+      throw new Refusal(`an answer is pending for ${name}: keep the method in \`static timers\``);
     }
   }
   if (definition.hasMethods) return;

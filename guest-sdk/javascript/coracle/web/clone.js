@@ -20,7 +20,7 @@ const refusal = (what) => Object.assign(new Error(`${what} cannot be cloned`), {
 export function structuredClone(root, options) {
   const moved = [...(options?.transfer ?? [])];
   if (!moved.every((it, at) => it instanceof ArrayBuffer && moved.indexOf(it) === at)) {
-    throw new TypeError("`transfer` wants ArrayBuffers, each of them once");
+    throw new TypeError("`transfer` must be a list of distinct ArrayBuffers");
   }
   /** @type {Map<unknown, unknown>} */
   const copies = new Map();

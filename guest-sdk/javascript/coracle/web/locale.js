@@ -13,7 +13,7 @@ const PLAIN_ORDER = /^(?!fr-CA)(en|de|fr|it|nl|pt|id|ms|und)(-[a-z]{2})?$/i;
 /** Languages that change case as English does. */
 const PLAIN_CASE = /^(?!(tr|az|lt|el|hy)\b)/i;
 
-const REMEDY = "Do that in the client, or use a package that brings the data";
+const REMEDY = "Do that in the client, or use a package that includes the locale data";
 
 /**
  * Throws unless the method can honour what it was given.

@@ -46,7 +46,7 @@ export class URLSearchParams {
   constructor(given = "") {
     if (typeof given !== "object" || given === null) this.#pairs = pairsOf(textOf(given).replace(/^\?/, ""));
     else this.#pairs = Array.from(Symbol.iterator in given ? given : Object.entries(given), (pair) => Array.from(pair, textOf));
-    if (this.#pairs.some((pair) => pair.length !== 2)) throw new TypeError("URLSearchParams wants pairs of a name and a value");
+    if (this.#pairs.some((pair) => pair.length !== 2)) throw new TypeError("URLSearchParams expects pairs of a name and a value");
   }
 
   /** @param {string[][]} pairs */

@@ -97,7 +97,7 @@ export class TextDecoder {
 
   constructor(label = "utf-8", { fatal = false, ignoreBOM = false } = {}) {
     const encoding = ENCODINGS.find(({ labels }) => labels.test(String(label).trim().toLowerCase()));
-    if (!encoding) throw new RangeError(`a state machine cannot decode ${label}; there are ${ENCODINGS.map(({ name }) => name).join(", ")}`);
+    if (!encoding) throw new RangeError(`a state machine cannot decode ${label}; supported encodings: ${ENCODINGS.map(({ name }) => name).join(", ")}`);
     this.#encoding = encoding;
     this.#fatal = Boolean(fatal);
     this.#ignoreBOM = Boolean(ignoreBOM);
@@ -118,7 +118,7 @@ export class TextDecoder {
   /** @param {ArrayBuffer | ArrayBufferView} input */
   decode(input = new Uint8Array(), { stream = false } = {}) {
     const isView = ArrayBuffer.isView(input);
-    if (!isView && !(input instanceof ArrayBuffer)) throw new TypeError("decode() wants an ArrayBuffer or a view of one");
+    if (!isView && !(input instanceof ArrayBuffer)) throw new TypeError("decode() expects an ArrayBuffer or a view of one");
     const bytes = (isView ? new Uint8Array(input.buffer, input.byteOffset, input.byteLength) : new Uint8Array(input)).slice();
     const { name, unfinished, exact, lenient } = this.#encoding;
     const all = this.#rest + toLetters(bytes);
