@@ -121,6 +121,28 @@ class Codecs(unittest.TestCase):
         for wrong in {"age": "1"}, {"age": True}, {"notes": [1]}, {"notes": "a"}, {"mail": 1}, {"other": 1}:
             self.assertRaisesRegex(ValueError, *wrong, shape.decode, json.dumps(row | wrong).encode(), 1, False)
 
+    def test_random_pages_of_flat_records(self):
+        rng, matched = random.Random(1), 0
+        for _ in range(200):
+            fields = [random_type(rng, 0) for _ in range(rng.randint(1, 3))]
+            kinds = [(f"field{place}", rng.choice([kind, kind | None])) for place, (kind, _) in enumerate(fields)]
+            cls = make_dataclass("Row", kinds, frozen=rng.random() < 0.3)
+            shape = shape_of(cls)
+            stored = [shape.encode(cls(*[make() if rng.random() < 0.9 else None for _, make in fields])) for _ in "12"]
+            page = ",\n".join(value.decode().removeprefix(values.MARKED) for value in stored)
+            if (rows := shape.read_page(f"[{page}]")) is not None:
+                matched += 1
+                self.assertEqual(repr(rows), repr([values.decode(shape.form, value) for value in stored]))
+        self.assertGreater(matched, 30)
+
+    def test_a_page_with_an_irregular_row_uses_the_general_codec(self):
+        cls, row = make_dataclass("Row", [("id", int), ("name", str)]), '{"id":1,"name":"a"}'
+        read_page = shape_of(cls).read_page
+        self.assertEqual(read_page(f"[{row},\n{row}]"), [cls(1, "a")] * 2)
+        changes = ("1", "01"), ("1", "1.0"), ("1", '"1"'), ('a"', '\t"'), ('a"', '\\n"'), ("}", ',"x":1}'), ("}", "},1")
+        for irregular in "null", *(row.replace(*change) for change in changes):
+            self.assertIsNone(read_page(f"[{row},\n{irregular}]"), irregular)
+
     def test_other_types_use_the_general_codec(self):
         for kind, row in (Tree, Tree([Tree([])])), (set[int], {1}), (int | str, "1"), (Any, [TIME]):
             shape = shape_of(kind)
@@ -129,11 +151,17 @@ class Codecs(unittest.TestCase):
     def test_arguments_in_any_order_and_with_any_spacing(self):
         def add(self, key: str, count: int = 1): ...
 
-        arguments = Method("add", add).arguments
+        method = Method("add", add)
+        arguments = method.arguments
+        for data in b'{"key":"a"}', b'{"count": 2, "key": "a"}':
+            self.assertEqual(method.read_arguments(data), json.loads(data))
+        for data in b'{"key":1}', b'{"key":"a","count":true}', rb'{"key":"\ud800"}', b'["key"]', b"\xff", b"[" * 9999:
+            self.assertIsNone(method.read_arguments(data))
         for data in b'{"key":"a"}', b' {"count":2,"key":"a"}', b'{"key":"a","count":2}\r\n':
             self.assertEqual(arguments(data), json.loads(data))
         for data in b"", b" ", b'{"count":2}', b'{"key":}', b'{"key":"a"}x', b'{"key":"a","other":1}':
             self.assertRaises(BadCall, arguments, data)
+            self.assertIsNone(method.read_arguments(data))
 
     def test_simple_keys(self):
         for part in *TEXTS, "\0", "x" * 1021, "x" * 1022, -1, 0, 2**64 - 1, 2**64, True, None:

@@ -2,8 +2,9 @@
 
 import logging
 from collections.abc import Callable
+from functools import partial
 from reprlib import repr as short
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import host
 from .host import running
@@ -105,15 +106,28 @@ class Dispatcher(Plugin):
     def run_command(self, database: "Database", method: Method, data: bytes) -> bytes:
         return database.run(lambda: self.answer_of(method, self.state, data), may_write=True)
 
+    def query(self, request: bytes) -> bytes:
+        # Decorating this method with `refusing` would add a slow variadic call to every query.
+        try:
+            return self.answer(self.state, request)
+        except Exception as error:  # noqa: BLE001
+            report_to_host(error)
+
     def answer(self, state: Any, request: bytes) -> bytes:
         name, _, data = request.partition(b" ")
         method = self.queries.get(name)
         try:
             if method is None:
                 raise BadCall(unknown(name, self.queries, QUERY))
-            if self.database:
-                return self.database.query(lambda: self.answer_of(method, state, data))
-            return self.answer_of(method, state, data)
+            if (database := self.database) is None:
+                return self.answer_of(method, state, data)
+            if not database.can_read_pages:
+                return database.query(partial(self.answer_of, method, state, data))
+            database.begin_query()
+            try:
+                return self.answer_of(method, state, data)
+            finally:
+                database.end_query()
         except BadCall as wrong:
             raise Refused(BAD_QUERY + text_of(wrong).decode()) from None
         except Wait as wait:
@@ -121,7 +135,10 @@ class Dispatcher(Plugin):
 
     def answer_of(self, method: Method, state: Any, data: bytes) -> bytes:
         """The result is JSON before the tables are written, so that it refers to no row by then."""
-        result = method.function(state, **method.arguments(data))
+        running.arguments = data
+        if (arguments := method.read_arguments(data)) is None:
+            arguments = method.arguments(data)
+        result = method.function(state, **arguments)
         if text := method.write_result(result):
             return text.encode() if text.isascii() else text.encode("utf-8", "backslashreplace")
         answer = b"null" if result is None or method.kind == TIMER else result_json(result)
@@ -139,6 +156,11 @@ class Dispatcher(Plugin):
                 # Failing the call would break the existing clients that read the value as it is.
                 self.mistyped.add(method.name)
                 logging.getLogger(__package__).warning("%s: %s", method.name, str(wrong))
+
+
+@refusing(Refused)
+def report_to_host(error: Exception) -> NoReturn:
+    raise error
 
 
 def conversion_outcome(database: "Database", request: bytes) -> list[bytes]:

@@ -19,7 +19,7 @@ from .faults import Fault, Faults
 from .host import running
 from .messages import LIMIT, bare, check, to_json
 from .scalars import NONE
-from .specialised import result_writer
+from .specialised import arguments_reader, result_writer
 from .text import DIGITS, SURROGATE, WHOLE, parse, with_decimals
 from .timer_names import MAX_DECIMAL_PLACES, Normaliser
 
@@ -65,6 +65,7 @@ class Method:
         self.read_signature(inspect.unwrap(function))
         self.parser = DIGITS if catalog.has_decimals else WHOLE
         self.scan: Callable[[str, int], tuple[Any, int]] = vars(self.parser)["scan_once"]
+        self.read_arguments = arguments_reader(self.parameters, self.required)
         self.write_result = result_writer(self.result)
         # Most calls give the first parameters, in their declared or in alphabetical order.
         firsts = [[*self.parameters][:count] for count in range(len(self.parameters) + 1)]

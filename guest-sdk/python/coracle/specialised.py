@@ -1,9 +1,10 @@
-"""Generates JSON readers and writers for the declared types of rows and results, while a plugin is built.
+"""Generates JSON readers and writers for the declared types of rows, arguments and results at build time.
 
 A generated function handles only values that have exactly their declared types. For any other value the function
 returns None, and the caller uses the form, which defines the format and reports all errors.
 """
 
+import re
 from collections.abc import Callable
 from json.encoder import encode_basestring
 from keyword import iskeyword
@@ -14,16 +15,17 @@ from .base import TAG, Compound, Form
 from .classes import Member
 from .layouts import has_fields
 from .mappings import Mapping
+from .messages import LIMIT
 from .records import Record
 from .scalars import BOOL, BYTES, FLOAT, INT, NONE, STR, Choice, Scalar, Spelled
 from .sequences import Items
-from .text import strict
+from .text import scan_value, strict
 from .times import TIMES, text_says_all
 from .unions import Union
 
 # A recursive type ends at this depth too.
 MAX_DEPTH = 12
-FALLBACK_ERRORS = ArithmeticError, AttributeError, LookupError, TypeError, ValueError
+FALLBACK_ERRORS = ArithmeticError, AttributeError, LookupError, StopIteration, TypeError, ValueError
 # `$` stands for the variable that is written.
 SCALAR_WRITERS: dict[Form, str] = {
     STR: "quote($)",
@@ -32,6 +34,8 @@ SCALAR_WRITERS: dict[Form, str] = {
     BOOL: "('true' if $ else 'false')",
     NONE: "'null'",
 }
+# A JSON string in a text that contains no backslash.
+STRING_PATTERN = r'"([^"\0-\x1f]*+)"'
 # A stored row that holds one mutable object twice needs references.
 ONLY_IF_UNSHARED = "return json if len(set(seen)) == len(seen) else None"
 
@@ -51,6 +55,28 @@ def unsupported(_: object) -> None:
 def row_reader(form: Form) -> Callable[[Any], Any]:
     """Returns a function that converts the parsed JSON of a stored row to the row."""
     return ReaderSource().compile(form)
+
+
+def page_reader(form: Form) -> Callable[[str], list[Any] | None]:
+    """Returns a function that converts the text of a page from the host to all of its rows."""
+    return PageSource().compile(form)
+
+
+def arguments_reader(parameters: dict[str, Form], required: list[str]) -> Callable[[bytes], dict[str, Any] | None]:
+    """Returns a function that parses and checks the arguments of a call, if no parameter needs a conversion."""
+    if not parameters or not all(form in (STR, INT, BOOL) for form in parameters.values()):
+        return unsupported
+    source = Source()
+    lines = [
+        f"if len(value) >= {LIMIT} or '\\\\' in (text := value.decode()): return None",
+        f"given, end = {source.constant(scan_value)}(text, 0)",
+        "if end < len(text) or type(given) is not dict: return None",
+        f"count = {len(required)}",
+    ]
+    for name, form in parameters.items():
+        check = f"if not {source.has_type(f'given[{name!r}]', form.taken)}: return None"
+        lines += [check] if name in required else [f"if {name!r} in given:", f"    {check}", "    count += 1"]
+    return source.define_with_fallback([*lines, "return given if len(given) == count else None"])
 
 
 def row_writer(form: Form) -> Callable[[Any], str | None]:
@@ -83,10 +109,12 @@ class Source:
 
     def compile(self, form: Form) -> Callable[[Any], Any]:
         try:
-            body = [f"    {line}" for line in self.body(form)]
+            return self.define_with_fallback(self.body(form))
         except UnsupportedType:
             return unsupported
-        return self.define(["try:", *body, "except FALLBACK_ERRORS:", "    return None"])
+
+    def define_with_fallback(self, body: list[str]) -> Callable[[Any], Any]:
+        return self.define(["try:", *(f"    {line}" for line in body), "except FALLBACK_ERRORS:", "    return None"])
 
     def body(self, form: Form) -> list[str]:
         return self.record(form, 0) if is_regular(form) else [f"return {self.expression(form, 'value', 0)}"]
@@ -127,6 +155,12 @@ class Source:
 
     def all_have_type(self, items: str, form: Form) -> str:
         return f"{self.constant(form.same.issuperset)}(map(type, {items}))"
+
+    def assignment(self, form: Record, name: str, value: str) -> str:
+        """Returns a statement that sets a field of the variable `record`."""
+        if form.put is setattr:
+            return f"record.{name} = {value}"
+        return f"{self.constant(form.put)}(record, {name!r}, {value})"
 
     def conversion(self, form: Form, name: str, depth: int) -> tuple[str, str]:
         """Returns an expression that converts the variable `name`, and the condition under which that is correct."""
@@ -188,12 +222,53 @@ class ReaderSource(Source):
         ]
         for name, field in form.fields.items():
             converted = self.expression(field, "field", depth + 1)
-            lines.append(f"field = value[{name!r}]")
-            if form.put is setattr:
-                lines.append(f"record.{name} = {converted}")
-            else:
-                lines.append(f"{self.constant(form.put)}(record, {name!r}, {converted})")
+            lines += f"field = value[{name!r}]", self.assignment(form, name, converted)
         return [*lines, "return record"]
+
+
+class PageSource(Source):
+    """Reads flat records with a regular expression, which checks their types and creates no dictionaries."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.groups: list[str] = []
+
+    def body(self, form: Form) -> list[str]:
+        if not is_regular(form) or not form.fields:
+            raise UnsupportedType
+        fields = {name: self.field(field) for name, field in form.fields.items()}
+        members = ",".join(f'"{name}":{pattern}' for name, (pattern, _) in fields.items())
+        # The host puts each row on its own line, so every line must match.
+        find_rows = re.compile(rf"\n\{{{members}\}},$", re.MULTILINE).findall
+        return [
+            r"if '\\' in value: return None",
+            rf"matches, rows = {self.constant(find_rows)}(f'\n{{value[1:-1]}},'), []",
+            r"if len(matches) != value.count('\n') + 1: return None",
+            f"for {', '.join(self.groups)} in matches:",
+            f"    record = {self.constant(form.blank)}()",
+            *(f"    {self.assignment(form, name, converted)}" for name, (_, converted) in fields.items()),
+            "    rows.append(record)",
+            "return rows",
+        ]
+
+    def field(self, form: Form) -> tuple[str, str]:
+        """Returns the pattern of a field's JSON, and an expression that converts the captured text."""
+        self.groups.append(group := f"group{len(self.groups)}")
+        if form is STR:
+            return STRING_PATTERN, group
+        if form is INT:
+            return "([1-9][0-9]*+|0|-[1-9][0-9]*+)", f"int({group})"
+        if form is BOOL:
+            return "(true|false)", f"{group} == 'true'"
+        if isinstance(form, Spelled):
+            pattern = STRING_PATTERN if form is BYTES else rf'\{{"{form.key}":{STRING_PATTERN}\}}'
+            return pattern, f"{self.constant(form.parse)}({group})"
+        if isinstance(form, Member) and form.shapes == {str}:
+            return STRING_PATTERN, f"{self.constant({json: member for member, json in enum_values(form)})}[{group}]"
+        if isinstance(form, Union) and form.optional:
+            pattern, converted = self.field(form.optional[0])
+            return f"(?:(null)|{pattern})", f"None if {group} else {converted}"
+        raise UnsupportedType
 
 
 class WriterSource(Source):

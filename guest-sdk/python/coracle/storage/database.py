@@ -78,12 +78,18 @@ class Database(Transaction):
         """Runs a query without watching its rows. A change to a row is discarded, like a change to the state."""
         if not self.can_read_pages:
             return self.run(call, may_write=False)
-        running.database, self.call, self.is_untracked = self, object(), True
+        self.begin_query()
         try:
             return call()
         finally:
-            running.database, self.call, self.is_untracked = None, None, False
-            self.loaded.clear()
+            self.end_query()
+
+    def begin_query(self) -> None:
+        running.database, self.call, self.is_untracked = self, object(), True
+
+    def end_query(self) -> None:
+        running.database, self.call, self.is_untracked = None, None, False
+        self.loaded.clear()
 
     def run(self, call: Callable[[], T], may_write: bool) -> T:
         """Carries out a command or a query, and stores what it has changed if it succeeds."""

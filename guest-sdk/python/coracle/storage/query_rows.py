@@ -12,6 +12,7 @@ from .indexes import Index
 from .shapes import Shape
 from .store import MAX_PAGE, NUMBER, Span
 from .transaction import Transaction
+from .values import MARKED
 
 # The host separates keys with a character that Latin-1 lacks.
 KEY_SEPARATOR = "\u0100"
@@ -38,9 +39,12 @@ class QueryRows:
     def __init__(self, rows: StoredTable) -> None:
         self.rows, self.shape, self.database = rows, rows.shape, rows.database
         self.selections: dict[Index | None, Any] = {}
+        # The start of a stored JSON object that has the current layout.
+        self.object_prefix = b""
 
     def prepare(self) -> None:
         """Creates the arguments for the host's scans, once the layout of the rows is known."""
+        self.object_prefix = NUMBER.pack(self.rows.layout) + b"{"
         for index in None, *self.shape.indexes.values():
             described = index and host.rows.Index(index.title, len(index.fields))
             self.selections[index] = host.rows.Selection(self.shape.name, self.rows.layout, described)
@@ -52,6 +56,16 @@ class QueryRows:
         data = self.database.store.get(self.shape.table, key)
         if not data:
             return default
+        # This is `Shape.decode` without the calls that only other layouts need.
+        if self.shape.is_specialised and data.startswith(self.object_prefix):
+            try:
+                text = data[4:].decode().removeprefix(MARKED)
+                json, end = scan_value(text, 0)
+                if end == len(text) and (row := self.shape.read(json)) is not None:
+                    loaded[letters] = row
+                    return row
+            except SCAN_ERRORS:
+                pass  # The general codec reads the row, or reports the error.
         row = loaded[letters] = self.rows.decoded(key, NUMBER.unpack_from(data)[0], data[4:])
         return row
 
@@ -65,14 +79,14 @@ class QueryRows:
         database, shape = self.database, self.shape
         if call is not database.call:
             raise self.rows.outlived()
-        loaded, read, has_plain_keys = database.loaded[self], shape.read, bool(shape.keys.plain)
+        loaded, has_plain_keys = database.loaded[self], bool(shape.keys.plain)
         while left > 0 and span.start < span.end:
             start, end = span.start.decode("latin-1"), span.end.decode("latin-1")
             # A limit may be a float, such as `math.inf`.
             page = host.rows.scan_json(self.selections[index], start, end, span.reverse, ceil(min(most, left)))
             stored_keys, texts = page.stored_keys.split(KEY_SEPARATOR), None
-            for key, letters, json in zip(scan_value(page.keys, 0)[0], stored_keys, self.parse(page.values)):
-                if json is None or (row := read(json)) is None:
+            for key, letters, row in zip(scan_value(page.keys, 0)[0], stored_keys, self.parse(page.values)):
+                if row is None:
                     texts = texts or dict(zip(stored_keys, page.values[1:-1].split(VALUE_SEPARATOR)))
                     if (row := self.read_singly(letters, texts[letters])) is MISSING:
                         continue
@@ -87,14 +101,17 @@ class QueryRows:
             span, most = span.behind(page.last.encode("latin-1")), min(2 * most, MAX_PAGE)
 
     def parse(self, values: str) -> Iterable[Any]:
-        """Returns the JSON of each row of a page, or None for each row that must be read singly."""
+        """Returns the rows of a page, with None for each row that must be read singly."""
         if not self.shape.is_specialised or len(values) > MAX_PARSED_AT_ONCE:
             return repeat(None)
+        if rows := self.shape.read_page(values):
+            return rows
         try:
             parsed: list[Any] = scan_value(values, 0)[0]
         except SCAN_ERRORS:
             return repeat(None)
-        return parsed
+        read = self.shape.read
+        return (None if json is None else read(json) for json in parsed)
 
     def read_singly(self, letters: str, text: str) -> Any:
         key = letters.encode("latin-1")

@@ -11,7 +11,7 @@ from ..faults import Fault, Faults
 from ..records import Fields, Keyed
 from ..schema import Json
 from ..sequences import Row
-from ..specialised import row_reader, row_writer, unsupported
+from ..specialised import page_reader, row_reader, row_writer, unsupported
 from ..table_fields import Declaration, TableBase
 from ..text import SCAN_ERRORS, scan_value
 from . import keys, values
@@ -53,6 +53,7 @@ class Shape:
         self.key_form = key
         self.classes = tuple(cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object])
         self.read, self.write = row_reader(self.form), row_writer(self.form)
+        self.read_page = page_reader(self.form)
         self.is_specialised = self.read is not unsupported
         self.add_indexes(declared)
         for name in self.table, *(index.table for index in self.indexes.values()):
