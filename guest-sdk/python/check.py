@@ -1,6 +1,6 @@
-"""Finds the faults of a machine with the author's own Python, which takes a second where the compiler takes many.
+"""Checks a machine's declarations with the local Python, which is much faster than compiling the plugin.
 
-`coracle build` runs this in the project's folder, with the folders of its packages as arguments. The author's Python
+`coracle build` runs this in the project directory, with its package directories as arguments. The author's Python
 may differ from the plugin's in version and platform. The exit code `FOUND` stops the build, and is reserved for errors
 that cannot come from those differences. With `SUSPECTED`, the build prints the error and lets the compiler decide.
 """
@@ -18,10 +18,11 @@ from pathlib import Path
 
 FOUND = 3
 SUSPECTED = 4
-# The release of Python in a plugin, and what older ones cannot parse: type parameters, free f-strings, `except A, B`.
+# The Python version of plugins, and syntax that older versions reject: type parameters, nested f-strings, `except A,
+# B`.
 PLUGINS = 3, 14
 NEW_SYNTAX = re.compile(r"\btype\s+\w|\b(def|class)\s+\w+\s*\[|\b(r?[ft]|[ft]r)['\"]|\bexcept\b.*,|f-string", re.IGNORECASE)
-# What a plugin can import, and this Python perhaps not.
+# Modules that a plugin can import, but that the local Python may lack.
 NEW_MODULES = {"annotationlib", "compression", "componentize_py_runtime", "componentize_py_types", "wit_world"}
 # Names with which a function can find out where it runs.
 ENVIRONMENT_PROBE = re.compile(
@@ -37,7 +38,7 @@ def is_own(path: str | None) -> bool:
 
 
 def is_bound(name: str, path: str) -> bool:
-    """True if a file gives the name a meaning somewhere. Since 3.14 an annotation may use it before that."""
+    """True if the file binds the name anywhere. Since Python 3.14, an annotation may precede the binding."""
     with open(path, "rb") as file:
         nodes = [*ast.walk(ast.parse(file.read()))]
     stored = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
@@ -100,18 +101,18 @@ def check() -> int:
     try:
         with redirect_stdout(StringIO()), redirect_stderr(StringIO()):
             main = import_module("main")
-            # The build will give it what a machine with methods and tables needs.
+            # Placeholders for the host interfaces that the real build provides.
             vars(sys.modules["coracle.host"]).update(methods=object(), store=object())
             main.Machine()
     except Exception as error:  # noqa: BLE001
-        told = traceback.TracebackException.from_exception(error)
+        report = traceback.TracebackException.from_exception(error)
         # A module whose import failed is no longer in `sys.modules`.
-        imported = (imported_files() | {frame.filename for frame in told.stack}) - preloaded
+        imported = (imported_files() | {frame.filename for frame in report.stack}) - preloaded
         if type(error).__module__ == "coracle.faults":
             sys.stderr.write(f"{error}\n")
-        elif is_likely(error, told.stack[-1].filename):
-            told.stack[:] = [frame for frame in told.stack if is_own(frame.filename)]
-            sys.stderr.writelines(told.format())
+        elif is_likely(error, report.stack[-1].filename):
+            report.stack[:] = [frame for frame in report.stack if is_own(frame.filename)]
+            sys.stderr.writelines(report.format())
         else:
             return 0
         return FOUND if is_certain(error, imported) else SUSPECTED

@@ -98,7 +98,7 @@ class Recorder:
 
     def find_spec(self, name: str, *_: object) -> None:
         """Notices the only module of the standard library that opens files in C."""
-        # The folder no longer exists when the plugin runs on a node.
+        # The directory no longer exists when the plugin runs on a node.
         if name == "_sqlite3" and size(self.folder) != MISSING:
             self.write(f"{UNTRACKED}it imports sqlite3")
 

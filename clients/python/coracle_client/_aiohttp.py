@@ -1,4 +1,4 @@
-"""HTTP for the asyncio client, by `aiohttp`."""
+"""The HTTP transport of the asyncio client, based on `aiohttp`."""
 
 import asyncio
 import socket
@@ -22,42 +22,42 @@ from ._cluster import (
 from ._errors import CLOSED, Problem
 
 _BROKEN = (aiohttp.ClientError, OSError)
-# Seconds by which connecting ends before the request does, so that its failure tells that nothing was sent.
+# Connecting times out this many seconds before the request does, so that the error proves that nothing was sent.
 CONNECT_MARGIN = 0.05
-# aiohttp sends these again by itself if their connection breaks, and tells only of the second attempt.
-RESENT_CHANGES = ("PUT", "DELETE")
+# aiohttp retries these methods automatically after a broken connection, and reports only the second attempt.
+AUTO_RETRIED_METHODS = ("PUT", "DELETE")
 
 
 class Stream:
-    """A response whose head has come."""
+    """A response whose headers have been received."""
 
     def __init__(self, request: Request, response: aiohttp.ClientResponse) -> None:
         self.request = request
         self.response = response
         # The deadline outlasts a cancelled read, or a caller that polls would never notice the silence.
-        self._gone_at: float | None = None
+        self._read_deadline: float | None = None
 
     async def read(self, has_begun: bool) -> bytes:
-        """What has come; nothing if the stream has ended, broken, fallen silent or not begun in time."""
+        """Returns the next bytes, or empty bytes if the stream has ended, failed or timed out."""
         now = time.monotonic()
-        self._gone_at = self._gone_at or (now + HEARTBEAT_TIMEOUT if has_begun else self.request.deadline)
+        self._read_deadline = self._read_deadline or (now + HEARTBEAT_TIMEOUT if has_begun else self.request.deadline)
         try:
-            async with asyncio.timeout(self._gone_at - now):
+            async with asyncio.timeout(self._read_deadline - now):
                 piece = await self._piece()
         except _BROKEN:
             return b""
-        self._gone_at = None
+        self._read_deadline = None
         return piece
 
     async def finish(self) -> Response:
-        """Reads the rest."""
-        request, head, pieces, room = self.request, self.response, [], self.request.most_bytes
+        """Reads the rest of the body, and releases the connection."""
+        request, head, pieces, remaining = self.request, self.response, [], self.request.max_bytes
         response = Response(head.status, head.headers)
         try:
             async with asyncio.timeout(request.deadline - time.monotonic()):
                 while piece := await self._piece():
                     pieces.append(piece)
-                    if (room := room - len(piece)) < 0:
+                    if (remaining := remaining - len(piece)) < 0:
                         raise aiohttp.ClientPayloadError("it does not end")
         except _BROKEN as error:
             response.failure = Problem.lost(f"the answer of {request.endpoint} broke off: {error!r}")
@@ -68,9 +68,9 @@ class Stream:
 
     async def _piece(self) -> bytes:
         content = self.response.content
-        # aiohttp raises a break before it hands out what came ahead of it, and has no public way to that.
-        if content.exception() and (came := getattr(content, "_buffer", None)):
-            return bytes(came.popleft())
+        # aiohttp reports a broken connection before it returns the buffered data, which has no public accessor.
+        if content.exception() and (buffered := getattr(content, "_buffer", None)):
+            return bytes(buffered.popleft())
         return await content.readany()
 
     def close(self) -> None:
@@ -78,7 +78,7 @@ class Stream:
 
 
 class Resolver(AbstractResolver):
-    """aiohttp's own uses the loop's executor, for which `asyncio.run` waits, and which is gone at exit."""
+    """A DNS resolver that avoids the loop's executor, which delays `asyncio.run` and is unavailable at exit."""
 
     def __init__(self) -> None:
         self._lookups = Lookups()
@@ -87,8 +87,8 @@ class Resolver(AbstractResolver):
         addresses = await asyncio.wrap_future(self._lookups.of(host, port))
         flags = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
         return [
-            ResolveResult(hostname=host, host=it[0], port=port, family=its_family, proto=0, flags=flags)
-            for its_family, it in addresses
+            ResolveResult(hostname=host, host=address[0], port=port, family=its_family, proto=0, flags=flags)
+            for its_family, address in addresses
         ]
 
     async def close(self) -> None:
@@ -96,7 +96,7 @@ class Resolver(AbstractResolver):
 
 
 async def _closing(sessions: dict[bool, aiohttp.ClientSession]) -> AsyncGenerator[None, None]:
-    """A loop ends a generator when that is dropped, and when the loop ends. So no client has to be closed."""
+    """Closes the sessions when this generator is dropped or its loop ends, so closing a client is optional."""
     try:
         yield
     finally:
@@ -115,7 +115,7 @@ class Connections:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self._resolver = Resolver()
-        # By whether they keep their connections.
+        # The key is True for the session that keeps its connections alive.
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
         self._closing: AsyncGenerator[None, None] | None = None
         # aiohttp cannot be told to drop its unused connections, so they are avoided until they have expired.
@@ -142,8 +142,8 @@ class Connections:
         if self._closed:
             return CLOSED
         now = time.monotonic()
-        keeps, left = now >= self._suspect_until and request.method not in RESENT_CHANGES, request.deadline - now
-        session = self._sessions.get(keeps) or await self._new_session(keeps)
+        keep_alive, left = now >= self._suspect_until and request.method not in AUTO_RETRIED_METHODS, request.deadline - now
+        session = self._sessions.get(keep_alive) or await self._new_session(keep_alive)
         url = URL(request.endpoint + request.path, encoded=True)
         to_connect = max(left - CONNECT_MARGIN, CONNECT_MARGIN)
         timeout = aiohttp.ClientTimeout(connect=to_connect, sock_connect=CONNECT_TIMEOUT)
@@ -161,26 +161,26 @@ class Connections:
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             return Problem.unreachable(f"{request.endpoint} cannot be reached: {error}")
         except _BROKEN as error:
-            if keeps and not request.is_cut:
-                # What has forgotten this connection has forgotten the others too.
+            if keep_alive and not request.disconnects_early:
+                # The peer or firewall that dropped this connection has probably dropped the other idle connections too.
                 self._suspect_until = time.monotonic() + IDLE_TIMEOUT
             return Problem.lost(f"{request.endpoint} gave no answer: {type(error).__name__} {error}")
 
-    async def _new_session(self, keeps: bool) -> aiohttp.ClientSession:
+    async def _new_session(self, keep_alive: bool) -> aiohttp.ClientSession:
         if not self._sessions:
             self._closing = _closing(self._sessions)
             await anext(self._closing)
-        # With a limit on connections, calls that wait would keep out the command that wakes them.
+        # With a connection limit, waiting calls could block the command that wakes them.
         connector = aiohttp.TCPConnector(
             limit=0,
             ssl=self._tls or True,
             resolver=self._resolver,
-            force_close=not keeps,
-            keepalive_timeout=IDLE_TIMEOUT if keeps else None,
+            force_close=not keep_alive,
+            keepalive_timeout=IDLE_TIMEOUT if keep_alive else None,
         )
         once = aiohttp.TraceConfig()
         once.on_connection_create_start.append(_connect_once)
-        self._sessions[keeps] = aiohttp.ClientSession(
-            connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=None if keeps else [once]
+        self._sessions[keep_alive] = aiohttp.ClientSession(
+            connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=None if keep_alive else [once]
         )
-        return self._sessions[keeps]
+        return self._sessions[keep_alive]

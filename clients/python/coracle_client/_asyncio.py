@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 from . import _calls, _fsms
 from ._base import BaseClient
 from ._calls import Arguments, Consistency, Result, Waiter
-from ._cluster import Cluster, Flow, Following, Pause, Request, Response, T
+from ._cluster import Cluster, Flow, MemberRefresher, Pause, Request, Response, T
 from ._errors import CLOSED, CoracleError, Problem
 from ._events import DEFAULT_PATIENCE, Event, Events
 from ._fsms import CREATE_TIMEOUT, FsmInfo, Plugin
@@ -32,7 +32,7 @@ class Sender:
         self.ask = Batchers(cluster, asyncio.Event).ask
         self._cluster = cluster
         self._lanes = Lanes(cluster)
-        self._following = Following(cluster)
+        self._refresher = MemberRefresher(cluster)
         self._follower: asyncio.Task[None] | None = None
         self._tasks: dict[Lane, asyncio.Task[None]] = {}
 
@@ -65,43 +65,43 @@ class Sender:
     async def watch(self, request: Request) -> "Stream | Problem":
         opened = await self.connections.watch(request)
         if not isinstance(opened, Problem):
-            self._hold(request)
+            self._track(request)
         return opened
 
     def release(self, stream: "Stream") -> None:
-        self._let_go(stream.request)
+        self._untrack(stream.request)
         stream.close()
 
     def apply(self, fsm: str, command: bytes, until: float) -> asyncio.Future[Outcome]:
-        """`until`: the end of the call's wait, or 0."""
-        told: asyncio.Future[Outcome] = self.loop.create_future()
+        """Queues a command. `until` is the time at which the call stops waiting, or 0 if it does not wait."""
+        future: asyncio.Future[Outcome] = self.loop.create_future()
         lane = self._lanes.of(fsm, bool(until))
-        lane.add(command, self._cluster.deadline(until), told)
+        lane.add(command, self._cluster.deadline(until), future)
         task = self._tasks.get(lane)
         if task is None or task.done():
             self._tasks[lane] = self.loop.create_task(self._drain(lane))
-        return told
+        return future
 
     async def _send(self, request: Request) -> Response:
-        if not request.is_held:
+        if not request.is_long_poll:
             return await self.connections.send(request)
-        self._hold(request)
+        self._track(request)
         try:
             return await self.connections.send(request)
         finally:
-            self._let_go(request)
+            self._untrack(request)
 
-    def _hold(self, request: Request) -> None:
-        if self._following.add(request):
-            self._follower = self.loop.create_task(self.run(self._following.follow()))
+    def _track(self, request: Request) -> None:
+        if self._refresher.add(request):
+            self._follower = self.loop.create_task(self.run(self._refresher.follow()))
 
-    def _let_go(self, request: Request) -> None:
-        self._following.discard(request)
-        if not self._following.is_needed():
+    def _untrack(self, request: Request) -> None:
+        self._refresher.discard(request)
+        if not self._refresher.is_needed():
             self._stop_following()
 
     def _stop_following(self) -> None:
-        follower, self._follower, self._following.is_running = self._follower, None, False
+        follower, self._follower, self._refresher.is_running = self._follower, None, False
         if follower:
             follower.cancel()
 
@@ -113,11 +113,11 @@ class Sender:
                 await asyncio.sleep(0)
         finally:
             self._tasks.pop(lane, None)
-            lane.give_up(CLOSED)
+            lane.fail_queued(CLOSED)
 
 
 class AsyncClient(BaseClient[Sender]):
-    """Like `Client`. A command whose task is cancelled may still be applied, at most once."""
+    """The asyncio version of `Client`. A command whose task is cancelled may still be applied, at most once."""
 
     def fsm(self, name: str) -> "AsyncFsm":
         return AsyncFsm(self, name)
@@ -132,23 +132,23 @@ class AsyncClient(BaseClient[Sender]):
         replicas: int | None = None,
         timeout: float = CREATE_TIMEOUT,
     ) -> FsmInfo:
-        """Creates an fsm from a plugin's file, bytes or SHA-256, and returns when it serves.
+        """Creates an fsm from a plugin's path, bytes or SHA-256 digest, and returns when the fsm is ready.
 
-        The same call may be repeated. A cluster that answers gets `timeout` seconds, since it may have to compile.
-        It runs on as many nodes as `replicas` says, or else as the rule of its tenant or cluster says.
+        The call is safe to retry. Once the cluster responds, it has `timeout` seconds, which include compilation.
+        `replicas` is the number of nodes that run the fsm, and defaults to the setting of the tenant or cluster.
         """
         return await self._sender().run(_fsms.create(self._cluster, name, plugin, config, limits, replicas, timeout))
 
     async def list_fsms(self) -> list[FsmInfo]:
-        """The fsms that the token may read, by name."""
+        """Returns the fsms that the token may read, sorted by name."""
         return await self._sender().run(_fsms.listed(self._cluster))
 
     async def remove_fsm(self, name: str) -> None:
-        """Removes an fsm with its state."""
+        """Removes an fsm and deletes its state."""
         await self._sender().run(_fsms.remove(self._cluster, name))
 
     async def close(self) -> None:
-        """Ends the calls and watches that are on their way."""
+        """Closes the client, and ends the calls and watches in progress."""
         self._cluster.closed = True
         await self._sender().close()
 
@@ -175,7 +175,7 @@ class AsyncClient(BaseClient[Sender]):
 
 
 class AsyncFsm:
-    """The methods and events of one fsm."""
+    """A handle for calling the methods of one fsm and watching its events."""
 
     def __init__(self, client: AsyncClient, name: str) -> None:
         self._client = client
@@ -189,9 +189,9 @@ class AsyncFsm:
         wait: float = 0.0,
         idempotency_key: str | None = None,
     ) -> Any:
-        """Calls a command exactly once. If it says "not yet", waits for up to `wait` seconds.
+        """Calls a command exactly once. If the command answers "not yet", waits for up to `wait` seconds.
 
-        All calls with one `idempotency_key` are one command, and get its outcome.
+        All calls with the same `idempotency_key` count as one command, and return its outcome.
         """
         return _calls.value(*await self._call(_calls.command(method, arguments), wait, idempotency_key))
 
@@ -203,7 +203,7 @@ class AsyncFsm:
         wait: float = 0.0,
         idempotency_key: str | None = None,
     ) -> Result:
-        """Like `command`, with the log index."""
+        """Calls a command as `command` does, and returns the result with its log index."""
         return _calls.result(*await self._call(_calls.command(method, arguments), wait, idempotency_key))
 
     async def query(
@@ -215,7 +215,7 @@ class AsyncFsm:
         min_index: int | None = None,
         wait: float = 0.0,
     ) -> Any:
-        """Calls a query. If it says "not yet", waits for up to `wait` seconds."""
+        """Calls a query. If the query answers "not yet", waits for up to `wait` seconds."""
         return (await self.query_at(method, arguments, consistency=consistency, min_index=min_index, wait=wait)).value
 
     async def query_at(
@@ -227,7 +227,7 @@ class AsyncFsm:
         min_index: int | None = None,
         wait: float = 0.0,
     ) -> Result:
-        """Like `query`, with the log index that it has seen."""
+        """Calls a query as `query` does, and returns the result with the log index of the state that was read."""
         cluster, sender = self._client._cluster, self._client._sender()
         query = _calls.query(cluster, sender.ask, self.name, method, arguments, consistency, min_index, wait)
         return await sender.run(query)
@@ -239,7 +239,7 @@ class AsyncFsm:
     def watch(
         self, *topics: str, after: str | None = None, index: int | None = None, patience: float = DEFAULT_PATIENCE
     ) -> "AsyncWatch":
-        """Like `Fsm.watch`. It begins with `async with`, or else when the first event is asked for."""
+        """Watches events as `Fsm.watch` does. The watch starts in `async with`, or else on the first read."""
         return AsyncWatch(self._client, Events(self._client._cluster, self.name, topics, after, index, patience))
 
     async def _call(self, command: bytes, wait: float, key: str | None) -> tuple[bytes, int]:
@@ -255,17 +255,17 @@ class AsyncFsm:
 
 
 class AsyncWatch:
-    """Events in their order, without a gap or a repeat. It loses none if the wait for one is cancelled."""
+    """Iterates over events in order, without gaps or duplicates. Cancelling a read loses no event."""
 
     def __init__(self, client: AsyncClient, events: Events) -> None:
         self._client = client
         self._events = events
         self._stream: Stream | None = None
-        # A task of its own, so that it gets on although the waits for an event are cancelled.
+        # The stream is opened in a separate task, which makes progress even if reads are cancelled.
         self._opening: asyncio.Task[None] | None = None
         self._sender: Sender | None = None
         self._process = os.getpid()
-        # Several tasks may share the events, and a stream takes one reader.
+        # Several tasks may share the watch, but a stream allows only one reader.
         self._reading = asyncio.Lock()
         self._closed = False
 
@@ -279,13 +279,13 @@ class AsyncWatch:
             async with self._reading:
                 if not (self._events.ready or self._closed or self._client._cluster.closed):
                     await self._step()
-        self._hang_up()
+        self._disconnect()
         raise StopAsyncIteration
 
     async def close(self) -> None:
-        """Ends the iteration, also that of another task."""
+        """Closes the watch, which also ends an iteration in another task."""
         self._closed = True
-        self._hang_up()
+        self._disconnect()
 
     aclose = close
 
@@ -298,12 +298,12 @@ class AsyncWatch:
         await self.close()
 
     def __del__(self) -> None:
-        # A loop that is left must not keep its place on the node.
+        # An abandoned watch must release its connection to the node.
         if self._stream and self._sender and self._process == os.getpid() and not self._sender.loop.is_closed():
             # The garbage collector may run in any thread.
             self._sender.loop.call_soon_threadsafe(self._sender.release, self._stream)
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         if self._opening:
             self._opening.cancel()
         stream, self._stream = self._stream, None
@@ -317,9 +317,9 @@ class AsyncWatch:
             if not opening.cancelled():
                 opening.result()
         elif self._stream and not self._events.problem:
-            self._events.feed(await self._stream.read(self._events.has_heard))
+            self._events.feed(await self._stream.read(self._events.has_first_frame))
         else:
-            self._hang_up()
+            self._disconnect()
             self._events.check()
             self._opening = asyncio.create_task(self._open())
 

@@ -1,4 +1,4 @@
-"""What goes on beside a call, where threads can be had: not at the end of a program."""
+"""Runs work such as DNS lookups in background threads, which are unavailable during interpreter shutdown."""
 
 import socket
 import sys
@@ -8,16 +8,16 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
-# Seconds for which the addresses of a name are used, so that a slow answer serves the next attempt.
+# Seconds for which resolved addresses are cached, so that a slow lookup still serves the next attempt.
 ADDRESS_TTL = 5.0
 
-# The family, and what a socket connects to.
+# An address family and a socket address.
 Address = tuple[int, Any]
 
 
 def start(work: Callable[..., object], *arguments: object) -> bool:
-    """Whether a thread has begun with it."""
-    # A thread that is started then never runs.
+    """Runs `work` in a daemon thread. Returns False if no thread can be started."""
+    # A thread that is started during interpreter shutdown never runs.
     if sys.is_finalizing():
         return False
     try:
@@ -28,7 +28,7 @@ def start(work: Callable[..., object], *arguments: object) -> bool:
 
 
 class Lookups:
-    """The system's resolver takes no timeout, so each name is looked up by a thread that nobody has to wait for."""
+    """Resolves host names in background threads, because the system's resolver has no timeout."""
 
     def __init__(self) -> None:
         self._begun: dict[tuple[str, int], Future[list[Address]]] = {}
@@ -56,4 +56,4 @@ class Lookups:
             found.set_exception(OSError(f"{name[0]} cannot be looked up: {error}"))
         else:
             self._expires[name] = time.monotonic() + ADDRESS_TTL
-            found.set_result([(it[0], it[4]) for it in addresses])
+            found.set_result([(info[0], info[4]) for info in addresses])

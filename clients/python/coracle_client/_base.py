@@ -1,4 +1,4 @@
-"""What the plain client and the one for asyncio have in common."""
+"""The base class of the blocking client and the asyncio client."""
 
 import os
 from collections.abc import Hashable, Sequence
@@ -20,9 +20,9 @@ def _send_alone(settings: _context.Settings, request: Request) -> Response:
 
 
 class BaseClient(Generic[S]):
-    """A sender has connections and sessions, and so belongs to one process.
+    """Holds the cluster's settings and the senders, each of which owns the connections and sessions of one process.
 
-    Two processes with one session would give different commands the same number, and get each other's answers.
+    Processes that shared a session would give different commands the same number, and receive each other's responses.
     """
 
     def __init__(
@@ -39,8 +39,8 @@ class BaseClient(Generic[S]):
         self._check_imports()
 
     def __getstate__(self) -> dict[str, Any]:
-        """A process that gets the client from `multiprocessing` has senders of its own."""
+        """Omits the senders, so that a process that receives the client from `multiprocessing` creates its own."""
         return {**vars(self), "_senders": {}}
 
     def _check_imports(self) -> None:
-        """Raises if a package is missing."""
+        """Raises an error if a required package is missing."""

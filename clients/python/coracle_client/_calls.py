@@ -1,4 +1,4 @@
-"""Commands, queries and waits as they go over the wire."""
+"""Encodes commands, queries and waits as HTTP requests, and decodes their results."""
 
 import functools
 import json
@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 
 from ._cluster import (
     FIRST_PAUSE,
-    LONGEST_PAUSE,
+    MAX_PAUSE,
     Cluster,
     Flow,
     Request,
@@ -22,13 +22,14 @@ from ._errors import BadCall, CoracleError, NotYet
 from ._json import fields_of, from_json, to_json
 from ._queries import Query
 
-# Seconds for which one node is asked to wake a waiter.
+# The maximum duration of one wait request, in seconds.
 WAIT_SLICE = 20.0
-# A node takes no longer `Coracle-Wait`.
-LONGEST_WAIT = 600.0
-# Seconds after which a command is tried again although no node could wait for it. They double: each try is a write.
-FIRST_BLIND_TRY = 0.25
-LONGEST_BLIND_TRY = 4.0
+# The largest `Coracle-Wait` that a node accepts, in seconds.
+MAX_WAIT = 600.0
+# Seconds before a waiting command is retried if no node can serve its wait request. The delay doubles, because each
+# retry is a write.
+FIRST_POLL_DELAY = 0.25
+MAX_POLL_DELAY = 4.0
 MAX_KEY_LENGTH = 128
 
 
@@ -41,7 +42,7 @@ Arguments = Mapping[str, Any] | _Dataclass | None
 
 
 class Result(NamedTuple):
-    """What a method has returned, and the log index from which a watch can go on."""
+    """The return value of a method, and the log index from which a watch can continue."""
 
     value: Any
     # The field's usual name matters more than `tuple.index`.
@@ -49,15 +50,15 @@ class Result(NamedTuple):
 
 
 @functools.lru_cache(maxsize=1024)
-def _named(method: str) -> bytes:
-    """How a command begins."""
+def _command_prefix(method: str) -> bytes:
+    """Validates a method name, and returns the prefix of its commands."""
     if not re.fullmatch(r"\w+", method, re.ASCII):
         raise BadCall(f"{method!r} is no name of a method", "bad-call")
     return method.encode() + b" "
 
 
 def command(method: str, arguments: Any) -> bytes:
-    named = _named(method)
+    named = _command_prefix(method)
     try:
         if type(arguments) is not dict:
             fields = fields_of(arguments)
@@ -101,7 +102,7 @@ def query(
 
 
 def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> Flow[tuple[bytes, int]]:
-    """A command under the caller's key. The node tries it again, since a "not yet" that it answers uses the key up."""
+    """Sends a command with an idempotency key. The node does the waiting, since "not yet" would consume the key."""
     if not (isinstance(key, str) and len(key) <= MAX_KEY_LENGTH and re.fullmatch(r"[!-~]+", key)):
         want = f"want a text of 1 to {MAX_KEY_LENGTH} visible ASCII characters"
         raise BadCall(f"{key!r:.200} is no idempotency key; {want}", "bad-call")
@@ -111,10 +112,10 @@ def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> 
     def attempt() -> Request:
         headers = {"Content-Type": "application/octet-stream", "Idempotency-Key": key}
         if (rest := max(0.0, until - time.monotonic())) > 0:
-            headers["Coracle-Wait"] = duration(min(rest, LONGEST_WAIT))
+            headers["Coracle-Wait"] = duration(min(rest, MAX_WAIT))
         request = cluster.request(path, command, deadline, headers, held=min(rest, WAIT_SLICE), fsm=fsm)
-        # A node that has fallen silent is not waited for to the end, and to hang up leaves the key unused.
-        request.is_cut = rest > WAIT_SLICE
+        # Reconnect after each slice, in case the node has stopped responding. Disconnecting leaves the key unused.
+        request.disconnects_early = rest > WAIT_SLICE
         return request
 
     response = yield from cluster.repeat(attempt, deadline, True)
@@ -122,21 +123,21 @@ def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> 
 
 
 class Waiter:
-    """One call between its tries. Each try is a command of its own, so no node has one that it could send later."""
+    """Waits between the attempts of a call. Each attempt is a separate command, so no node can send it later."""
 
     def __init__(self, cluster: Cluster, fsm: str, wait: float) -> None:
         self._cluster = cluster
         self._fsm = fsm
         self.until = time.monotonic() + wait if wait > 0 else 0.0
-        self._blind_delay = FIRST_BLIND_TRY
+        self._poll_delay = FIRST_POLL_DELAY
 
     def woken(self, outcome: CoracleError) -> Flow[bool]:
-        """Whether the call is worth another try before the time is up."""
+        """Waits for an event after a "not yet". Returns True if the call should be retried."""
         if not isinstance(outcome, NotYet):
             return False
         path = f"{fsm_path(self._fsm)}/wait?topic={escaped(outcome.topic)}&index={outcome.index}"
         cluster, pause = self._cluster, FIRST_PAUSE
-        # When to try although no node has said so.
+        # The time at which to retry even without a notification from a node.
         due: float | None = None
         while (asked := time.monotonic()) < self.until:
             held = min(self.until - asked, WAIT_SLICE)
@@ -151,15 +152,15 @@ class Waiter:
             if woken is False and now - asked >= held / 2:
                 due = None
                 continue
-            # By the index, another node knows what has happened meanwhile.
+            # The log index lets another node find the events that occurred in the meantime.
             if (problem := response.problem()) and problem.retryable:
-                cluster.move_on(request.endpoint)
-            due = due or min(now + self._blind_delay, self.until)
+                cluster.mark_failed(request.endpoint)
+            due = due or min(now + self._poll_delay, self.until)
             yield max(0.0, min(pause, due - now))
             if now + pause >= due:
-                self._blind_delay = min(2 * self._blind_delay, LONGEST_BLIND_TRY)
+                self._poll_delay = min(2 * self._poll_delay, MAX_POLL_DELAY)
                 return True
-            pause = min(2 * pause, LONGEST_PAUSE)
+            pause = min(2 * pause, MAX_PAUSE)
         return due is not None
 
 

@@ -1,7 +1,7 @@
-"""Which node to ask, and how often.
+"""Selects nodes and retries requests.
 
-What takes several requests is a generator, a `Flow`: it yields requests and pauses, and is sent the responses. So the
-plain client and the one for asyncio share every decision.
+An operation with several requests is a `Flow`: a generator that yields requests and pauses, and receives responses. The
+blocking client and the asyncio client run the same flows.
 """
 
 import contextlib
@@ -20,30 +20,31 @@ from ._leaders import Leaders
 
 # Times are in seconds.
 FIRST_PAUSE = 0.02
-LONGEST_PAUSE = 0.5
+MAX_PAUSE = 0.5
 CONNECT_TIMEOUT = 2.0
-# An attempt gets a share of the time, so that a node that hangs does not use it all up.
+# An attempt gets a fraction of the timeout, so that an unresponsive node leaves time for other nodes.
 ATTEMPT_SHARE = 3
 MIN_ATTEMPT = 1.0
-LONGEST_ATTEMPT = 300.0
-# The node gives up so much before the client does, so that its answer arrives.
+MAX_ATTEMPT = 300.0
+# The node times out this much earlier than the client, so that its error response still arrives.
 GRACE = 0.5
-# A stream that says nothing for so long is gone. A node sends a heartbeat every five seconds.
+# A stream that is silent for this long has failed. A node sends a heartbeat every five seconds.
 HEARTBEAT_TIMEOUT = 12.0
 MEMBERS_TIMEOUT = 1.0
 MEMBERS_RETRY_INTERVAL = 1.0
-# A node that joins has to be known before the last of the others is gone.
+# The member list must be refreshed before all known nodes have been replaced.
 MEMBERS_TTL = 3.0
-# A token that may not list them does not get that right.
+# A token that may not list the members is unlikely to gain that permission soon.
 MEMBERS_DENIED_TTL = 30.0
-# An unused connection is kept so briefly that no firewall has a reason to forget it.
+# Idle connections expire before a firewall is likely to drop them.
 IDLE_TIMEOUT = 4.0
-# The time for which a leader that gave no answer is not preferred.
+# The time for which an unresponsive leader is avoided.
 LEADER_BACKOFF = 10.0
-# A node has failed if its caller gives up after so long. Callers with less time than an attempt would never leave it.
+# A node counts as failed if a call is cancelled after this long. Otherwise, callers with short timeouts would never
+# switch nodes.
 SLOW_ATTEMPT = 0.05
 MAX_ENDPOINTS = 256
-# More than any reply has, also in base64.
+# Larger than any valid reply, even in base64.
 MAX_REPLY_BYTES = 32 << 20
 
 
@@ -52,23 +53,23 @@ class Request:
     method: str
     endpoint: str
     path: str
-    # The token is among them.
+    # Omitted from `repr`, because the headers contain the token.
     headers: dict[str, str] = field(repr=False)
     body: bytes | None
     # The deadline covers everything from looking up the name to the last byte.
     deadline: float
-    # The node holds it on purpose.
-    is_held: bool
-    # The client will hang up before the node answers.
-    is_cut: bool = False
-    most_bytes: int = MAX_REPLY_BYTES
-    # The fsm whose leader is to be asked.
+    # True if the node deliberately delays its response (long polling).
+    is_long_poll: bool
+    # True if the client will disconnect before the node's wait ends.
+    disconnects_early: bool = False
+    max_bytes: int = MAX_REPLY_BYTES
+    # The fsm whose leader should receive the request.
     fsm: str = ""
 
 
 @dataclass
 class Response:
-    """A node's response. With a `failure`, the other fields have what came before that."""
+    """A node's response. If `failure` is set, the other fields contain what was received before the failure."""
 
     status: int = 0
     headers: Mapping[str, str] = field(default_factory=dict)
@@ -79,13 +80,13 @@ class Response:
         return self.failure or (None if self.status == 200 else Problem.read(self.body, self.status))
 
     def number(self, header: str) -> int:
-        """0 without the header, which no node and no entry has."""
+        """Returns a numeric header, or 0 if it is missing. No node ID or log index is 0."""
         text = self.headers.get(header, "")
         return int(text) if text.isdecimal() else 0
 
-    def leaves_open(self, problem: Problem) -> bool:
-        """Whether the request may have had its effect in spite of this problem."""
-        # A proxy puts its name to it, as no node does. It tells only of the last node that it has asked.
+    def may_have_applied(self, problem: Problem) -> bool:
+        """Returns True if the request may have taken effect despite the problem."""
+        # Only a proxy sets these headers. A proxy may have tried several nodes, but reports only the last attempt.
         return problem.unknown or (problem.retryable and ("server" in self.headers or "via" in self.headers))
 
 
@@ -105,12 +106,12 @@ class Pause(NamedTuple):
 
 T = TypeVar("T")
 Flow = Generator[Request | Pause | float, Response, T]
-# Sends a request by a connection of its own.
+# Sends a request on a dedicated connection.
 SendAlone = Callable[[Settings, Request], Response]
 
 
 def escaped(text: str) -> str:
-    """Escapes a text for a URL or a header."""
+    """Percent-encodes a string for a URL or a header."""
     try:
         return quote(text, safe="")
     except (UnicodeError, TypeError):
@@ -126,7 +127,10 @@ def duration(seconds: float) -> str:
 
 
 class Cluster:
-    """Threads share it without a lock: each change is one assignment, and a lost one costs one more attempt."""
+    """Tracks the endpoints of a cluster, and routes and retries requests.
+
+    Threads need no lock: each update is one assignment, and a lost update costs only one extra attempt.
+    """
 
     def __init__(self, settings: Settings, timeout: float, send_alone: SendAlone) -> None:
         if not timeout > 0:
@@ -143,7 +147,7 @@ class Cluster:
         self._send_alone = send_alone
 
     def deadline(self, until: float = 0.0) -> float:
-        """The end of a call that begins now. A try of one that waits goes on `until` the wait is over."""
+        """Returns the deadline of a call that starts now. For a waiting call, the deadline is at least `until`."""
         now = time.monotonic()
         return max(until, min(now, until or now) + self.timeout)
 
@@ -159,8 +163,8 @@ class Cluster:
         timeout: float | None = None,
         fsm: str = "",
     ) -> Request:
-        """One attempt. `held`: for so long the node may hold it on purpose. `timeout`: not the client's, but this."""
-        share = min(max((timeout or self.timeout) / ATTEMPT_SHARE, MIN_ATTEMPT), LONGEST_ATTEMPT)
+        """Builds one attempt. The node may wait for `held` seconds. `timeout` overrides the client's timeout."""
+        share = min(max((timeout or self.timeout) / ATTEMPT_SHARE, MIN_ATTEMPT), MAX_ATTEMPT)
         now = time.monotonic()
         limit = max(0.0, min(share, deadline - now - held))
         sent = {"Coracle-Timeout": duration(limit), **(headers or {})}
@@ -169,7 +173,7 @@ class Cluster:
         method = method or ("GET" if body is None else "POST")
         return Request(method, self.route(fsm), path, sent, body, now + held + limit + GRACE, held > 0, fsm=fsm)
 
-    def move_on(self, failed: str) -> None:
+    def mark_failed(self, failed: str) -> None:
         self._failed[failed] = time.monotonic()
         self._leaders.lose(failed)
         if self.current == failed:
@@ -177,13 +181,13 @@ class Cluster:
             after = endpoints.index(failed) + 1 if failed in endpoints else 0
             self.current = endpoints[after % len(endpoints)]
 
-    def route(self, fsm: str, dares: bool = False) -> str:
-        """The endpoint of an fsm's leader if it has answered and not failed lately, or else the usual one.
+    def route(self, fsm: str, allow_unverified: bool = False) -> str:
+        """Returns the endpoint of the fsm's leader if it has responded and not failed recently, or else the default.
 
-        A batch `dares` to be the first at a member's address.
+        With `allow_unverified`, the result may be a member's advertised address that has never responded.
         """
         node = self._leaders.by_fsm.get(fsm, 0)
-        endpoint = self._leaders.reached.get(node) or (self._nodes.get(node) if dares else None)
+        endpoint = self._leaders.reached.get(node) or (self._nodes.get(node) if allow_unverified else None)
         if endpoint and time.monotonic() - self._failed.get(endpoint, -LEADER_BACKOFF) >= LEADER_BACKOFF:
             return endpoint
         if node and not endpoint and len(self._endpoints) > 1:
@@ -191,15 +195,15 @@ class Cluster:
                 start(self._identify, unknown)
         return self.current
 
-    def learn(self, request: Request, leader: int) -> None:
-        """The answer to a request has named this leader, or 0."""
+    def record_leader(self, request: Request, leader: int) -> None:
+        """Records the leader that a response named. `leader` is 0 if the response named none."""
         if request.fsm and leader:
             self._leaders.note(request.fsm, leader)
             if self._nodes.get(leader) == request.endpoint:
                 self._leaders.reach(leader, request.endpoint)
 
     def _identify(self, endpoint: str) -> None:
-        """Runs beside the calls, so that none waits for an address that leads nowhere."""
+        """Finds the node ID of an endpoint. Runs in the background, so that an unreachable address delays no call."""
         request = self.request("/v1/whoami", None, time.monotonic() + MEMBERS_TIMEOUT)
         request.endpoint = endpoint
         response = self._send_alone(self.settings, request)
@@ -213,7 +217,7 @@ class Cluster:
         return self.repeat(lambda: self.request(path, body, deadline, headers, fsm=fsm), deadline, False)
 
     def repeat(self, attempt: Callable[[], Request], deadline: float, writes: bool) -> Flow[Response]:
-        """Repeats a request that may be repeated, until it succeeds or the time is up."""
+        """Retries an idempotent request until it succeeds or the deadline passes."""
         pause, in_doubt = FIRST_PAUSE, False
         while not self.closed:
             yield from self.discover(deadline)
@@ -221,41 +225,41 @@ class Cluster:
             response = yield from self.attempt(request)
             problem = response.problem()
             if problem is None:
-                self.learn(request, response.number("coracle-leader"))
+                self.record_leader(request, response.number("coracle-leader"))
                 return response
-            in_doubt = writes and not problem.is_verdict() and (in_doubt or response.leaves_open(problem))
+            in_doubt = writes and not problem.is_final() and (in_doubt or response.may_have_applied(problem))
             now = time.monotonic()
-            if request.is_cut and response.failure and request.deadline - GRACE <= now < deadline:
+            if request.disconnects_early and response.failure and request.deadline - GRACE <= now < deadline:
                 continue
             if problem.retryable:
-                self.move_on(request.endpoint)
+                self.mark_failed(request.endpoint)
             if not problem.retryable or now + pause >= deadline:
                 raise problem.error(in_doubt, REPEAT)
             yield pause
-            pause = min(2 * pause, LONGEST_PAUSE)
+            pause = min(2 * pause, MAX_PAUSE)
         raise CLOSED.error(in_doubt, REPEAT)
 
     def discover(self, deadline: float) -> Flow[None]:
-        """Asks for the members if that is due. Nothing fails without them."""
+        """Refreshes the member list if it has expired. A failure does not fail the call."""
         now = time.monotonic()
         if now < self._members_due:
             return
-        # This stays if the call is cancelled.
+        # This retry time remains in effect if the call is cancelled.
         self._members_due = now + MEMBERS_RETRY_INTERVAL
         request = self.request("/v1/members", None, now + MEMBERS_TIMEOUT)
-        # The call needs time for itself.
+        # Leave at least half of the remaining time for the call itself.
         request.deadline = min(request.deadline, now + (deadline - now) / 2)
         response = yield from self.attempt(request)
         self._members_due = now + MEMBERS_TTL
         if problem := response.problem():
             self._members_due = now if problem.retryable else now + MEMBERS_DENIED_TTL
             if problem.retryable:
-                self.move_on(request.endpoint)
+                self.mark_failed(request.endpoint)
             return
         try:
             nodes = self._usable(response.body, request.endpoint)
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-            # A node that has just started or joined may know nobody yet.
+            # A node that has just started or joined may not know any members yet.
             self._members_due = now + MEMBERS_RETRY_INTERVAL
             return
         self._nodes = nodes
@@ -266,32 +270,33 @@ class Cluster:
         try:
             return (yield request)
         except GeneratorExit:
-            if not request.is_held and time.monotonic() - began >= SLOW_ATTEMPT:
-                self.move_on(request.endpoint)
+            if not request.is_long_poll and time.monotonic() - began >= SLOW_ATTEMPT:
+                self.mark_failed(request.endpoint)
             raise
 
     def _usable(self, body: bytes, asked: str) -> dict[int, str]:
-        """The members that can be asked from here, given that `asked` has made this list."""
+        """Returns the members that this client can safely use, from the list that the endpoint `asked` returned."""
         listed = json.loads(body)
-        members = {it["node"]: it for it in listed["members"][:MAX_ENDPOINTS]}
+        members = {member["node"]: member for member in listed["members"][:MAX_ENDPOINTS]}
         if not members:
             raise ValueError("the list is empty")
         # A node that was just removed lists only the others.
         own = members[listed["view"]]["http"] if listed["view"] in members else self._nodes[listed["view"]]
-        # Otherwise loopback may be another machine's, and the token would go to whoever has the port on this one.
+        # Trust loopback addresses only if the node is local. Otherwise, an unrelated local process could receive the
+        # token.
         is_here = _is_loopback(asked) and urlsplit(asked).port == urlsplit(own).port
         nodes = {}
         for node, member in members.items():
             url = member["http"]
             is_local = is_here and _is_loopback(url) and _is_loopback("//" + member["quic"])
             if is_endpoint(url) and (self.settings.authority if url.startswith("https:") else is_local):
-                # The port serves both, and who has asked for TLS keeps it.
+                # The port serves both HTTP and HTTPS, so a client that uses TLS continues to do so.
                 nodes[node] = url.replace("http://", "https://") if asked.startswith("https:") else url
         return nodes
 
 
-class Following:
-    """Keeps the members known while a node holds a watch or a wait, since no call may come that would ask for them."""
+class MemberRefresher:
+    """Refreshes the member list during a watch or a wait, when there may be no other calls to do so."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.is_running = False
@@ -299,7 +304,7 @@ class Following:
         self._held: set[Request] = set()
 
     def add(self, request: Request) -> bool:
-        """Whether `follow` has to be started."""
+        """Registers a long-running request. Returns True if the caller must start `follow`."""
         self._held.add(request)
         was_running, self.is_running = self.is_running, True
         return not was_running
@@ -315,7 +320,7 @@ class Following:
             yield MEMBERS_RETRY_INTERVAL
             if not self.is_needed():
                 self.is_running = False
-                # Another thread may have added one, and seen that this still runs.
+                # Another thread may have added a request while `is_running` was still True.
                 if not self.is_needed():
                     return
                 self.is_running = True

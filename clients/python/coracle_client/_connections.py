@@ -1,7 +1,7 @@
-"""HTTP for the plain client.
+"""The HTTP transport of the blocking client.
 
-It takes no lock, since a signal's handler or the garbage collector may come here while its thread would have that. Each
-change is one operation on a list or a set.
+This module uses no locks, because a signal handler or the garbage collector could re-enter it and deadlock. Each update
+is a single operation on a list or a set.
 """
 
 import contextlib
@@ -16,12 +16,12 @@ from ._cluster import HEARTBEAT_TIMEOUT, IDLE_TIMEOUT, Request, Response
 from ._errors import CLOSED, Problem
 from ._link import PIECE_BYTES, Link
 
-# Unused connections that are kept for each node.
+# The maximum number of idle connections per node.
 MAX_IDLE = 32
 
 
 class Stream:
-    """A response whose head has come."""
+    """A response whose headers have been received."""
 
     def __init__(self, request: Request, link: Link) -> None:
         self.request = request
@@ -31,7 +31,7 @@ class Stream:
         self.response.begin()
 
     def read(self, has_begun: bool) -> bytes:
-        """What has come; nothing if the stream has ended, broken, fallen silent or not begun in time."""
+        """Returns the next bytes, or empty bytes if the stream has ended, failed or timed out."""
         if has_begun:
             self.link.deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         try:
@@ -40,7 +40,7 @@ class Stream:
             return b""
 
 
-def _written(request: Request) -> bytes:
+def _encode_request(request: Request) -> bytes:
     headers = {"Host": request.endpoint.partition("://")[2], "Accept-Encoding": "identity", **request.headers}
     if request.body is not None:
         headers["Content-Length"] = str(len(request.body))
@@ -52,7 +52,7 @@ class Connections:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self._lookups = Lookups()
-        # With the time until which each may be used.
+        # The idle connections of each endpoint, with their expiry times.
         self._idle: dict[str, list[tuple[Link, float]]] = {}
         self._busy: set[Link] = set()
         self._process = os.getpid()
@@ -75,7 +75,7 @@ class Connections:
         idle = self._idle.setdefault(stream.request.endpoint, [])
         stream.response.close()
         if not is_reusable or len(idle) >= MAX_IDLE:
-            self._hang_up(stream.link)
+            self._disconnect(stream.link)
             return
         self._busy.discard(stream.link)
         idle.append((stream.link, time.monotonic() + IDLE_TIMEOUT))
@@ -89,7 +89,7 @@ class Connections:
             link.interrupt()
 
     def is_own(self) -> bool:
-        """Not in a forked process, where the threads of gevent live on."""
+        """Returns False in a forked process, where gevent's greenlets continue to run."""
         return self._process == os.getpid()
 
     def _open(self, request: Request) -> Stream | Problem:
@@ -103,34 +103,34 @@ class Connections:
         link.deadline = request.deadline
         self._busy.add(link)
         if self._closed:
-            self._hang_up(link)
+            self._disconnect(link)
             return CLOSED
         try:
-            # A node that refuses a large body may hang up before all of it is sent, and still say why.
+            # A node that rejects a large body may close the connection early, but still sends an error response.
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-                link.send(_written(request))
+                link.send(_encode_request(request))
             return Stream(request, link)
         except BaseException as error:
-            self._hang_up(link)
+            self._disconnect(link)
             if not isinstance(error, (OSError, HTTPException)):
                 raise
-            if reused and not request.is_cut:
-                # What has forgotten this connection has forgotten the others too.
+            if reused and not request.disconnects_early:
+                # The peer or firewall that dropped this connection has probably dropped the other idle connections too.
                 self._drop_idle()
             return Problem.lost(f"{request.endpoint} gave no answer: {error}")
 
     def _finish(self, stream: Stream) -> Response:
-        """Reads the rest."""
-        head, pieces, is_whole, room = stream.response, [], False, stream.request.most_bytes
+        """Reads the rest of the body, and releases the connection."""
+        head, pieces, is_whole, remaining = stream.response, [], False, stream.request.max_bytes
         response = Response(head.status, {name.lower(): value for name, value in head.getheaders()})
         try:
             while piece := head.read1(PIECE_BYTES):
                 pieces.append(piece)
-                if (room := room - len(piece)) < 0:
+                if (remaining := remaining - len(piece)) < 0:
                     raise HTTPException("it does not end")
             if head.length:
                 raise IncompleteRead(b"", head.length)
-            # An answer without a length ends as if it were whole when the client hangs up.
+            # A response without a length looks complete when the client closes the connection.
             if self._closed and head.will_close:
                 raise HTTPException(CLOSED.detail)
             is_whole = True
@@ -141,7 +141,7 @@ class Connections:
         response.body = b"".join(pieces)
         return response
 
-    def _hang_up(self, link: Link) -> None:
+    def _disconnect(self, link: Link) -> None:
         self._busy.discard(link)
         if self.is_own():
             link.interrupt()
@@ -152,7 +152,7 @@ class Connections:
         with contextlib.suppress(IndexError):
             while True:
                 link, until = idle.pop()
-                # What is sent to a node that has hung up would be in doubt for no reason.
+                # A command sent on a connection that the node has closed would needlessly have an unknown outcome.
                 if time.monotonic() < until and link.is_quiet():
                     return link
                 link.close()

@@ -1,4 +1,4 @@
-"""Finds the cluster as the command line does: arguments, then variables, then the context."""
+"""Finds the connection settings as the command line does: arguments, then environment variables, then the context."""
 
 import hashlib
 import json
@@ -15,19 +15,19 @@ from ._errors import CoracleError
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:7401"
 ENDPOINT = re.compile(r"https?://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+)(?::([0-9]{1,5}))?")
-# What a value brings along from the file that it was in.
-UNSEEN = re.compile(r"^[\s\ufeff\u200b]+|[\s\ufeff\u200b]+$")
+# Whitespace and invisible characters around a value that was copied from a file.
+PADDING = re.compile(r"^[\s\ufeff\u200b]+|[\s\ufeff\u200b]+$")
 
 
 @dataclass(frozen=True)
 class Settings:
     endpoints: list[str]
     token: str | None = field(repr=False)
-    # The text of the certificate.
+    # The certificate of the certificate authority, in PEM format.
     authority: str | None = field(repr=False)
 
     def tls(self) -> ssl.SSLContext | None:
-        """A new one, since that from before gevent's patch makes sockets that block."""
+        """Creates a TLS context. It is not cached, because a context from before gevent's patching would block."""
         return _tls(self.authority) if self.authority else None
 
 
@@ -49,30 +49,30 @@ def find(
     else:
         urls = [DEFAULT_ENDPOINT]
     urls = list(dict.fromkeys(url.strip().removesuffix("/") for url in urls))
-    token = UNSEEN.sub("", token or _variable("CORACLE_TOKEN") or context.get("token", ""))
+    token = PADDING.sub("", token or _variable("CORACLE_TOKEN") or context.get("token", ""))
     if not re.fullmatch(r"[!-~]*", token):
-        raise _wrong("the token has characters that no token has; copy it again")
+        raise _settings_error("the token has characters that no token has; copy it again")
     authority = _authority(ca or _variable("CORACLE_CA") or context.get("authority"))
     for url in urls:
         if not is_endpoint(url):
-            # A password may stand before an @.
+            # The text before an @ may contain a password.
             shown = re.sub(r"(?s).*@", "...@", url, count=1)
-            raise _wrong(f"{shown!r} is not an endpoint; want http://HOST:PORT or https://HOST:PORT")
+            raise _settings_error(f"{shown!r} is not an endpoint; want http://HOST:PORT or https://HOST:PORT")
         if url.startswith("https:") and authority is None:
-            raise _wrong(f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt")
+            raise _settings_error(f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt")
     return Settings(urls, token or None, authority)
 
 
-def _wrong(message: str) -> CoracleError:
+def _settings_error(message: str) -> CoracleError:
     return CoracleError(message, "settings")
 
 
 def _variable(name: str) -> str:
-    return UNSEEN.sub("", os.environ.get(name, ""))
+    return PADDING.sub("", os.environ.get(name, ""))
 
 
 def _read(file: Path) -> str:
-    """Text as people save it (docs/reference/configuration.md)."""
+    """Reads a text file, normalising its encoding and line endings (docs/reference/configuration.md)."""
     raw = file.read_bytes()
     return re.sub(r"[ \t]*(\r\n?|\n)", "\n", raw.decode(json.detect_encoding(raw))).replace("\ufeff", "")
 
@@ -80,8 +80,8 @@ def _read(file: Path) -> str:
 def _file() -> Path | None:
     if named := _variable("CORACLE_CONTEXTS"):
         return Path(named)
-    if folder := os.environ.get("XDG_CONFIG_HOME"):
-        return Path(folder, "coracle/contexts.toml")
+    if directory := os.environ.get("XDG_CONFIG_HOME"):
+        return Path(directory, "coracle/contexts.toml")
     home = os.environ.get("HOME")
     return Path(home, ".config/coracle/contexts.toml") if home else None
 
@@ -92,22 +92,22 @@ def _context(file: Path | None, name: str | None) -> dict[str, Any]:
     except FileNotFoundError:
         known = {}
     except (OSError, ValueError) as error:
-        raise _wrong(f"cannot read {file}: {error}") from None
+        raise _settings_error(f"cannot read {file}: {error}") from None
     name = name or known.get("selected")
     if not name:
         return {}
     try:
         context: dict[str, Any] = known["contexts"][name]
         texts = context["endpoints"] + [context.get("token", ""), context.get("authority", "")]
-        if context["endpoints"] and all(isinstance(it, str) for it in texts):
+        if context["endpoints"] and all(isinstance(text, str) for text in texts):
             return context
     except (KeyError, TypeError):
         pass
-    raise _wrong(f"there is no context {name} with endpoints; see `coracle context list`")
+    raise _settings_error(f"there is no context {name} with endpoints; see `coracle context list`")
 
 
 def _members(file: Path, context: dict[str, Any]) -> list[str]:
-    """The members that the command line has found through this context."""
+    """Returns the member endpoints that the command line has cached for this context."""
     cluster = f"{','.join(context['endpoints'])} {context.get('token', '')}"
     try:
         text = (file.with_suffix(".members") / hashlib.sha256(cluster.encode()).hexdigest()).read_text()
@@ -124,7 +124,7 @@ def _authority(ca: str | os.PathLike[str] | None) -> str | None:
         text = pem or _read(Path(ca))
         _tls(text)
     except (OSError, ValueError, TypeError) as error:
-        raise _wrong(f"cannot read {'the certificate' if pem else ca}: {error}; want ca.crt of the cluster") from None
+        raise _settings_error(f"cannot read {'the certificate' if pem else ca}: {error}; want ca.crt of the cluster") from None
     return text
 
 

@@ -1,16 +1,16 @@
-"""What a call can end with, and how a node's problem document becomes that."""
+"""The client's exceptions, and their conversion from a node's problem documents."""
 
 import base64
 import json
 from dataclasses import dataclass
 
-# What to do about an unknown outcome.
+# The remedies that an error suggests for an unknown outcome.
 REPEAT = "the same call may be repeated"
-TAKE_A_KEY = "only a command with an idempotency key may be repeated"
+USE_IDEMPOTENCY_KEY = "only a command with an idempotency key may be repeated"
 
 
 class CoracleError(Exception):
-    """Any error of this package. `code` is one of docs/reference/http.md, or of docs/authors/clients.md."""
+    """The base class of all errors. docs/reference/http.md and docs/authors/clients.md list the values of `code`."""
 
     def __init__(self, message: str, code: str = "", index: int | None = None) -> None:
         super().__init__(message)
@@ -19,7 +19,7 @@ class CoracleError(Exception):
 
 
 class Refused(CoracleError):
-    """The machine said no."""
+    """The state machine refused the call. `reason` contains its message."""
 
     def __init__(self, reason: str, code: str = "refused", index: int | None = None) -> None:
         super().__init__(reason, code, index)
@@ -27,7 +27,7 @@ class Refused(CoracleError):
 
 
 class NotYet(Refused):
-    """The machine said "not yet", and the time to wait is over."""
+    """The state machine answered "not yet", and the wait has timed out."""
 
     def __init__(self, topic: str, code: str = "not-yet", index: int | None = None) -> None:
         super().__init__(topic, code, index)
@@ -42,7 +42,7 @@ class NotApplied(CoracleError):
 
 
 class BadCall(NotApplied):
-    """There is no such method, or the arguments do not fit it."""
+    """The method does not exist, or the arguments do not match its parameters."""
 
 
 class Unknown(CoracleError):
@@ -53,12 +53,12 @@ class Unknown(CoracleError):
 
 
 class Gap(CoracleError):
-    """Events are missing: query again, and watch from the index of that."""
+    """A watch has missed events. Query the state again, and watch from the index of that query."""
 
 
 @dataclass(frozen=True)
 class Problem:
-    """Why a request has failed, in a node's words or in ours."""
+    """The cause of a failed request, as reported by a node or detected by the client."""
 
     code: str
     detail: str
@@ -70,18 +70,18 @@ class Problem:
     @staticmethod
     def read(body: bytes, status: int = 0) -> "Problem":
         try:
-            said = json.loads(body)
-            reply = said.get("reply")
-            if "reply_base64" in said:
-                reply = base64.b64decode(said["reply_base64"]).decode(errors="replace")
-            detail = "; ".join([said["detail"], *said.get("details", []), *filter(None, [said.get("hint")])])
-            unknown = said["outcome"] not in ("applied", "not_applied")
-            code = said["type"].rpartition(":")[2]
-            return Problem(code, detail, unknown, said["retryable"], reply, said.get("index"))
+            document = json.loads(body)
+            reply = document.get("reply")
+            if "reply_base64" in document:
+                reply = base64.b64decode(document["reply_base64"]).decode(errors="replace")
+            detail = "; ".join([document["detail"], *document.get("details", []), *filter(None, [document.get("hint")])])
+            unknown = document["outcome"] not in ("applied", "not_applied")
+            code = document["type"].rpartition(":")[2]
+            return Problem(code, detail, unknown, document["retryable"], reply, document.get("index"))
         except (ValueError, KeyError, TypeError, AttributeError):
             if status == 413:
                 return Problem("too-large", "a proxy in front of the node takes no body of this size")
-            # A proxy's page, say, which does not tell how far the request got.
+            # The body may be a proxy's error page, which does not show whether a node received the request.
             return Problem.lost(f"the answer is not that of a Coracle node: {body[:80]!r}")
 
     @staticmethod
@@ -92,12 +92,12 @@ class Problem:
     def unreachable(detail: str) -> "Problem":
         return Problem("unreachable", detail, retryable=True)
 
-    def is_verdict(self) -> bool:
-        """Whether the log has decided about the command, so that no earlier attempt can still be applied."""
+    def is_final(self) -> bool:
+        """Returns True if the command's outcome is final, so that no earlier attempt can still be applied."""
         return self.code == "key-reused" or (self.index is not None and not self.unknown and not self.retryable)
 
-    def error(self, in_doubt: bool = False, remedy: str = TAKE_A_KEY) -> CoracleError:
-        """`in_doubt`: a command may have been applied, whatever this problem says of the last attempt."""
+    def error(self, in_doubt: bool = False, remedy: str = USE_IDEMPOTENCY_KEY) -> CoracleError:
+        """Returns the exception for this problem. `in_doubt` means that some attempt may have been applied."""
         if in_doubt:
             return Unknown(f"the outcome is unknown: {self.detail}; {remedy}", self.code)
         if self.code == "not-yet":

@@ -1,4 +1,4 @@
-"""Reads server-sent events, and knows where a watch goes on."""
+"""Parses server-sent events, and tracks the position from which a watch resumes."""
 
 import base64
 import logging
@@ -11,7 +11,7 @@ from typing import Any
 
 from ._cluster import (
     FIRST_PAUSE,
-    LONGEST_PAUSE,
+    MAX_PAUSE,
     MAX_REPLY_BYTES,
     Cluster,
     Flow,
@@ -22,7 +22,7 @@ from ._cluster import (
 from ._errors import BadCall, Problem
 from ._json import from_json
 
-# Seconds for which a watch goes on while no node serves it.
+# Seconds for which a watch retries while no node is available.
 DEFAULT_PATIENCE = math.inf
 # Seconds of an outage before the first warning. An ordinary failover is shorter, and logs nothing.
 FIRST_WARNING = 5.0
@@ -34,7 +34,7 @@ _logger = logging.getLogger("coracle_client")
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """`data` is a JSON value, or bytes if the machine gave something else."""
+    """An event from an fsm. `data` is a JSON value, or bytes if the event's data is not JSON."""
 
     topic: str
     data: Any
@@ -53,16 +53,16 @@ class Events:
             raise BadCall(f"the patience is {patience}; want a number of seconds above 0", "bad-call")
         self.ready: deque[Event] = deque()
         self.has_begun = False
-        # Whether the present stream has had its first frame.
-        self.has_heard = False
-        # Why the stream has ended. It counts when the events before it are taken.
+        # True once the current stream has delivered its first frame.
+        self.has_first_frame = False
+        # The reason why the stream ended. It is handled after the earlier events have been consumed.
         self.problem: Problem | None = None
         self._cluster = cluster
         self._fsm = fsm
         self._path = fsm_path(fsm) + "/watch?"
-        self._topics = [f"topic={escaped(it)}" for it in topics]
+        self._topics = [f"topic={escaped(value)}" for value in topics]
         places = ("after", after), ("index", index)
-        self._from = [f"{name}={escaped(str(it))}" for name, it in places if it is not None]
+        self._from = [f"{name}={escaped(str(value))}" for name, value in places if value is not None]
         self._buffer = bytearray()
         self._endpoint = ""
         self._pause = FIRST_PAUSE
@@ -70,16 +70,16 @@ class Events:
         # Seconds for which attempts have failed. The time that the consumer takes does not count.
         self._outage = 0.0
         self._warn_after = FIRST_WARNING
-        # When the present attempt began, unless all is well.
-        self._asked: float | None = None
+        # The start time of the current attempt, or None while the stream is healthy.
+        self._attempt_started: float | None = None
 
     def fail(self, problem: Problem) -> None:
         self.problem = problem
-        if self._asked is not None:
-            self._outage += time.monotonic() - self._asked
+        if self._attempt_started is not None:
+            self._outage += time.monotonic() - self._attempt_started
 
     def check(self) -> None:
-        """Raises what no other node would say otherwise, or if none has served it for too long."""
+        """Raises an error if the problem is not retryable, or if the outage has exceeded its limit."""
         if not (problem := self.problem):
             return
         if not problem.retryable:
@@ -100,23 +100,23 @@ class Events:
         self._outage, self._warn_after = 0.0, FIRST_WARNING
 
     def next_request(self) -> Flow[Request]:
-        """The request for the next stream, after the pause that a failure calls for."""
+        """Returns the request for the next stream, after a backoff if the previous stream failed."""
         cluster = self._cluster
-        self._asked = time.monotonic()
+        self._attempt_started = time.monotonic()
         left = self._limit() - self._outage
-        deadline = self._asked + left
+        deadline = self._attempt_started + left
         if self.problem:
-            self.problem, self._pause = None, min(2 * self._pause, LONGEST_PAUSE)
-            cluster.move_on(self._endpoint)
+            self.problem, self._pause = None, min(2 * self._pause, MAX_PAUSE)
+            cluster.mark_failed(self._endpoint)
             yield min(self._pause, left)
         yield from cluster.discover(deadline)
         self._buffer.clear()
         request = cluster.request(self._path + "&".join(self._topics + self._from), None, deadline, fsm=self._fsm)
-        self._endpoint, self.has_heard = request.endpoint, False
+        self._endpoint, self.has_first_frame = request.endpoint, False
         return request
 
     def feed(self, piece: bytes) -> None:
-        """Takes more of the stream; nothing is its end."""
+        """Parses the next bytes of the stream. Empty bytes indicate the end of the stream."""
         searched = max(0, len(self._buffer) - 1)
         self._buffer += piece
         end = self._buffer.rfind(b"\n\n", searched)
@@ -137,13 +137,13 @@ class Events:
         if name == b"problem":
             self.fail(Problem.read(fields[b"data"]))
         elif name is None and b"data" in fields:
-            said = from_json(fields[b"data"])
-            data = said["data"] if "data" in said else base64.b64decode(said["data_base64"])
-            self.ready.append(Event(said["topic"], data, said["index"], said["time_ms"], said["cursor"]))
+            document = from_json(fields[b"data"])
+            data = document["data"] if "data" in document else base64.b64decode(document["data_base64"])
+            self.ready.append(Event(document["topic"], data, document["index"], document["time_ms"], document["cursor"]))
         if b"id" in fields:
             self._from = ["after=" + escaped(fields[b"id"].decode())]
-            # Every stream has a first frame, also one that always breaks off behind it.
-            if self.has_heard or not self.has_begun:
-                self._pause, self._asked = FIRST_PAUSE, None
+            # The first frame does not end an outage, because every stream may fail immediately after it.
+            if self.has_first_frame or not self.has_begun:
+                self._pause, self._attempt_started = FIRST_PAUSE, None
                 self._reset_outage()
-            self.has_begun = self.has_heard = True
+            self.has_begun = self.has_first_frame = True

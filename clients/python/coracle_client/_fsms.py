@@ -13,7 +13,7 @@ from typing import Any
 from ._cluster import Cluster, Flow, Response, fsm_path
 from ._errors import BadCall, CoracleError, NotApplied, Unknown
 
-# Seconds for storing a plugin and creating an fsm: the nodes compile it.
+# The timeout in seconds for uploading a plugin and creating an fsm, including compilation.
 CREATE_TIMEOUT = 300.0
 
 Plugin = bytes | str | os.PathLike[str]
@@ -21,11 +21,11 @@ Plugin = bytes | str | os.PathLike[str]
 
 @dataclass(frozen=True)
 class FsmInfo:
-    """An fsm. `plugin` is a SHA-256, and `state` is that on the node which was asked."""
+    """Describes an fsm. `plugin` is a SHA-256 digest, and `state` is the state on the responding node."""
 
     name: str
     plugin: str
-    # Its values may be secrets.
+    # Omitted from `repr`, because the values may be secrets.
     config: dict[str, str] = field(repr=False)
     limits: dict[str, int]
     state: str
@@ -55,7 +55,7 @@ def create(
         )
 
     try:
-        # Only a cluster that answers gets the time for compiling.
+        # An unreachable cluster should fail after the normal timeout, rather than the long compilation timeout.
         yield from cluster.read(path, None, min(deadline, cluster.deadline()))
     except NotApplied as error:
         if error.code != "not-found":
@@ -79,13 +79,13 @@ def remove(cluster: Cluster, name: str) -> Flow[None]:
     try:
         yield from cluster.repeat(lambda: cluster.request(path, None, deadline, method="DELETE"), deadline, True)
     except Unknown as error:
-        # An attempt whose answer was lost has removed it.
+        # "not-found" means that an earlier attempt removed the fsm, and its response was lost.
         if error.code != "not-found":
             raise
 
 
 def _read(plugin: Plugin) -> tuple[str, bytes | None]:
-    """The plugin's digest, and its bytes unless only the digest is given."""
+    """Returns the plugin's digest and its bytes. The bytes are None if only a digest was given."""
     if isinstance(plugin, str) and re.fullmatch(r"[0-9a-f]{64}", plugin):
         return plugin, None
     try:
@@ -97,8 +97,8 @@ def _read(plugin: Plugin) -> tuple[str, bytes | None]:
 
 def _infos(response: Response, member: str | None = None) -> list[FsmInfo]:
     try:
-        said: Any = json.loads(response.body)
-        fsms = said[member] if member else [said]
-        return [FsmInfo(it["name"], it["plugin"], it["config"], it["limits"], it["state"]) for it in fsms]
+        document: Any = json.loads(response.body)
+        fsms = document[member] if member else [document]
+        return [FsmInfo(fsm["name"], fsm["plugin"], fsm["config"], fsm["limits"], fsm["state"]) for fsm in fsms]
     except (ValueError, KeyError, TypeError, RecursionError):
         raise CoracleError(f"the answer is not that of a Coracle node: {response.body[:80]!r}", "bad-reply") from None

@@ -1,4 +1,4 @@
-"""Python's values as JSON, in the forms that the SDKs read, and JSON without the loss of a digit."""
+"""Encodes Python values in the JSON formats that the SDKs read, and decodes JSON without losing precision."""
 
 import base64
 import dataclasses
@@ -13,30 +13,31 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-# A float holds every number with so many digits.
+# A float preserves any decimal number with this many digits.
 SAFE_DIGITS = 15
 
 _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")).encode
 
 
 def to_json(value: object) -> bytes:
-    """Equal values give equal bytes in every process, or a node would not know a command again under its key."""
+    """Encodes a value. The bytes must be equal in every process, because nodes compare retries of an idempotency key.
+    """
     try:
         text = _encode(value)
     except (TypeError, ValueError):
         text = _encode(_plain(value))
-    # Half a surrogate pair becomes its escape in JSON.
+    # A lone surrogate becomes a JSON escape.
     return text.encode(errors="backslashreplace")
 
 
 def fields_of(value: Any) -> dict[Any, Any] | None:
-    """The fields of a dataclass, or of an object of attrs or pydantic."""
+    """Returns the fields of a dataclass, attrs or pydantic instance, or None for any other value."""
     if isinstance(value, type):
         return None
     if dataclasses.is_dataclass(value):
-        return {it.name: getattr(value, it.name) for it in dataclasses.fields(value)}
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "__attrs_attrs__"):
-        return {it.name: getattr(value, it.name) for it in value.__attrs_attrs__}
+        return {field.name: getattr(value, field.name) for field in value.__attrs_attrs__}
     dumped = value.model_dump() if hasattr(value, "model_dump") else None
     return dumped if isinstance(dumped, dict) else None
 
@@ -57,7 +58,7 @@ def _plain(value: Any) -> Any:
         case list() | tuple() | deque() | range() | ValuesView():
             return [_plain_field(at, item) for at, item in enumerate(value)]
         case AbstractSet():
-            return _sorted([_plain(it) for it in value])
+            return _sorted([_plain(item) for item in value])
         case Decimal() if not value.is_finite():
             raise ValueError(f"{value!r} is no number")
         case Decimal() | UUID():
@@ -69,7 +70,7 @@ def _plain(value: Any) -> Any:
         case bytes() | bytearray() | memoryview():
             return base64.b64encode(value).decode()
     if hasattr(type(value), "model_dump"):
-        # A `RootModel` may stand for a list or a text.
+        # A `RootModel` may wrap a list or a string.
         return _plain(value.model_dump())
     if (fields := fields_of(value)) is None:
         raise TypeError(f"{type(value).__name__} has no form in JSON; convert it to a text, a list or a dictionary")
@@ -96,13 +97,13 @@ def _sorted(items: list[Any]) -> list[Any]:
 
 
 def _seconds(duration: timedelta) -> str:
-    """A text, since a machine in Go would take a number for nanoseconds."""
+    """Formats a duration as a string of seconds, because a Go plugin would read a number as nanoseconds."""
     seconds, rest = divmod(abs(duration // timedelta(microseconds=1)), 1_000_000)
     return f"{'-' if duration.days < 0 else ''}{seconds}.{rest:06}".rstrip("0").rstrip(".")
 
 
 def _number(text: str) -> float | Decimal:
-    """A float, unless no language would write that float so."""
+    """Parses a number as a float, or as a `Decimal` if the text is not a usual representation of a float."""
     near = float(text)
     if (len(text) <= SAFE_DIGITS and "e" not in text and "E" not in text) or repr(near) == text:
         return near
@@ -114,7 +115,7 @@ _decode = json.JSONDecoder(parse_float=_number).decode
 
 
 def from_json(data: bytes) -> Any:
-    """Raises `ValueError` if it is none."""
+    """Decodes JSON. Raises `ValueError` if the data is invalid."""
     try:
         return _decode(data.decode(errors="surrogatepass"))
     except (RecursionError, ArithmeticError) as error:

@@ -1,6 +1,6 @@
-"""The commands for one fsm: gathered into batches, numbered in a session, and repeated until they are answered.
+"""Batches the commands for one fsm, numbers them within a session, and retries them until they are answered.
 
-One batch is on its way at a time, and the calls that come meanwhile make the next one.
+A lane is a command queue with its own session. It has one batch in flight, while new calls form the next batch.
 """
 
 import struct
@@ -11,7 +11,7 @@ from typing import Protocol
 
 from ._cluster import (
     FIRST_PAUSE,
-    LONGEST_PAUSE,
+    MAX_PAUSE,
     Cluster,
     Flow,
     Request,
@@ -20,13 +20,13 @@ from ._cluster import (
 )
 from ._errors import CLOSED, CoracleError, NotApplied, Problem, Refused, Unknown
 
-# What a node applies in one step. It would forget the first answers of a larger batch before they have arrived.
+# The most that a node applies in one step. With a larger batch, it could discard replies before they are received.
 MAX_BATCH = 256
 MAX_BATCH_BYTES = 250 << 10
 MAX_QUEUED = 1 << 20
-# Sessions that a client keeps. A program may have an fsm for each of its users.
+# The maximum number of sessions per client. A program may have an fsm for each of its users.
 MAX_LANES = 1024
-# Seconds after which an unused session is given up, since the fsm may have ended it.
+# Seconds after which an idle session is abandoned, because the fsm may have expired it.
 SESSION_IDLE = 60.0
 PACKED = "application/x-coracle-packed"
 
@@ -37,24 +37,24 @@ _ANSWER = struct.Struct("<BQI")
 _KIND_ANSWERS, _KIND_PROBLEM = 3, 4
 _OK, _REFUSED, _FAILED, _FORGOTTEN, _REPLAYED = range(5)
 
-# The reply and its index, or why there is none.
+# A reply with its log index, or an error.
 Outcome = tuple[bytes, int] | CoracleError
 
 
 class Caller(Protocol):
-    """Who waits for an outcome, as on a future."""
+    """The receiver of a command's outcome, such as a future."""
 
     def done(self) -> bool:
-        """Whether the caller has its outcome, or has gone."""
+        """Returns True if the caller has received its outcome or has stopped waiting."""
 
     def set_result(self, outcome: Outcome, /) -> None: ...
 
 
-# A command and its deadline. There is one for each call, and no class is made as fast.
+# A command, its deadline and its caller. A tuple is faster to create than an instance of a class.
 Job = tuple[bytes, float, Caller]
 
 
-def _end(jobs: Iterable[Job], problem: Problem, in_doubt: bool = False) -> None:
+def _fail_jobs(jobs: Iterable[Job], problem: Problem, in_doubt: bool = False) -> None:
     for _, _, caller in jobs:
         if not caller.done():
             caller.set_result(problem.error(in_doubt))
@@ -80,13 +80,13 @@ class Lane:
             raise NotApplied(f"{MAX_QUEUED} commands wait in this client; make fewer calls at once", "busy")
         self.queue.append((command, deadline, caller))
 
-    def give_up(self, problem: Problem) -> None:
-        """Ends the calls that are not yet on their way."""
-        _end(self.queue, problem)
+    def fail_queued(self, problem: Problem) -> None:
+        """Fails the calls that have not been sent yet."""
+        _fail_jobs(self.queue, problem)
         self.queue.clear()
 
     def next_batch(self) -> Flow[None]:
-        """Gives the first jobs of the queue their outcomes."""
+        """Sends the next batch from the queue, and delivers its outcomes."""
         jobs: list[Job] = []
         queue, size = self.queue, 0
         for _ in range(min(len(queue), MAX_BATCH)):
@@ -99,28 +99,28 @@ class Lane:
         self._in_doubt = False
         problem = Problem.lost("the client was interrupted")
         try:
-            problem = yield from self._conclude(jobs)
+            problem = yield from self._send_with_retries(jobs)
         finally:
             self._used = time.monotonic()
             if jobs:
-                # Nobody knows which numbers are used up.
+                # Abandon the session, because it is unknown which sequence numbers were used.
                 self._session = None
-            _end(jobs, problem, self._in_doubt)
+            _fail_jobs(jobs, problem, self._in_doubt)
 
-    def _conclude(self, jobs: list[Job]) -> Flow[Problem]:
-        """Takes the jobs from the list as they are answered, and says what is wrong with the rest."""
+    def _send_with_retries(self, jobs: list[Job]) -> Flow[Problem]:
+        """Sends the jobs, and removes those that are answered. Returns the problem that applies to the rest."""
         cluster, pause, is_renewed = self._cluster, FIRST_PAUSE, False
         problem = Problem("busy", "earlier commands of this client took all of its time")
         while not cluster.closed:
             now = time.monotonic()
-            _end([job for job in jobs if job[1] <= now], problem, self._in_doubt)
+            _fail_jobs([job for job in jobs if job[1] <= now], problem, self._in_doubt)
             wanted = [job for job in jobs if not job[2].done()]
             if not self._in_doubt:
-                # Otherwise each has to keep its number.
+                # Jobs can be dropped only here: a job that may have been applied must keep its sequence number.
                 jobs[:] = wanted
             if not wanted:
                 return problem
-            deadline = self._soonest(wanted, problem) if self._waits else wanted[0][1]
+            deadline = self._earliest_deadline(wanted, problem) if self._waits else wanted[0][1]
             yield from cluster.discover(deadline)
             before = len(jobs)
             failed = yield from self._attempt(jobs, deadline)
@@ -128,22 +128,22 @@ class Lane:
                 continue
             problem = failed
             if problem.code == "too-large" and not self._in_doubt and jobs:
-                # The batch has ended before this command, which has used no number.
-                _end([jobs.pop(0)], problem)
+                # The node stopped before this command, so its sequence number is unused.
+                _fail_jobs([jobs.pop(0)], problem)
             elif problem.code == "session-ended" and not self._in_doubt and not is_renewed:
                 self._session, is_renewed = None, True
             elif not problem.retryable:
                 return problem
             elif len(jobs) == before:
                 yield max(0.0, min(pause, deadline - time.monotonic()))
-                pause = min(2 * pause, LONGEST_PAUSE)
+                pause = min(2 * pause, MAX_PAUSE)
         return CLOSED
 
-    def _soonest(self, wanted: list[Job], problem: Problem) -> float:
-        """The first deadline of all calls that wait, which do not come in that order. Ends those that are over."""
+    def _earliest_deadline(self, wanted: list[Job], problem: Problem) -> float:
+        """Fails the expired calls in the queue, and returns the earliest deadline. Deadlines are not in order."""
         # Other threads only add at the end.
         queued, now = [self.queue.popleft() for _ in range(len(self.queue))], time.monotonic()
-        _end([job for job in queued if job[1] <= now], problem)
+        _fail_jobs([job for job in queued if job[1] <= now], problem)
         queued = [job for job in queued if not job[2].done()]
         self.queue.extendleft(reversed(queued))
         return min(self._cluster.deadline(), *(job[1] for job in wanted + queued))
@@ -165,18 +165,18 @@ class Lane:
             for command, _, _ in jobs:
                 parts += (_LENGTH.pack(len(command)), command)
             request = cluster.request(self._path, b"".join(parts), deadline, headers, fsm=self.fsm)
-            request.endpoint = cluster.route(self.fsm, dares=True)
-            request.most_bytes *= len(jobs)
+            request.endpoint = cluster.route(self.fsm, allow_unverified=True)
+            request.max_bytes *= len(jobs)
             earlier, self._in_doubt = self._in_doubt, True
             response = yield request
             problem = self._deliver(jobs, request, response) if response.status == 200 else response.problem()
-            self._in_doubt = earlier or (problem is not None and response.leaves_open(problem))
+            self._in_doubt = earlier or (problem is not None and response.may_have_applied(problem))
         if problem and problem.retryable:
-            cluster.move_on(request.endpoint)
+            cluster.mark_failed(request.endpoint)
         return problem
 
     def _deliver(self, jobs: list[Job], request: Request, response: Response) -> Problem | None:
-        """Hands out the answers that have come, also if the response broke off behind them."""
+        """Delivers the replies that were received, even if the response is truncated."""
         body, at, count = response.body, 0, 0
         problem = response.failure or Problem.lost("the answer broke off")
         try:
@@ -191,7 +191,7 @@ class Lane:
                 if kind != _KIND_ANSWERS:
                     continue
                 leader, _, _, _, answers = _ANSWERS.unpack_from(body, start)
-                self._cluster.learn(request, leader)
+                self._cluster.record_leader(request, leader)
                 start += _ANSWERS.size
                 for _, _, caller in jobs[count : count + answers]:
                     status, index, size = _ANSWER.unpack_from(body, start)
@@ -208,7 +208,7 @@ class Lane:
 
 
 class Lanes:
-    """Calls that wait have lanes of their own, since they hold a lane for as long as an outage lasts."""
+    """The lanes of a client. Waiting calls use separate lanes, because they can block a lane throughout an outage."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -218,7 +218,7 @@ class Lanes:
         if lane := self._all.get((fsm, waits)):
             return lane
         if len(self._all) >= MAX_LANES:
-            # A lane that is forgotten still sends what it has.
+            # An evicted lane still sends its queued commands.
             del self._all[next(iter(self._all))]
         return self._all.setdefault((fsm, waits), Lane(self._cluster, fsm, waits))
 

@@ -1,16 +1,16 @@
-"""Which node leads each fsm, and at which endpoint that node has answered."""
+"""Caches the leader of each fsm, and the endpoint at which each node has responded."""
 
 import time
 
-# Fsms whose leaders are remembered. One that is forgotten costs a forwarded call.
+# The maximum number of cached leaders. A cache miss costs one forwarded call.
 MAX_LEADERS = 1 << 16
-# Seconds before endpoints are first asked who they are, which a short program is spared, and between two such probes.
+# Seconds before and between probes for node IDs. The first delay lets a short program finish without probing.
 FIRST_PROBE_DELAY = 1.0
 PROBE_INTERVAL = 10.0
 
 
 class Leaders:
-    """Threads share it without a lock: a lost change costs one more hop."""
+    """The leader cache. Threads share it without a lock, because a lost update costs only one extra hop."""
 
     def __init__(self) -> None:
         self.by_fsm: dict[str, int] = {}
@@ -33,10 +33,10 @@ class Leaders:
                 self.reached.pop(node, None)
 
     def due_for_probe(self, endpoints: list[str]) -> list[str]:
-        """The endpoints that are to be asked now which node they are."""
+        """Returns the endpoints whose node IDs should be requested now."""
         now = time.monotonic()
         if now < self._probe_due:
             return []
         self._probe_due = now + PROBE_INTERVAL
         known = self.reached.copy().values()
-        return [it for it in endpoints if it not in known]
+        return [endpoint for endpoint in endpoints if endpoint not in known]

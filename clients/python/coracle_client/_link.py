@@ -1,4 +1,4 @@
-"""One connection of the plain client. A socket's timeout begins anew with each byte, so this one has a deadline."""
+"""A connection of the blocking client. It enforces a deadline, because a socket timeout restarts with each byte."""
 
 import codecs
 import contextlib
@@ -15,7 +15,7 @@ from ._cluster import CONNECT_TIMEOUT
 
 PIECE_BYTES = 256 << 10
 
-# Names are written with it, and at the end of a program it cannot be imported.
+# Load the codec for host names now, because it cannot be imported during interpreter shutdown.
 codecs.lookup("idna")
 
 
@@ -37,7 +37,7 @@ def _addresses(host: str, port: int, lookups: Lookups, deadline: float) -> list[
 def _connect(addresses: list[Address], deadline: float) -> socket.socket:
     failure = OSError("it has no address")
     for tried, (family, address) in enumerate(addresses):
-        # One that is silent must leave time for the others.
+        # An unresponsive address must leave time for the other addresses.
         timeout = min(CONNECT_TIMEOUT, _left(deadline) / (len(addresses) - tried))
         try:
             with contextlib.ExitStack() as failed:
@@ -57,7 +57,8 @@ class Link:
         url = urlsplit(endpoint)
         host, is_tls = url.hostname or "", url.scheme == "https"
         self.deadline = deadline
-        # A TLS socket's own `shutdown` takes the state from under a reader, and gevent may yet replace the class.
+        # `SSLSocket.shutdown` discards state that a concurrent reader needs. Save the plain method now, because gevent
+        # may replace the class later.
         self._shutdown = socket.socket.shutdown
         self._socket = _connect(_addresses(host, url.port or (443 if is_tls else 80), lookups, deadline), deadline)
         try:
@@ -80,11 +81,11 @@ class Link:
         return self._socket.recv_into(buffer)
 
     def makefile(self, _: str) -> io.BufferedReader:
-        """All that `HTTPResponse` wants of a socket."""
+        """Implements the only socket method that `HTTPResponse` uses."""
         return io.BufferedReader(_Reader(self))
 
     def is_quiet(self) -> bool:
-        """Whether the node has neither hung up nor said anything."""
+        """Returns True if the connection is open and has no unread data."""
         try:
             self._socket.settimeout(0)
             self._socket.recv(1)
@@ -93,7 +94,7 @@ class Link:
         return False
 
     def interrupt(self) -> None:
-        """Wakes the thread that reads from it, and hangs up although a forked process has it too."""
+        """Wakes a blocked reader, and shuts the connection down even if a forked process shares the socket."""
         with contextlib.suppress(OSError):
             self._shutdown(self._socket, socket.SHUT_RDWR)
 

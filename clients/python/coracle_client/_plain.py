@@ -1,4 +1,4 @@
-"""The client whose calls block. Threads may share it, and their commands are gathered."""
+"""The blocking client. Threads may share it, and their calls are batched."""
 
 import threading
 from collections.abc import Mapping
@@ -11,14 +11,16 @@ from ._connections import Stream
 from ._errors import Problem
 from ._events import DEFAULT_PATIENCE, Event, Events
 from ._fsms import CREATE_TIMEOUT, FsmInfo, Plugin
-from ._sender import Sender, place
+from ._sender import Sender, sender_key
 
 
 class Client(BaseClient[Sender]):
-    """A cluster. What is not given comes from CORACLE_ENDPOINTS, CORACLE_TOKEN and CORACLE_CA, or from the context.
+    """A blocking client for a cluster.
 
-    `ca` is the file ca.crt or its text. `timeout` is the seconds for a call with all its attempts, without its waits.
-    It works after a fork, under gevent, in a signal's handler and at exit.
+    Omitted settings come from CORACLE_ENDPOINTS, CORACLE_TOKEN and CORACLE_CA, or from the context. `ca` is the path or
+    the contents of ca.crt. `timeout` limits a call in seconds, including retries but excluding `wait`.
+
+    The client works after a fork, under gevent, in a signal handler and at exit.
     """
 
     def fsm(self, name: str) -> "Fsm":
@@ -34,23 +36,23 @@ class Client(BaseClient[Sender]):
         replicas: int | None = None,
         timeout: float = CREATE_TIMEOUT,
     ) -> FsmInfo:
-        """Creates an fsm from a plugin's file, bytes or SHA-256, and returns when it serves.
+        """Creates an fsm from a plugin's path, bytes or SHA-256 digest, and returns when the fsm is ready.
 
-        The same call may be repeated. A cluster that answers gets `timeout` seconds, since it may have to compile.
-        It runs on as many nodes as `replicas` says, or else as the rule of its tenant or cluster says.
+        The call is safe to retry. Once the cluster responds, it has `timeout` seconds, which include compilation.
+        `replicas` is the number of nodes that run the fsm, and defaults to the setting of the tenant or cluster.
         """
         return self._sender().run(_fsms.create(self._cluster, name, plugin, config, limits, replicas, timeout))
 
     def list_fsms(self) -> list[FsmInfo]:
-        """The fsms that the token may read, by name."""
+        """Returns the fsms that the token may read, sorted by name."""
         return self._sender().run(_fsms.listed(self._cluster))
 
     def remove_fsm(self, name: str) -> None:
-        """Removes an fsm with its state."""
+        """Removes an fsm and deletes its state."""
         self._sender().run(_fsms.remove(self._cluster, name))
 
     def close(self) -> None:
-        """Ends the calls and watches that are on their way."""
+        """Closes the client, and ends the calls and watches in progress."""
         self._cluster.closed = True
         for sender in list(self._senders.values()):
             sender.connections.close()
@@ -62,12 +64,12 @@ class Client(BaseClient[Sender]):
         self.close()
 
     def _sender(self) -> Sender:
-        here = place()
+        here = sender_key()
         return self._senders.get(here) or self._senders.setdefault(here, Sender(self._cluster))
 
 
 class Fsm:
-    """The methods and events of one fsm."""
+    """A handle for calling the methods of one fsm and watching its events."""
 
     def __init__(self, client: Client, name: str) -> None:
         self._client = client
@@ -81,9 +83,9 @@ class Fsm:
         wait: float = 0.0,
         idempotency_key: str | None = None,
     ) -> Any:
-        """Calls a command exactly once. If it says "not yet", waits for up to `wait` seconds.
+        """Calls a command exactly once. If the command answers "not yet", waits for up to `wait` seconds.
 
-        All calls with one `idempotency_key` are one command, and get its outcome.
+        All calls with the same `idempotency_key` count as one command, and return its outcome.
         """
         return _calls.value(*self._call(_calls.command(method, arguments), wait, idempotency_key))
 
@@ -95,7 +97,7 @@ class Fsm:
         wait: float = 0.0,
         idempotency_key: str | None = None,
     ) -> Result:
-        """Like `command`, with the log index."""
+        """Calls a command as `command` does, and returns the result with its log index."""
         return _calls.result(*self._call(_calls.command(method, arguments), wait, idempotency_key))
 
     def query(
@@ -107,7 +109,7 @@ class Fsm:
         min_index: int | None = None,
         wait: float = 0.0,
     ) -> Any:
-        """Calls a query. If it says "not yet", waits for up to `wait` seconds."""
+        """Calls a query. If the query answers "not yet", waits for up to `wait` seconds."""
         return self.query_at(method, arguments, consistency=consistency, min_index=min_index, wait=wait).value
 
     def query_at(
@@ -119,7 +121,7 @@ class Fsm:
         min_index: int | None = None,
         wait: float = 0.0,
     ) -> Result:
-        """Like `query`, with the log index that it has seen."""
+        """Calls a query as `query` does, and returns the result with the log index of the state that was read."""
         cluster, sender = self._client._cluster, self._client._sender()
         query = _calls.query(cluster, sender.ask, self.name, method, arguments, consistency, min_index, wait)
         return sender.run(query)
@@ -131,7 +133,9 @@ class Fsm:
     def watch(
         self, *topics: str, after: str | None = None, index: int | None = None, patience: float = DEFAULT_PATIENCE
     ) -> "Watch":
-        """The events whose topics begin with one of these, or all: from now, behind a cursor, or behind an index.
+        """Watches the events whose topics start with one of `topics`, or all events if none is given.
+
+        The watch starts after the cursor `after`, after the log index `index`, or otherwise now.
 
         While no node answers, the watch keeps trying and logs a warning. If you give `patience`, the watch raises
         `NotApplied` after that many seconds of an outage, and resumes when you read it again.
@@ -151,7 +155,7 @@ class Fsm:
 
 
 class Watch:
-    """Events in their order, without a gap or a repeat."""
+    """Iterates over events in order, without gaps or duplicates."""
 
     def __init__(self, client: Client, events: Events) -> None:
         self._client = client
@@ -172,16 +176,16 @@ class Watch:
                 if self._events.ready:
                     return self._events.ready.popleft()
                 self._step()
-            self._hang_up()
+            self._disconnect()
         raise StopIteration
 
     def close(self) -> None:
-        """Ends the iteration, also that of another thread."""
+        """Closes the watch, which also ends an iteration in another thread."""
         self._closed = True
         if stream := self._own_stream():
             stream.link.interrupt()
         if self._reading.acquire(blocking=False):
-            self._hang_up()
+            self._disconnect()
             self._reading.release()
 
     def __enter__(self) -> Self:
@@ -191,14 +195,14 @@ class Watch:
         self.close()
 
     def __del__(self) -> None:
-        # A loop that is left must not keep its place on the node.
-        self._hang_up()
+        # An abandoned watch must release its connection to the node.
+        self._disconnect()
 
     def _own_stream(self) -> Stream | None:
-        # What a forked process read from its parent's stream, the parent would miss.
+        # A forked process must not read its parent's stream, or the parent would miss events.
         return self._stream if self._sender.connections.is_own() else None
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         stream, self._stream = self._stream, None
         if stream and self._sender.connections.is_own():
             self._sender.release(stream)
@@ -207,13 +211,13 @@ class Watch:
         events, stream, sender = self._events, self._stream, self._client._sender()
         if stream and sender is self._sender and not events.problem:
             try:
-                events.feed(stream.read(events.has_heard))
+                events.feed(stream.read(events.has_first_frame))
             except BaseException:
-                # A signal's handler may have raised when bytes were read and not yet taken.
-                self._hang_up()
+                # A signal handler may have raised an exception after bytes were read but before they were parsed.
+                self._disconnect()
                 raise
             return
-        self._hang_up()
+        self._disconnect()
         events.check()
         opened = sender.watch(sender.run(events.next_request()))
         if isinstance(opened, Problem):

@@ -33,7 +33,7 @@ FAILURE_PAUSE = 1.0
 
 @dataclass(eq=False, slots=True)
 class Query:
-    """One try of a query. `call` has the form `METHOD ARGUMENTS`."""
+    """One attempt at a query. `call` has the format `METHOD ARGUMENTS`."""
 
     fsm: str
     call: bytes
@@ -43,14 +43,14 @@ class Query:
     outcome: Outcome | None = None
 
     def headers(self, content_type: str) -> dict[str, str]:
-        # The route of calls takes commands too, but none with a consistency.
+        # The call route also accepts commands. The consistency header makes the node reject them.
         headers = {"Content-Type": content_type, "Coracle-Consistency": escaped(self.consistency)}
         if self.min_index is not None:
             headers["Coracle-Min-Index"] = escaped(str(self.min_index))
         return headers
 
     def led_fsm(self) -> str:
-        """The fsm whose leader is asked. A stale query must not depend on a leader."""
+        """Returns the fsm to route by, or "" for a stale query, which must not depend on a leader."""
         return "" if self.consistency == "stale" else self.fsm
 
     def send_alone(self, cluster: Cluster) -> Flow[tuple[bytes, int]]:
@@ -137,13 +137,13 @@ class Batcher:
         yield from cluster.discover(deadline)
         path, body = fsm_path(first.fsm) + "/queries", b"\n".join(query.call for query in queries)
         request = cluster.request(path, body, deadline, first.headers("application/x-ndjson"), fsm=first.led_fsm())
-        request.most_bytes *= len(queries)
+        request.max_bytes *= len(queries)
         response = yield from cluster.attempt(request)
         if problem := response.problem():
             if problem.retryable:
-                cluster.move_on(request.endpoint)
+                cluster.mark_failed(request.endpoint)
             return 0
-        cluster.learn(request, response.number("coracle-leader"))
+        cluster.record_leader(request, response.number("coracle-leader"))
         return _deliver(queries, response.body)
 
 
@@ -160,7 +160,7 @@ class Batchers:
         key = query.fsm, query.consistency
         if (batcher := self._all.get(key)) is None:
             if len(self._all) >= MAX_LANES:
-                # A forgotten batcher still serves its callers.
+                # An evicted batcher still serves its callers.
                 self._all.clear()
             batcher = self._all.setdefault(key, Batcher(self._cluster, self._new_signal))
         return batcher.ask(query)

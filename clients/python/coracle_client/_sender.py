@@ -1,4 +1,4 @@
-"""How the plain client carries out its flows, and the threads that send its commands."""
+"""Runs the flows of the blocking client, and the threads that send its commands."""
 
 import contextlib
 import os
@@ -11,15 +11,15 @@ from collections.abc import Hashable
 from typing import cast
 
 from ._background import start
-from ._cluster import GRACE, Cluster, Flow, Following, Pause, Request, Response, T
+from ._cluster import GRACE, Cluster, Flow, MemberRefresher, Pause, Request, Response, T
 from ._connections import Connections, Stream
 from ._errors import Problem
 from ._lane import MAX_LANES, Lane, Lanes, Outcome
 from ._queries import Batchers, Query
 
-# Seconds for which the thread that sends commands waits for more, since starting one costs as much as a call.
+# Seconds for which an idle sender thread stays alive, because starting a thread costs as much as a call.
 LINGER = 1.0
-# Seconds behind its deadline after which a caller gives up on the thread that sends commands.
+# Seconds past the deadline after which a caller stops waiting for the sender thread.
 SENDER_GRACE = 2 * GRACE
 
 
@@ -27,50 +27,50 @@ def _has_green_sockets() -> bool:
     return socket.socket.__module__.startswith(("gevent", "eventlet"))
 
 
-def place() -> Hashable:
-    """What a sender belongs to.
+def sender_key() -> Hashable:
+    """Returns a key that is equal for all callers that can share a sender.
 
-    gevent may replace sockets and locks after a client was made, and its sockets serve only one thread of the system.
+    gevent may replace sockets and locks after a client was created, and its sockets work in only one OS thread.
     """
     return os.getpid(), socket.socket, threading.Lock, _has_green_sockets() and threading.get_native_id()
 
 
 class Caller:
-    __slots__ = ("_outcome", "_told", "is_over")
+    __slots__ = ("_outcome", "_ready", "is_over")
 
     def __init__(self) -> None:
         self.is_over = False
-        self._told = threading.Lock()
-        self._told.acquire()
+        self._ready = threading.Lock()
+        self._ready.acquire()
 
     def done(self) -> bool:
         return self.is_over
 
     def set_result(self, outcome: Outcome, /) -> None:
         self.is_over, self._outcome = True, outcome
-        self._told.release()
+        self._ready.release()
 
     def wait(self, deadline: float) -> Outcome:
         left = max(0.0, deadline - time.monotonic()) + SENDER_GRACE
-        if self._told.acquire(timeout=left if left < threading.TIMEOUT_MAX else -1):
+        if self._ready.acquire(timeout=left if left < threading.TIMEOUT_MAX else -1):
             return self._outcome
         return Problem.lost("the thread that sends commands does not get on").error(in_doubt=True)
 
 
 class Sender:
-    """The connections and sessions of one `place`."""
+    """The connections and sessions of one `sender_key`."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.connections = Connections(cluster.settings.tls())
         self._cluster = cluster
-        self._following = Following(cluster)
+        self._refresher = MemberRefresher(cluster)
         self._lock = threading.Lock()
         self._lanes = Lanes(cluster)
-        # Each wakes the thread of its lane.
+        # The condition that wakes the thread of each active lane.
         self._running: dict[Lane, threading.Condition] = {}
-        # The threads that would wait for themselves, if a signal's handler or a destructor made a call.
+        # The threads that would deadlock if a signal handler or a destructor queued a command.
         self._inside: set[int] = set()
-        # To wait for a thread of the system would stop all greenlets.
+        # Waiting for an OS thread would block all greenlets.
         self._has_threads = not (_has_green_sockets() and threading.get_ident.__module__ == "_thread")
         # The lanes of callers that send their commands themselves.
         self._spare: deque[Lane] = deque(maxlen=MAX_LANES)
@@ -103,14 +103,14 @@ class Sender:
         return opened
 
     def release(self, stream: Stream) -> None:
-        self._following.discard(stream.request)
+        self._refresher.discard(stream.request)
         self.connections.release(stream)
 
     def apply(self, fsm: str, command: bytes, until: float) -> Outcome:
-        """`until`: the end of the call's wait, or 0."""
+        """Sends a command. `until` is the time at which the call stops waiting, or 0 if it does not wait."""
         caller, deadline = Caller(), self._cluster.deadline(until)
         try:
-            if not self._hand_over(fsm, bool(until), command, deadline, caller):
+            if not self._enqueue(fsm, bool(until), command, deadline, caller):
                 lane = self._take_spare(fsm)
                 lane.add(command, deadline, caller)
                 self.run(lane.next_batch())
@@ -131,18 +131,18 @@ class Sender:
 
     def _send(self, request: Request) -> Response:
         try:
-            if request.is_held:
+            if request.is_long_poll:
                 self._follow(request)
             return self.connections.send(request)
         finally:
-            self._following.discard(request)
+            self._refresher.discard(request)
 
     def _follow(self, request: Request) -> None:
-        if self._following.add(request) and not start(_follow, self._cluster, self._following):
-            self._following.is_running = False
+        if self._refresher.add(request) and not start(_follow, self._cluster, self._refresher):
+            self._refresher.is_running = False
 
-    def _hand_over(self, fsm: str, waits: bool, command: bytes, deadline: float, caller: Caller) -> bool:
-        """Whether a thread has taken the command."""
+    def _enqueue(self, fsm: str, waits: bool, command: bytes, deadline: float, caller: Caller) -> bool:
+        """Queues a command for a sender thread. Returns False if the caller must send the command itself."""
         thread = threading.get_ident()
         if not self._has_threads or thread in self._inside or sys.is_finalizing():
             return False
@@ -164,7 +164,7 @@ class Sender:
 
     def _take_spare(self, fsm: str) -> Lane:
         for lane in self._spare.copy():
-            # Another thread may be first.
+            # Another thread may take the lane first.
             with contextlib.suppress(ValueError, IndexError):
                 if lane.fsm == fsm:
                     self._spare.remove(lane)
@@ -177,7 +177,7 @@ class Sender:
         try:
             while True:
                 with self._lock:
-                    # If its start was interrupted, another thread may have the lane by now.
+                    # If starting this thread was interrupted, another thread may own the lane by now.
                     if self._running.get(lane) is not more:
                         return
                     if not more.wait_for(lambda: lane.queue, LINGER):
@@ -187,14 +187,14 @@ class Sender:
         except BaseException:
             with self._lock:
                 del self._running[lane]
-                lane.give_up(Problem("internal", "the thread that sends commands has failed"))
+                lane.fail_queued(Problem("internal", "the thread that sends commands has failed"))
             raise
         finally:
             self._inside.discard(thread)
 
 
-def _follow(cluster: Cluster, following: Following) -> None:
-    """Has connections of its own, since those of gevent serve only one thread."""
+def _follow(cluster: Cluster, refresher: MemberRefresher) -> None:
+    """Refreshes the member list on separate connections, because gevent's sockets work in only one thread."""
     sender = Sender(cluster)
-    sender.run(following.follow())
+    sender.run(refresher.follow())
     sender.connections.close()

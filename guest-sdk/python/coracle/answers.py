@@ -1,4 +1,4 @@
-"""What the sender of a message is told (docs/reference/contract-messages.md)."""
+"""The answer that the sender of a message receives (docs/reference/contract-messages.md)."""
 
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar
@@ -10,52 +10,52 @@ from .text import FLOATS, parse
 T = TypeVar("T")
 Outcome = Literal["ok", "refused", "failed", "unknown"]
 
-# The host begins the arguments of a callback so.
+# The prefix that the host gives the arguments of a callback.
 ANSWER_MARK = b'{ "answer":'
-# Stands in for the answer while the other arguments are read.
+# A placeholder for the answer while the other arguments are parsed.
 BLANK = b'{"answer":{"outcome":"ok"}'
 
 
 @dataclass(frozen=True)
 class Answer:
-    """What became of a message."""
+    """The outcome of a message, which is passed to the callback of `send`."""
 
     outcome: Outcome
     link: str = ""
-    #: The message's id, which a hook sends as `webhook-id`.
+    #: The message's id, which a webhook sends as `webhook-id`.
     id: str = ""
     #: The result of an fsm's method, as plain JSON.
     result: Any = None
-    #: The reason why the outcome is not ok, in words for people.
+    #: A human-readable explanation if the outcome is not ok.
     reason: str = ""
-    #: A hook's HTTP status and body.
+    #: The HTTP status and body of a webhook's response.
     status: int = 0
     body: str = ""
-    #: The body or reason is cut, or the result is left out.
+    #: True if the body or reason was truncated, or the result was omitted.
     truncated: bool = False
 
     @property
     def ok(self) -> bool:
-        """The message is applied."""
+        """True if the message was applied."""
         return self.outcome == "ok"
 
     @property
     def not_applied(self) -> bool:
-        """The message is certainly not applied, so a refund is safe."""
+        """True if the message was definitely not applied, so that a compensation such as a refund is safe."""
         return self.outcome in ("refused", "failed")
 
     @property
     def unknown(self) -> bool:
-        """The message may be applied or not."""
+        """True if it is unknown whether the message was applied."""
         return not (self.ok or self.not_applied)
 
     def result_as(self, kind: type[T]) -> T:
-        """The result, read as an argument of this type would be. Raises `ValueError`."""
+        """Converts the result to a type, by the rules for arguments. Raises `ValueError` if it does not match."""
         value: T = catalog.of_type(kind).take(parse(to_json(self.result).decode()))
         return value
 
     def json(self) -> Any:
-        """A hook's body as plain JSON, or None if it is something else."""
+        """Parses the response body of a webhook as JSON. Returns None if the body is not valid JSON."""
         try:
             check(self.body.encode())
             return parse(self.body, FLOATS)
@@ -64,7 +64,7 @@ class Answer:
 
 
 def split_answer(data: bytes) -> tuple[Answer, bytes]:
-    """Takes the answer out of a callback's arguments. No limit for clients may keep a result from its method."""
+    """Separates the answer from a callback's other arguments, so that the limits on client input do not apply to it."""
     text = data.decode()
     members, end = FLOATS.raw_decode(text, len(ANSWER_MARK))
     known = {name: item for name, item in members.items() if name in Answer.__dataclass_fields__}

@@ -1,4 +1,4 @@
-"""The form of a place without a type: each value says itself what it is."""
+"""The form (codec) for values without a declared type, whose JSON carries tags that identify their types."""
 
 from collections import deque
 from collections.abc import Callable
@@ -35,7 +35,7 @@ NARROWER: dict[str, type] = {"deque": deque, "frozenset": frozenset, "datetime":
 
 
 class Some(NamedTuple):
-    """Rust's option within an option."""
+    """Represents `Some(value)` in a nested Rust `Option`."""
 
     value: Any
 
@@ -64,7 +64,7 @@ class Anything(Untyped):
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         cls = type(value)
         if (cls is dict or cls is list) and depth < out.max_depth and id(value) not in out.seen:
-            # Most of what has no type is plain JSON. This spares it half of the calls.
+            # Most untyped values are plain JSON. This fast path halves the number of calls.
             out.note(id(value))
             return self.dict.members(value, out, depth + 1) if cls is dict else self.list.contents(value, out, depth + 1)
         if cls is Some:
@@ -74,7 +74,7 @@ class Anything(Untyped):
         return json if isinstance(form, Compound) else form.label(json, out)
 
     def for_all_places(self, value: Any, out: Writer) -> Any:
-        """A shared object as it is read right, whichever type the place has from which a reader comes."""
+        """Encodes a shared object so that it is decoded correctly through a reference of any declared type."""
         form = CLOSURES if type(value) is FunctionType else self.writer_of(type(value))
         assert isinstance(form, Compound)
         json = form.contents(value, out, 3)

@@ -1,6 +1,8 @@
-"""What all forms have in common.
+"""The base classes and errors of forms.
 
-A form knows how values of one type are written into a state, read from one, and taken from a command.
+A form is the codec for one type: `write` encodes a value for a snapshot or row, `read` decodes it, and `take` validates
+and converts an argument. A tag is a JSON object such as `{"~#date": ...}` that identifies a type. A marked state has a
+header that enables tags, and bare JSON has no tag.
 """
 
 from decimal import Decimal
@@ -14,24 +16,24 @@ if TYPE_CHECKING:
 Types = frozenset[type]
 
 SCALARS: Types = frozenset([str, int, float, bool, NoneType])
-# A JSON number is parsed as a Decimal where a float would lose something of it.
+# A JSON number is parsed as a Decimal if a float would lose precision.
 NUMBERS: Types = frozenset([int, float, Decimal])
 TEXT: Types = frozenset([str])
 TAG = "~#"
 ESCAPE = "~#:"
-# The name, in a `~#as`, of a value that is not of its field's type. Python does not prevent that, so it must be saved.
+# The `~#as` name for a value that does not have its declared type. Python allows such values, so they must be saved.
 ANY = "any"
 MAX_STEPS = 24
 
 
 class Unfit(ValueError):
-    """A value cannot be written or read. On its way out it learns where the value is."""
+    """A value cannot be encoded or decoded. The path to the value is added as the exception propagates."""
 
     def __init__(self, *arguments: Any) -> None:
         self.steps: list[str] = []
 
     def at(self, step: str) -> "Unfit":
-        """Adds a step on the way to the value, such as `.name` or `[3]`."""
+        """Prepends a component, such as `.name` or `[3]`, to the path of the value."""
         self.steps.append(step)
         return self
 
@@ -42,7 +44,7 @@ class Unfit(ValueError):
         return "".join(steps)
 
     def unknown_field(self) -> list[str | None]:
-        """The way to a field that the build does not have, if that is the fault. None is an item or an entry."""
+        """Returns the path of the unknown field, if any. None stands for a list item or a dictionary entry."""
         return []
 
     def reason(self) -> str:
@@ -54,7 +56,7 @@ class Unfit(ValueError):
 
 
 class Unknown(Unfit):
-    """A state has a field that its class does not have. The arguments are the reason and its name."""
+    """A saved state has a field that its class lacks. The arguments are the message and the field's name."""
 
     def unknown_field(self) -> list[str | None]:
         return [*(step[1:] if step[0] == "." else None for step in reversed(self.steps)), self.args[1]]
@@ -63,13 +65,13 @@ class Unknown(Unfit):
 class StateError(ValueError):
     """A whole state cannot be written or read."""
 
-    def __init__(self, name: str, wrong: Unfit) -> None:
-        super().__init__(f"{name}{wrong.path()}: {wrong.reason()}")
-        self.unknown_field = wrong.unknown_field()
+    def __init__(self, name: str, error: Unfit) -> None:
+        super().__init__(f"{name}{error.path()}: {error.reason()}")
+        self.unknown_field = error.unknown_field()
 
 
 class Ambiguous(Unfit):
-    """A command fits several types."""
+    """An argument matches several types of a union."""
 
 
 class UnknownUnit(Unfit):
@@ -77,11 +79,11 @@ class UnknownUnit(Unfit):
 
 
 class Inexact(Unfit):
-    """A float would be another whole number."""
+    """Converting a number to a float would change its integer value."""
 
 
 class Mismatch(Unfit):
-    """JSON is not of a type. The text is made only if somebody reads it."""
+    """A JSON value does not match a type. The message is formatted lazily."""
 
     def reason(self) -> str:
         json, form = self.args
@@ -89,7 +91,7 @@ class Mismatch(Unfit):
 
 
 def tag_of(json: Any) -> str | None:
-    """The word of a tag, if this part of a marked state is one."""
+    """Returns the name of the tag without its `~#` prefix, or None if the JSON is not a tag."""
     if type(json) is dict and len(json) == 1:
         (key,) = json
         if type(key) is str and key[:2] == TAG and key[:3] != ESCAPE:
@@ -98,46 +100,47 @@ def tag_of(json: Any) -> str | None:
 
 
 def named(payload: Any) -> tuple[str, Any]:
-    """The name and the value in a `~#as` or a `~#class`."""
+    """Splits the payload of a `~#as` or `~#class` tag into its name and value."""
     if type(payload) is not list or len(payload) != 2 or type(payload[0]) is not str:
         raise Unfit(f"{short(payload)} is not a name and a value")
     return payload[0], payload[1]
 
 
 class Form:
-    """The form of one type."""
+    """The codec for one type."""
 
     name = ""
-    # The classes of its values, the types of its bare JSON, and the words of the tags that it reads.
+    # The classes of the values, the Python types of their untagged JSON, and the names of the accepted tags.
     classes: Types = frozenset()
     shapes: Types = frozenset()
     tags: frozenset[str] = frozenset()
-    # The word of the tag that its own values have, where they need one.
+    # The name of the tag that this form writes when a tag is needed.
     word = ""
     untyped = False
-    # Values of these types are their own JSON: in a state, and in a command. Containers spare themselves a call for them.
+    # The types that need no conversion in a state (`same`) and in an argument (`taken`). Containers skip the call for
+    # these.
     same: Types = frozenset()
     taken: Types = frozenset()
 
     def prepare(self) -> None:
-        """Is called once all forms exist that this one refers to."""
+        """Completes initialisation, once all forms that this form refers to exist."""
 
     def wanted(self) -> str:
         return self.name
 
     def holds(self, value: Any, depth: int) -> bool:
-        """Whether the value is of this type, looking so many containers deep."""
+        """True if the value has this type, checking up to `depth` levels of containers."""
         return type(value) in self.classes
 
     def kinship(self, name: str) -> int:
-        """2 if a `~#class` of this name is of this very type, 1 if of a subclass, and otherwise 0."""
+        """Returns 2 if the `~#class` name denotes this exact class, 1 for a subclass, and otherwise 0."""
         return 0
 
     def write(self, value: Any, out: "Writer", depth: int) -> Any:
         raise NotImplementedError
 
     def label(self, json: Any, out: "Writer") -> Any:
-        """What `write` has made, for a place where no type says what it is."""
+        """Adds a type tag to the output of `write`, for use where no type is declared."""
         return json
 
     def read(self, json: Any, source: "Reader") -> Any:
@@ -147,7 +150,7 @@ class Form:
         raise Mismatch(json, self)
 
     def read_other(self, json: Any, source: "Reader") -> Any:
-        """Reads what is not the bare form."""
+        """Decodes JSON that is tagged, or that does not have the usual JSON type."""
         word = tag_of(json) if source.marked else None
         if word is None:
             return source.read_bare(self, json)
@@ -177,11 +180,11 @@ class Form:
 
 
 class Compound(Form):
-    """The form of values that hold others, and so can be shared, part of a cycle, or nested too deep."""
+    """The form of containers and records, which can be shared, cyclic or deeply nested."""
 
-    # Whether it matters that two places hold the same object, and not two equal ones.
+    # True if object identity matters, so that shared references must be preserved.
     mutable = True
-    # Whether an object can be made before its contents, which may then refer to it.
+    # True if the object can be created empty and filled later, so that its contents can refer to it.
     hollow = True
 
     def write(self, value: Any, out: "Writer", depth: int) -> Any:
@@ -207,12 +210,12 @@ class Compound(Form):
         raise NotImplementedError
 
     def fill(self, value: Any, json: Any, source: "Reader") -> None:
-        """Gives a hollow object its contents."""
+        """Decodes the contents of an object that was created empty."""
         raise NotImplementedError
 
 
 class Labelled(Compound):
-    """A compound form in a place where no type is declared."""
+    """Wraps a compound form to add a type tag, for use where no type is declared."""
 
     def __init__(self, form: Compound) -> None:
         self.form = form

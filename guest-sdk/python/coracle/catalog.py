@@ -1,4 +1,4 @@
-"""Which form each type has. Types that have none are found out when a machine is built, all at once."""
+"""Maps each type to its form (codec). All unsupported types are reported together when a machine is built."""
 
 import typing
 from collections import Counter, abc, defaultdict, deque
@@ -40,13 +40,13 @@ from .unions import Union
 LEAVES: dict[type, Form] = {cls: form for form in (FLOAT, STR, INT, BOOL, NONE) for cls in form.classes}
 LEAVES |= {cls: form for form in (BYTES, DECIMAL, UUIDS, TIMES, DATES, DURATIONS) for cls in form.classes}
 SEQUENCES: dict[type, type[Items]] = {list: Items, deque: Deques, tuple: Tuples, set: Sets, frozenset: Sets}
-# What an abstract type usually holds. Other values are saved, too, and say what they are.
+# The usual concrete class of each abstract type. Values of other classes are saved with a type tag.
 USUAL: dict[type, type] = {abc.Mapping: dict, abc.MutableMapping: dict, abc.Set: set, abc.MutableSet: set}
 USUAL |= dict.fromkeys([abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable], list)
-# What an annotation raises that means nothing, or nothing yet.
+# The exceptions from evaluating an annotation that is invalid, or that uses a name before its definition.
 UNRESOLVED = NameError, AttributeError, SyntaxError, TypeError
 QUALIFIERS = "Required", "NotRequired", "ReadOnly"
-# Bases from these modules keep nothing in an instance.
+# Base classes from these modules store no instance data.
 EMPTY_BASES = "abc", "collections.abc", "typing"
 
 
@@ -55,7 +55,7 @@ class Catalog:
         self.forms: dict[Any, Form] = {}
         self.any = Anything(self.of_class)
         self.has_decimals = False
-        # While forms are made: the new ones, the faults, the field at hand, and the owner of its annotation.
+        # State while forms are created: the new forms, the errors, the current field, and the owner of its annotation.
         self.fresh: list[tuple[Any, Form]] = []
         self.faults: list[Fault] = []
         self.place: tuple[Any, str] = None, ""
@@ -63,20 +63,20 @@ class Catalog:
         self.any.prepare()
 
     def of_type(self, kind: Any, owner: Any = None, name: str = "") -> Form:
-        """The form of a declared type. Raises `Faults`."""
+        """Returns the form of a declared type. Raises `Faults` if the type is unsupported."""
         self.place, self.scope = (owner, name), owner or Catalog
         if owner is not None:
             try:
                 kind = layouts.evaluate(kind, owner)
-            except UNRESOLVED as wrong:
-                raise Faults([Fault(owner, name, str(wrong), unresolved=True)]) from None
+            except UNRESOLVED as error:
+                raise Faults([Fault(owner, name, str(error), unresolved=True)]) from None
         form, faults = self.finished(kind, keep=False)
         if faults:
             raise Faults(faults)
         return form
 
     def of_class(self, cls: type) -> Form:
-        """The form for a value that has turned up. Those of its fields whose types have no form may still hold what has one."""
+        """Returns the form for a value's runtime class. Fields with unsupported types are treated as untyped."""
         if cls in LEAVES or cls is RawText:
             return LEAVES.get(cls, STR)
         if cls in (FunctionType, BuiltinFunctionType) or issubclass(cls, type):
@@ -85,7 +85,7 @@ class Catalog:
             self.forms[cls] = narrow = Narrow(cls, CALLABLES[cls])
             narrow.inner = self.any
         if cls not in self.forms and not layouts.has_fields(cls):
-            # The hook of `Path` is also for a `PosixPath`. Whether it fits is seen with each value.
+            # A hook also applies to subclasses, such as `PosixPath` for `Path`. Each value is checked when it is saved.
             for base in [base for base in cls.__mro__ if base in hooks][:1]:
                 hooks[cls] = hooks[base]
         form = self.forms.get(cls) or self.finished(cls, keep=True)[0]
@@ -114,7 +114,7 @@ class Catalog:
         self.place, self.scope = outer
 
     def bare(self, kind: Any) -> Any:
-        """A type without its other names, and without what only describes it."""
+        """Resolves aliases and forward references, and strips qualifiers such as `Annotated` and `Final`."""
         while True:
             origin = get_origin(kind) or kind
             if isinstance(kind, (str, ForwardRef)):
@@ -135,17 +135,17 @@ class Catalog:
     def form(self, kind: Any) -> Form:
         try:
             kind = self.bare(kind)
-        except UNRESOLVED as wrong:
-            return self.fault(str(wrong), unresolved=True)
+        except UNRESOLVED as error:
+            return self.fault(str(error), unresolved=True)
         key = in_its_order(kind)
         try:
             if key in self.forms and key not in CALLABLES:
                 return self.forms[key]
         except TypeError:
-            key = None  # `Annotated` may hold anything.
+            key = None  # `Annotated` may contain unhashable values.
 
         def known(form: Any) -> Any:
-            """A form is known before its parts, for one of them may hold others of its type."""
+            """Registers a form before its parts are created, because the type may be recursive."""
             self.fresh.append((key, form))
             if key is not None:
                 self.forms[key] = form
@@ -154,7 +154,7 @@ class Catalog:
         faults = len(self.faults)
         form = self.new_form(kind, get_origin(kind) or kind, get_args(kind), known)
         if len(self.faults) > faults and not isinstance(form, Fields):
-            self.forms.pop(key, None)  # So that the next field of this type is named, too.
+            self.forms.pop(key, None)  # The next field of this type must be reported too.
         return form
 
     def new_form(self, kind: Any, origin: Any, inner: tuple[Any, ...], known: Callable[[Any], Any]) -> Form:
@@ -197,7 +197,7 @@ class Catalog:
             try:
                 kind = self.bare(kind)
             except UNRESOLVED:
-                pass  # `form` says so.
+                pass  # `form` reports the error.
             yield from self.options(get_args(kind)) if get_origin(kind) in (typing.Union, UnionType) else [kind]
 
     def class_form(self, kind: Any, cls: Any, inner: tuple[Any, ...], known: Callable[[Any], Any]) -> Any:
@@ -229,7 +229,7 @@ class Catalog:
         return self.link(known(Record(cls, title(kind))), layouts.fields_of(cls), inner)
 
     def link(self, form: Fields, fields: list[layouts.Field], inner: tuple[Any, ...]) -> Fields:
-        """Gives a record the forms of its fields."""
+        """Creates the forms of a record's fields and constructor parameters."""
         cls = form.cls
         declared, arguments = layouts.declarations(cls), layouts.type_arguments(cls, inner)
         kinds: dict[str, Any] = {}
@@ -238,8 +238,8 @@ class Catalog:
             with self.at(owner, name):
                 try:
                     kinds[name] = layouts.evaluate(annotation, owner)
-                except UNRESOLVED as wrong:
-                    return self.fault(str(wrong), unresolved=True)
+                except UNRESOLVED as error:
+                    return self.fault(str(error), unresolved=True)
                 return self.form(layouts.substitute(kinds[name], arguments.get(owner, arguments[cls])))
 
         for field in fields:
@@ -253,7 +253,7 @@ class Catalog:
             form.parameters = form.fields
             form.required = [name for name in form.fields if is_required(cls, name, kinds.get(name))]
             return form
-        # What only `__init__` takes is not part of a state, so it is no fault if its type has no form.
+        # Parameters that only `__init__` uses are not saved, so their types may be unsupported.
         faults = len(self.faults)
         by_parameter = {field.parameter: field.name for field in fields}
         for name, parameter in layouts.parameters_of(cls).items():
@@ -271,13 +271,13 @@ class Catalog:
 
 
 def in_its_order(kind: Any) -> Any:
-    """A key for a type. To Python `A | B` equals `B | A`, but a saved value is of the first that fits."""
+    """Returns a cache key that distinguishes `A | B` from `B | A`, because decoding picks the first matching type."""
     inner = get_args(kind)
     return (kind, *map(in_its_order, inner)) if inner else kind
 
 
 def is_required(cls: Any, name: str, kind: Any) -> bool:
-    """A `TypedDict` itself does not see the qualifiers in annotations that are texts."""
+    """True if a `TypedDict` key is required. `__required_keys__` ignores qualifiers in string annotations."""
     qualifier = getattr(get_origin(kind), "_name", None)
     return qualifier == "Required" or qualifier != "NotRequired" and name in cls.__required_keys__
 

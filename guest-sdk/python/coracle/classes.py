@@ -1,4 +1,4 @@
-"""The forms of classes without fields: enums, subclasses of the built-in types, and what a hook converts."""
+"""The forms (codecs) of enums, subclasses of built-in types, and classes that are registered with `register`."""
 
 from collections.abc import Callable
 from datetime import time
@@ -19,7 +19,8 @@ from .walks import Reader, Writer
 
 T = TypeVar("T")
 
-# For each built-in type that may be derived from: how to get a plain one of an instance, and how to fill an instance.
+# For each supported built-in base class: functions that convert an instance to the base type, and that fill an
+# instance.
 BASES: dict[type, tuple[Callable[[Any], Any], Callable[[Any, Any], None] | None]] = {
     str: (str.__str__, None),
     int: (int.__int__, None),
@@ -42,7 +43,7 @@ def is_json(value: Any) -> bool:
 
 
 class Member(Nominal):
-    """An enum. Its members are written as their values, or as their names if JSON has no such values."""
+    """The form of an enum. Members are encoded by value, or by name if JSON cannot represent the values."""
 
     def __init__(self, cls: Any) -> None:
         self.cls, self.name, self.classes = cls, cls.__name__, frozenset([cls])
@@ -71,7 +72,7 @@ class Member(Nominal):
 
 
 class Derived(Nominal, Compound):
-    """An author's subclass of `str`, `dict` and the like. It is written as its base is, with its attributes if it has any."""
+    """The form of a subclass of a built-in type such as `str`. It encodes the base value and any attributes."""
 
     inner: Form
 
@@ -83,7 +84,7 @@ class Derived(Nominal, Compound):
 
     def contents(self, value: Any, out: Writer, depth: int) -> Any:
         plain = out.stand_in(value, self.plain)
-        # The contents stay in this place however deep it is: a reference here would stand for the whole instance.
+        # The contents stay inline at any depth, because a reference here would denote the whole instance.
         json = self.inner.contents(plain, out, depth) if isinstance(self.inner, Compound) else self.inner.write(plain, out, depth)
         attributes = write_attributes(attributes_of(value, self.slots), out, depth + 3)
         return out.tag("as", ["with attributes", [json, attributes]]) if attributes else json
@@ -114,8 +115,8 @@ class Derived(Nominal, Compound):
         contents = self.inner.take(json)
         try:
             return self.cls(contents)
-        except ValueError as wrong:
-            raise Unfit(wrong) from None
+        except ValueError as error:
+            raise Unfit(error) from None
 
 
 class Hook(NamedTuple):
@@ -128,22 +129,22 @@ hooks: dict[type, Hook] = {}
 
 
 def register(cls: type[T], *, save: Callable[[T], Any], load: Callable[[Any], T], kind: Any = Any) -> None:
-    """Lets a class of somebody else's be part of the state, of commands and of answers.
+    """Allows a third-party class to be used in the state, in arguments and in results.
 
-    `save` makes a value of an instance that is of types which work, and `load` makes the instance of it again. `kind` is the
-    type of that value; commands are checked against it.
+    `save` converts an instance to a value of a supported type, and `load` converts that value back. `kind` is the type
+    of the saved value, against which arguments are checked.
     """
     hooks[cls] = Hook(save, load, kind)
     declare([cls])
 
 
 def differ(value: Any, back: Any) -> bool:
-    """Only where `==` can tell: not for objects that are equal only to themselves, or not even that."""
+    """True if `==` shows a difference. False for objects that compare by identity or are unequal to themselves."""
     return compares(type(value)) and eq(value, back) is False and eq(value, value) is True
 
 
 class Converted(Nominal, Compound):
-    """A class with a hook."""
+    """The form of a class with registered `save` and `load` functions."""
 
     hollow = False
     inner: Form
@@ -165,8 +166,8 @@ class Converted(Nominal, Compound):
     def saved(self, value: Any) -> Any:
         try:
             saved = self.hook.save(value)
-        except Exception as wrong:
-            raise Unfit(f"the `save` of {self.name} has failed: {wrong!r}") from wrong
+        except Exception as error:
+            raise Unfit(f"the `save` of {self.name} has failed: {error!r}") from error
         if type(saved) is self.cls:
             raise Unfit(f"the `save` of {self.name} must give a value of another type")
         back = self.loaded(saved)
@@ -179,8 +180,8 @@ class Converted(Nominal, Compound):
             return self.hook.load(saved)
         except Unfit:
             raise
-        except Exception as wrong:
-            raise Unfit(f"no {self.name} can be made of {short(saved)}: {wrong!r}") from wrong
+        except Exception as error:
+            raise Unfit(f"no {self.name} can be made of {short(saved)}: {error!r}") from error
 
     def read(self, json: Any, source: Reader) -> Any:
         if source.marked and tag_of(json) in ("as", "class", "ref"):
@@ -199,7 +200,7 @@ class Converted(Nominal, Compound):
 
 
 class Narrow(Converted):
-    """A type of Python's that other languages lack, with a hook of the SDK's."""
+    """The form of a Python-specific standard type, for which the SDK provides `save` and `load`."""
 
     def tagged(self, json: Any, out: Writer) -> Any:
         return out.tag("as", [self.name, json])

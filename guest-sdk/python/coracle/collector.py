@@ -1,8 +1,8 @@
-"""Decides when garbage with cycles is collected.
+"""Schedules the collection of cyclic garbage.
 
-Left alone, Python now and then walks the whole state within some command. If that command lacks the fuel, it is undone, and
-so are the counters that have started the walk: each later command would meet the same one. So whatever outlives a call is
-frozen, which hides it from Python's collector, and the whole heap is walked only when it has grown.
+By default, Python occasionally traverses the whole heap during a command. If that command runs out of fuel, it is
+undone along with the collector's counters, so every later command would fail in the same way. Objects that outlive a
+call are therefore frozen, which hides them from Python's collector. A full collection runs only after heap growth.
 """
 
 import gc
@@ -10,24 +10,25 @@ import logging
 from collections.abc import Callable
 from sys import getallocatedblocks
 
-# `coracle build` has `getallocatedblocks` count the heap in units of this size.
+# `coracle build` patches `getallocatedblocks` to measure the heap in units of this size.
 BLOCK_BYTES = 16
-# The heap is walked when it has grown by an eighth, or by several where walks have failed, and at least by so many blocks.
+# A full collection runs when the heap has grown by an eighth (more after failures), and by at least `MIN_GROWTH`
+# blocks.
 EIGHTHS = 8
 MIN_GROWTH = (2 << 20) // BLOCK_BYTES
-# The default `command_fuel` pays for a walk through so many objects. A heap with more is walked only when it has doubled,
-# which it cannot do within the default `memory_bytes`.
+# The default `command_fuel` suffices to traverse this many objects. A larger heap is collected only after it doubles,
+# which is impossible within the default `memory_bytes`.
 MAX_OBJECTS = 2_600_000
-# A call has the fuel of its commands, and of at most so many.
+# A call receives fuel for each of its commands, up to this number of commands.
 PAID_COMMANDS = 4
-# A walk is given up after so many tries, each of which may take up to so many entries of the log.
+# The maximum number of attempts at a collection, and the maximum number of log entries that one attempt spans.
 MAX_TRIES = 3
 MAX_ENTRIES = 64
 NO_FUEL = "garbage with cycles may be piling up: if commands have just run out of fuel, raise the limit `command_fuel`"
 
 
 def counts_the_heap() -> bool:
-    """True if the build has mended the interpreter, which it does only for the releases that it knows."""
+    """True if the build has patched `getallocatedblocks`, which it does only for known interpreter versions."""
     before, sample = getallocatedblocks(), bytes(256 * BLOCK_BYTES)
     return getallocatedblocks() - before >= len(sample) // BLOCK_BYTES
 
@@ -35,19 +36,19 @@ def counts_the_heap() -> bool:
 class Collector:
     def __init__(self, index: Callable[[], int], blocks: Callable[[], int] = getallocatedblocks) -> None:
         self.index, self.blocks = index, blocks
-        # The smallest heap since the last walk, and by how many eighths it may grow.
+        # The smallest heap size since the last full collection, and the allowed growth in eighths.
         self.least = 0
         self.growth = 1
-        # The heap that the last walk has left.
+        # The heap size after the last full collection.
         self.walked = 0
-        # The entry behind which the walk is tried, and in how many entries.
+        # The log index after which a collection is attempted, and the number of entries that the attempt spans.
         self.planned: int | None = None
         self.entries = 1
         self.tries = 0
         self.failures = 0
 
     def collect(self, walks_frozen: bool = True) -> None:
-        """Walks the whole heap, or only the objects that are not frozen yet."""
+        """Collects the whole heap, or only the objects that are not frozen yet."""
         if walks_frozen:
             gc.unfreeze()
         gc.collect()
@@ -57,7 +58,7 @@ class Collector:
         self.planned, self.tries, self.failures = None, 0, 0
 
     def after_commands(self, count: int) -> None:
-        """Costs in proportion to what the call has made, unless a walk is due."""
+        """Collects the objects that the call has allocated, and schedules or runs a full collection if one is due."""
         gc.collect(0)
         gc.freeze()
         used = self.blocks()
@@ -69,7 +70,10 @@ class Collector:
             self.planned = self.index()
 
     def attempt(self, planned: int, used: int, objects: int) -> None:
-        """A call that runs out of fuel leaves no trace but a gap in the indexes. So the walk is tried only right behind its plan."""
+        """Runs a planned collection, but only directly after the entry that planned it.
+
+        A call that runs out of fuel is undone, so a gap in the log indexes is the only sign of a failed attempt.
+        """
         gap = self.index() - planned
         if gap == 0:
             return

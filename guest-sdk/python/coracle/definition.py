@@ -1,4 +1,4 @@
-"""Makes a machine of a class, and finds all that is wrong with it."""
+"""Implements `@machine`, which turns a class into a state machine and validates its declarations."""
 
 import gc
 import inspect
@@ -48,7 +48,7 @@ NO_STORE = (
     "in a module of the project, and build with a `coracle` that knows tables"
 )
 
-# Outside of a component, a `Harness` finds the machines here.
+# The machines that a `Harness` can run. Filled only outside a WebAssembly component.
 definitions: dict[type, "Definition"] = {}
 
 
@@ -62,15 +62,15 @@ def machine(
 def machine(
     cls: Any = None, *, migrate: Migrate | None = None, events: dict[str, Any] | None = None, dropped_tables: Sequence[str] = ()
 ) -> Any:
-    """Makes a state machine of a class, and a dataclass: each field has a type and a value to begin with.
+    """Turns a class into a state machine and a dataclass. Each field needs a type and an initial value.
 
-    `migrate` gets each saved state as dictionaries and lists before it is read, and may change it to fit this build.
+    `migrate` receives each saved state as dictionaries and lists before it is decoded, and may adapt it to this build.
 
-    `events` tells clients the type of the events on each topic, or on all topics that begin so.
+    `events` maps topics, or topic prefixes, to the types of their events, for use by clients.
 
     `dropped_tables` names tables of earlier builds, whose rows an upgrade deletes.
 
-    To write the state in a way of your own, add `snapshot(self, file)`, and the class method `restore(cls, file)` to read it.
+    For a custom snapshot format, define `snapshot(self, file)` and the class method `restore(cls, file)`.
     """
     if cls is None:
         return partial(machine, migrate=migrate, events=events, dropped_tables=dropped_tables)
@@ -78,7 +78,7 @@ def machine(
     names.adopt(module)
     definition = Definition(cls, migrate, events or {}, dropped_tables)
     host.prepare(module)
-    # The tool that builds calls this for each export, once the module has run and each name in an annotation has a meaning.
+    # componentize-py calls this for each export after the module has run, when all annotations can be resolved.
     vars(module)["Machine"] = cache(definition.plugin)
     if host.environment is None:
         faults = [fault for fault in definition.examine() if not fault.unresolved]
@@ -105,7 +105,7 @@ class Definition:
         if self.has_store:
             self.set_tables_apart(cls)
         self.give_first_values(cls)
-        # With slots nobody can set an attribute that is no field, only to lose it with the next snapshot.
+        # Slots prevent assignments to undeclared attributes, which the next snapshot would lose.
         self.cls: Any = dataclass(slots=True)(cls)
         inherited = [each.name for each in fields(self.cls) if each.default is each.default_factory is MISSING]
         self.flaws += [Fault(cls, name, NO_FIRST_VALUE) for name in inherited]
@@ -120,7 +120,7 @@ class Definition:
             self.cls.restore = staticmethod(partial(own_restore, self.cls.restore))
 
     def set_tables_apart(self, cls: Any) -> None:
-        """Tables are no fields of the dataclass, so that snapshots leave them out."""
+        """Excludes tables from the dataclass fields, so that snapshots omit them."""
         if not has_methods(cls):
             self.flaws.append(Fault(cls, "", "a machine with tables needs methods with `@command` or `@query`, and no `apply`"))
         declared = layouts.declarations(cls)
@@ -136,7 +136,7 @@ class Definition:
         return Database(self.cls, self.shapes, self.dropped, store)
 
     def give_first_values(self, cls: Any) -> None:
-        """Each machine gets copies of its own of those that can change."""
+        """Checks the initial values of the fields, and gives each instance its own copy of the mutable values."""
         annotations = layouts.annotations_of(cls)
         for name, annotation in annotations.items():
             if layouts.is_class_variable(annotation) or "KW_ONLY" in str(annotation):
@@ -192,7 +192,7 @@ class Definition:
         return faults
 
     def survey(self) -> None:
-        """Learns the names of the author's classes and functions. Each instance of a build must know the same."""
+        """Registers the project's classes and functions by name. All instances of a build must know the same names."""
         modules = names.own_modules()
         names.declare([form.cls for form in catalog.forms.values() if isinstance(form, Nominal)])
         names.declare([cls for module in modules for cls in names.own_classes(module)])
@@ -200,13 +200,13 @@ class Definition:
             functions.learn(module)
 
     def unsavable(self, forms: dict[str, Form], known: list[Fault]) -> list[Fault]:
-        """What the first values show, and their types do not."""
+        """Returns errors for initial values that cannot be saved, unless their types were reported already."""
         faults = []
         for name, first in self.firsts.items():
             try:
                 dump(forms.get(name, catalog.any), first)
-            except ValueError as wrong:
-                text = str(wrong).partition(": ")[2]
+            except ValueError as error:
+                text = str(error).partition(": ")[2]
                 if all(fault.text != text and fault.name != name for fault in known):
                     faults.append(Fault(self.cls, name, text))
         return faults
@@ -219,7 +219,7 @@ class Definition:
             stop([Fault(self.cls, "", NO_INTERFACE)])
         if self.has_store and host.store is None:
             stop([Fault(self.cls, "", NO_STORE)])
-        # A command has little fuel, so the forms that it may come to need are made now.
+        # Create the forms at build time, because a command has little fuel.
         for cls in [cls for module in names.own_modules() for cls in names.own_classes(module)]:
             with suppress(ValueError):
                 catalog.of_class(cls)
@@ -237,7 +237,7 @@ def own_restore(method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:
 
 
 def stop(faults: list[Fault]) -> None:
-    """In a build the faults are all that is said, without a traceback."""
+    """Reports declaration errors. A build prints them without a traceback."""
     if host.environment is None:
         raise Faults(faults)
     sys.exit(str(Faults(faults)))

@@ -1,4 +1,4 @@
-"""The contract with the host for a machine with methods (docs/reference/contract.md)."""
+"""Implements the host contract for a machine with methods (docs/reference/contract.md)."""
 
 import logging
 from collections.abc import Callable
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from .storage.database import Database
 
 OK, REFUSED, NOT_YET, BAD_CALL = range(4)
-# Added to a status, it has the host put the memory back. The frame ends there.
+# This status flag makes the host undo the command's memory changes. The response frame ends with that command.
 UNDO = 128
 # One in so many of the results that need the general codec is checked against its type.
 # The period is prime, so that alternating calls all get a turn.
 SAMPLE_PERIOD = 251
 MAX_SAMPLED_BYTES = 4096
-# A query has no status, so these begin its error.
+# A query has no status code, so these error prefixes take its place.
 QUERY_WAITS, BAD_QUERY = "\x02not yet: ", "\x03bad call: "
 
 
@@ -134,7 +134,7 @@ class Dispatcher(Plugin):
             raise Refused(QUERY_WAITS + topic_of(wait.topic).decode()) from None
 
     def answer_of(self, method: Method, state: Any, data: bytes) -> bytes:
-        """The result is JSON before the tables are written, so that it refers to no row by then."""
+        """Calls a method, and encodes its result before tables are written, so that the result refers to no row."""
         running.arguments = data
         if (arguments := method.read_arguments(data)) is None:
             arguments = method.arguments(data)

@@ -1,4 +1,4 @@
-"""What is wrong with the types of a machine, in words for its author."""
+"""Errors in a machine's declarations, with their source locations."""
 
 import re
 import sys
@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, get_origin
 
 
 def title(kind: Any) -> str:
-    """A type as its author has written it."""
+    """Returns the name of a type as it appears in source code."""
     if isinstance(kind, type) and not get_origin(kind):
         return kind.__name__
     return re.sub(r"(\w+\.|<locals>\.)+(?=[\w<])", "", str(kind))
@@ -33,7 +33,7 @@ class Fault(NamedTuple):
     owner: Any
     name: str
     text: str
-    # Whether it is about a name that the module may yet define.
+    # True if the error concerns a name that the module may define later.
     unresolved: bool = False
 
     def __str__(self) -> str:
@@ -58,7 +58,7 @@ class Fault(NamedTuple):
 class Faults(TypeError):
     def __init__(self, faults: list[Fault]) -> None:
         self.faults = [*dict.fromkeys(faults)]
-        # Once the import of a module has failed, nothing leads to its file.
+        # Format the message now, because a module's file cannot be found after its import has failed.
         self.text = "\n".join(map(str, self.faults))
 
     def __str__(self) -> str:

@@ -1,4 +1,4 @@
-"""Functions in a state, above all the factory of a `defaultdict`. A state names them; it never holds code."""
+"""Saves functions in a state, such as the factory of a `defaultdict`. A snapshot contains their names, not bytecode."""
 
 import ast
 import tokenize
@@ -13,7 +13,7 @@ from .walks import Reader, Writer
 FUNCTION = "function"
 CLOSURE = "closure "
 
-# The author's lambdas and inner functions. A lambda's name is its text, which stays the same when other lines change.
+# The project's lambdas and inner functions. A lambda is named by its source text, which survives edits to other lines.
 codes: dict[str, tuple[CodeType, ModuleType]] = {}
 names: dict[tuple[str, CodeType], str] = {}
 
@@ -26,7 +26,7 @@ def nested(code: CodeType) -> Iterator[CodeType]:
 
 
 def learn(module: ModuleType) -> None:
-    """Finds the lambdas and inner functions of a module, while there are still files."""
+    """Registers the lambdas and inner functions of a module at build time, while its source file is available."""
     path = module.__file__ or ""
     if not path.endswith(".py"):
         return
@@ -36,7 +36,7 @@ def learn(module: ModuleType) -> None:
         return
     tree = ast.parse(source)
     found = [*nested(compile(tree, path, "exec", dont_inherit=True))]
-    # Code knows only the line on which it begins. So each lambda gets a line of its own in a second translation.
+    # A code object is located only by its first line, so compile again with each lambda on a separate line.
     texts = {}
     for line, node in enumerate([node for node in ast.walk(tree) if isinstance(node, ast.Lambda)], 1):
         texts[line] = ast.unparse(node)
@@ -64,7 +64,7 @@ def gone(name: str) -> Unfit:
 
 
 class Closure(Compound):
-    """A lambda or an inner function, with the values that it has caught."""
+    """The form of a lambda or an inner function with its captured values."""
 
     classes = frozenset([FunctionType])
 
@@ -97,7 +97,7 @@ class Closure(Compound):
 
 
 class Function(Form):
-    """A function or a class."""
+    """The form of a function or a class, which is saved by name."""
 
     name = FUNCTION
 

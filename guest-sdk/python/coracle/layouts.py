@@ -1,4 +1,4 @@
-"""What a class says of its instances: fields, their types and first values, and the parameters that make one."""
+"""Inspects classes for their fields, types, default values and constructor parameters."""
 
 import dataclasses
 import dis
@@ -20,23 +20,23 @@ from typing import (
 
 # The flag of a class that is written in C.
 IMMUTABLE_TYPE = 1 << 8
-# What `typing` and attrs leave in instances, and make anew.
+# Attributes that `typing` and attrs add to instances, and that need not be saved.
 ATTRS_HASH = "_attrs_cached_hash"
 BOOKKEEPING = frozenset(["__orig_class__", ATTRS_HASH])
 
 
 class Field(NamedTuple):
     name: str
-    # Gives the first value, for an instance that is being made.
+    # Returns the default value for an instance that is being created.
     first: Callable[[Any], Any] | None = None
-    # The name of its parameter in `__init__`, unless a converter is between the two.
+    # The name of the field's parameter in `__init__`, or None if the field has a converter.
     parameter: str | None = None
-    # The first value, if no code has to run for it.
+    # The default value, if it is a constant.
     default: Any = None
 
 
 def annotations_of(owner: Any) -> dict[str, Any]:
-    """The annotations of one class or function, also if they name what does not exist yet."""
+    """Returns the annotations of a class or function, including unresolved forward references."""
     if sys.version_info >= (3, 14):
         import annotationlib
 
@@ -78,7 +78,7 @@ def substitute(kind: Any, arguments: dict[Any, Any]) -> Any:
 
 
 def type_arguments(cls: type, given: tuple[Any, ...]) -> dict[type, dict[Any, Any]]:
-    """What the type variables of a class stand for, and those of its bases."""
+    """Returns the values of the type variables of a class and of its base classes."""
     own = dict(zip(getattr(cls, "__parameters__", ()), given))
     found = {cls: own}
     for base in vars(cls).get("__orig_bases__", cls.__bases__):
@@ -89,7 +89,7 @@ def type_arguments(cls: type, given: tuple[Any, ...]) -> dict[type, dict[Any, An
 
 
 def declarations(cls: type) -> dict[str, tuple[Any, type]]:
-    """Each annotation of a class, with the class that has made it."""
+    """Returns each annotation of a class, with the class that declares it."""
     found: dict[str, tuple[Any, type]] = {}
     for owner in reversed(cls.__mro__):
         for attribute in vars(owner).get("__attrs_attrs__", ()):
@@ -112,7 +112,7 @@ def fields_of(cls: type) -> list[Field]:
         annotated = [name for name, (annotation, _) in declarations(cls).items() if not is_class_variable(annotation)]
         names = dict.fromkeys([*annotated, *set_by_init(cls)])
         fields = [plain_field(cls, name) for name in names]
-    # What a property does must not happen again. Where it keeps its value, that is an attribute like any other.
+    # A restore must not run property setters. Their backing attributes are saved like any other attribute.
     return [field for field in fields if not is_property(inspect.getattr_static(cls, field.name, None))]
 
 
@@ -154,7 +154,7 @@ def plain_field(cls: type, name: str) -> Field:
 
 
 def set_by_init(cls: type) -> Iterator[str]:
-    """The attributes that an ordinary class has by its code: each `self.name = ...` in an `__init__`."""
+    """Yields the attributes that `__init__` assigns with `self.name = ...`, including those of base classes."""
     for owner in reversed(cls.__mro__):
         code = getattr(inspect.unwrap(vars(owner).get("__init__", object)), "__code__", None)
         if code is None or not code.co_argcount:
@@ -173,7 +173,7 @@ def slots_of(cls: type) -> dict[str, MemberDescriptorType]:
 
 
 def attributes_of(value: Any, slots: dict[str, MemberDescriptorType]) -> dict[str, Any]:
-    """All that an instance has, whether its class knows of it or not."""
+    """Returns all attributes of an instance, whether or not its class declares them."""
     found = {}
     for name, slot in slots.items():
         try:
@@ -185,12 +185,12 @@ def attributes_of(value: Any, slots: dict[str, MemberDescriptorType]) -> dict[st
 
 
 def native_base(cls: type) -> Any:
-    """The first class in its line that is not written in Python."""
+    """Returns the first class in the method resolution order that is implemented in C."""
     return next(base for base in cls.__mro__ if base.__flags__ & IMMUTABLE_TYPE and base.__module__ != "typing")
 
 
 def blank_maker(cls: type) -> Callable[[], Any]:
-    """Makes instances without running any code of their class."""
+    """Returns a function that creates instances without running any code of their class."""
     make = partial(native_base(cls).__new__, cls)
     if ATTRS_HASH not in getattr(getattr(cls.__hash__, "__code__", None), "co_names", ()):
         return make
@@ -204,7 +204,7 @@ def blank_maker(cls: type) -> Callable[[], Any]:
 
 
 def is_frozen(cls: type) -> bool:
-    """Whether instances are mere values: they cannot change, and are compared by what they hold."""
+    """True if instances are immutable and are compared by value."""
     by_dataclass = getattr(vars(cls).get("__dataclass_params__"), "frozen", False)
     by_attrs = "__attrs_attrs__" in vars(cls) and getattr(cls.__setattr__, "__name__", "") == "_frozen_setattrs"
     return (by_dataclass or by_attrs) and compares(cls)
@@ -215,7 +215,7 @@ def compares(cls: Any) -> bool:
 
 
 def shared_containers(cls: type) -> list[str]:
-    """Empty containers in the class itself. They are there to be filled, and would not be saved."""
+    """Returns the class attributes that are empty containers. They are probably meant as state, but are not saved."""
     declared, assigned = declarations(cls), set(set_by_init(cls))
     return [
         name

@@ -1,4 +1,4 @@
-"""What Python reads from files when it first needs it. A plugin has no files, so the build takes these along."""
+"""Bundles the modules and time zones that Python normally loads on demand, because a plugin has no file system."""
 
 import os
 import sys
@@ -14,16 +14,17 @@ from typing import Any
 LEFT_OUT = frozenset(
     ["__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtle.py", "turtledemo", "venv"]
 )
-# To compile a module takes much fuel, and a query or a refusal leaves it to be done again. These are common enough to spare that.
+# Common modules are imported at build time. Compiling a module costs much fuel, and is repeated after a query or a
+# refusal is undone.
 COMMON = ["_pylong", "_strptime", "heapq"]
 COMMON += [f"encodings.{name}" for name in ("ascii", "cp1252", "idna", "latin_1", "utf_8_sig", "utf_16", "utf_16_be", "utf_16_le")]
 
 
 class Library:
-    """Imports the modules of a folder that has gone."""
+    """An importer for in-memory copies of the modules of a directory."""
 
     def __init__(self, folder: str) -> None:
-        # The path and the compressed source of each.
+        # The path and the compressed source of each module.
         self.modules: dict[str, tuple[str, bytes]] = {}
         self.add(folder, "")
 
@@ -48,7 +49,7 @@ class Library:
         return spec
 
     def create_module(self, _: ModuleSpec) -> None:
-        """Python's usual module will do."""
+        """Returns None to request Python's default module creation."""
 
     def exec_module(self, module: ModuleType) -> None:
         path, source = self.modules[module.__name__]
@@ -90,7 +91,7 @@ def take_zones_along(zoneinfo: Any, tzdata: str) -> None:
 
 
 def why_missing(error: BaseException) -> str | None:
-    """The reason for an error that the same code would not have outside of a plugin."""
+    """Explains an error that occurs only inside a plugin. Returns None for other errors."""
     if isinstance(error, ModuleNotFoundError) and error.name:
         if error.name.partition(".")[0] in sys.stdlib_module_names:
             return f"Python for WebAssembly lacks the module `{error.name}`."

@@ -1,4 +1,4 @@
-"""The form of dictionaries, and how their keys are spelled."""
+"""The form (codec) of dictionaries, including the encoding of their keys."""
 
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Iterable
@@ -27,7 +27,7 @@ from .text import marked_text, parse, with_decimals
 from .walks import SHORT, Reader, Writer, fits
 
 FLAVOURS: dict[str, type] = {cls.__name__: cls for cls in (dict, OrderedDict, Counter, defaultdict)}
-# Two different keys of these types are never spelled alike.
+# Different keys of these types always have different encodings.
 DISTINCT = SCALARS - {float} | {bytes, UUID, date, datetime, timedelta}
 
 
@@ -36,7 +36,7 @@ def is_distinct(key: Any) -> bool:
 
 
 def hashable(key: Any) -> Any:
-    """Other languages write a pair as a list, also if it is a key."""
+    """Converts the lists in a key to tuples, because other languages encode a tuple key as a list."""
     return tuple([hashable(part) for part in key]) if type(key) is list else key
 
 
@@ -50,7 +50,7 @@ def all_text(keys: Any) -> bool:
 
 
 class Mapping(Compound):
-    """A `dict`, or one of its flavours. Each will do in the place of the others."""
+    """The form of `dict`, `OrderedDict`, `Counter` and `defaultdict`, which are interchangeable in a field."""
 
     classes = frozenset(FLAVOURS.values())
     shapes = frozenset([dict])
@@ -58,14 +58,14 @@ class Mapping(Compound):
     word = "map"
     key: Form
     item: Form
-    # For a `defaultdict` that comes without one: in a command, or from a state in which it was a `dict`.
+    # The factory for a `defaultdict` that comes from an argument, or that was saved as a `dict`.
     factory: Callable[[], Any] | None = None
 
     def __init__(self, cls: type, name: str) -> None:
         self.cls, self.name = cls, name
 
     def prepare(self) -> None:
-        # Keys that are their own spelling. Where no type is declared, all others need a `~#map`.
+        # `spelled` contains the key types that need no codec. Without a declared type, other keys need a `~#map`.
         self.textual = self.key.shapes == TEXT or self.key.untyped
         self.spelled = self.key.same & TEXT if self.textual else INT.same if self.key is INT else frozenset()
 
@@ -76,7 +76,7 @@ class Mapping(Compound):
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         if type(value) is dict is self.cls and depth < out.max_depth and id(value) not in out.seen:
-            # For a small dictionary the call of `contents` counts.
+            # Skip `contents`, because that call is a significant cost for a small dictionary.
             out.note(id(value))
             return self.members(value, out, depth + 1)
         return super().write(value, out, depth)
@@ -117,8 +117,8 @@ class Mapping(Compound):
                     if json is value:
                         json = value.copy()
                     json[key] = form.write(item, out, depth)
-        except Unfit as wrong:
-            raise wrong.at(f"[{short(key)}]") from None
+        except Unfit as error:
+            raise error.at(f"[{short(key)}]") from None
         if as_pairs or not plain:
             return self.with_keys(json, out, depth, as_pairs)
         return dict(zip(map(str, json), json.values())) if self.key is INT else json
@@ -129,8 +129,8 @@ class Mapping(Compound):
             tags = out.tags
             try:
                 keys.append(out.unpacked(self.key.write, key, depth + 2))
-            except Unfit as wrong:
-                raise wrong.at(f"[{short(key)}]") from None
+            except Unfit as error:
+                raise error.at(f"[{short(key)}]") from None
             members[out.escaped(keys[-1]) if out.tags > tags else self.spell(keys[-1], out)] = item
         if as_pairs or len(members) < len(json) or self.key.untyped and not all_text(json):
             return out.tag("map", [[key, item] for key, item in zip(keys, json.values())])
@@ -196,7 +196,7 @@ class Mapping(Compound):
         return keys, items
 
     def entries(self, json: Any, source: Reader) -> tuple[Any, Any]:
-        """The keys and the items. The JSON itself stands for keys that are their own spelling."""
+        """Decodes the keys and the values. If the keys need no conversion, the JSON object represents them."""
         keys: Any = json
         if str not in self.spelled or source.marked and TAG in "".join(json) or source.converts and not all_text(json):
             keys, json = self.split(json, source)
@@ -207,12 +207,12 @@ class Mapping(Compound):
             try:
                 for item in json.values():
                     items.append(item if type(item) in same else form.read(item, source))
-            except Unfit as wrong:
-                raise wrong.at(f"[{short([*keys][len(items)])}]") from None
+            except Unfit as error:
+                raise error.at(f"[{short([*keys][len(items)])}]") from None
         return keys, items
 
     def split(self, json: Any, source: Reader) -> tuple[list[Any], dict[Any, Any]]:
-        """The keys, and a dictionary that has the JSON of the items in the same order."""
+        """Returns the decoded keys, and a dictionary with the JSON of the values in the same order."""
         if source.marked and tag_of(json):
             pairs = json["~#map"]
             if not is_pairs(pairs):
@@ -234,7 +234,7 @@ class Mapping(Compound):
         return self.unspell(text, lambda json: self.key.read(json, source))
 
     def unspell(self, text: Any, read: Callable[[Any], Any]) -> Any:
-        """A key is JSON if that fits, and otherwise text."""
+        """Decodes a key as JSON if that matches its type, and otherwise as a string."""
         if type(text) is str and not self.textual:
             try:
                 return read(parse(text))
@@ -248,8 +248,8 @@ class Mapping(Compound):
         try:
             for key, item in zip(keys, items):
                 value[key] = item
-        except TypeError as wrong:
-            raise Unfit(f"{short(key)} cannot be a key of a {self.name}: {wrong}") from None
+        except TypeError as error:
+            raise Unfit(f"{short(key)} cannot be a key of a {self.name}: {error}") from None
         if len(value) < len(keys) and not source.converts:
             raise Unfit(f"a {self.name} would lose some of these keys, which are equal: {short(keys)}")
 

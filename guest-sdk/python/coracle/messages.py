@@ -1,4 +1,4 @@
-"""Commands and answers. They are plain JSON or text, and never have tags."""
+"""Decodes commands and encodes results. Both are plain JSON or text, without tags."""
 
 import json
 from collections import deque
@@ -27,14 +27,14 @@ NO_BRACKETS = bytes(set(range(256)) - set(b"[]"))
 
 
 def decoder_of(form: Form) -> Callable[[bytes], Any]:
-    """A function for commands of this form. They are JSON if that fits, otherwise text."""
+    """Returns a function that decodes a command as JSON if that matches the type, and otherwise as text."""
     take = form.take
     first = frozenset('"' if form is STR else '"{[-0123456789tfn')
     parser = DIGITS if catalog.has_decimals else WHOLE
 
     def decode(data: bytes) -> Any:
         text = data.decode()
-        # The first character tells most texts from JSON, and costs far less than an exception.
+        # Checking the first character rules out JSON for most plain text, and is much cheaper than an exception.
         if text.lstrip(SPACE)[:1] not in first:
             return text if form is STR else take(text)
         try:
@@ -42,41 +42,41 @@ def decoder_of(form: Form) -> Callable[[bytes], Any]:
                 check(data)
             value = parse(text, parser)
             if "\\u" in text:
-                with_decimals(value).encode()  # Fails for half a character.
+                with_decimals(value).encode()  # Rejects lone surrogates.
             return take(value)
         except (Ambiguous, Inexact):
             raise
-        except ValueError as wrong:
+        except ValueError as error:
             try:
                 return take(text)
             except ValueError as as_text:
-                # What has no quotes was not meant as JSON, if the type has only texts.
-                raise (as_text if form.shapes == TEXT and '"' not in text else wrong) from None
+                # For a string type, input without quotes was not meant as JSON.
+                raise (as_text if form.shapes == TEXT and '"' not in text else error) from None
 
     return decode
 
 
 def check(json: bytes) -> None:
-    """Refuses what Python would take in but not get out again: very long numbers, and nesting that exhausts the stack."""
+    """Rejects JSON that Python could parse but not encode again: very long numbers and very deep nesting."""
     if b"\\" in json:
         json = json.replace(rb"\\", b"").replace(rb"\"", b"")
     outside_of_strings = b"".join(json.split(b'"')[::2]).translate(ALIKE)
     if b"0" * LIMIT in outside_of_strings:
         raise ValueError(f"a number has {LIMIT} digits or more")
     brackets = outside_of_strings.translate(None, NO_BRACKETS)
-    for _ in range(4):  # That leaves nothing of most JSON, and is faster than to count.
+    for _ in range(4):  # This removes all brackets from most JSON, and is faster than counting them.
         brackets = brackets.replace(b"[]", b"")
     if LIMIT in accumulate(1 if bracket == ord("[") else -1 for bracket in brackets):
         raise ValueError(f"nested {LIMIT} deep or more")
 
 
 def encode(answer: Any) -> bytes:
-    """Bytes for an answer of any type."""
+    """Encodes the result of `apply` or `query`. Bytes and strings are returned without JSON quoting."""
     if type(answer) is bytes:
         return answer
     if type(answer) is str:
         return answer.encode("utf-8", "backslashreplace")
-    # The encoder would write the same for these two, but takes ten times as long.
+    # The JSON encoder takes ten times as long for None and for integers.
     if answer is None:
         return b"null"
     try:
@@ -89,7 +89,7 @@ def encode(answer: Any) -> bytes:
 
 
 def to_json(value: Any) -> bytes:
-    """The result of a method or the data of an event. Unlike an answer, it is JSON also if it is a text."""
+    """Encodes the result of a method or the data of an event as JSON. Unlike `encode`, this quotes strings."""
     try:
         if type(value) is int:
             return b"%d" % value
@@ -100,7 +100,7 @@ def to_json(value: Any) -> bytes:
 
 
 def result_json(value: Any) -> bytes:
-    """Like `to_json`, for a result, which goes to another machine if the command is a message."""
+    """Encodes a result as JSON. If the command is a message, another machine receives the result."""
     running.writing = "result"
     try:
         return to_json(value)
@@ -109,7 +109,7 @@ def result_json(value: Any) -> bytes:
 
 
 def bare_message(arguments: Any) -> Any:
-    """Like `bare`, for the arguments of a message."""
+    """Converts the arguments of a message to untagged JSON values."""
     running.writing = "message"
     try:
         return bare(arguments)
@@ -118,7 +118,7 @@ def bare_message(arguments: Any) -> Any:
 
 
 def unusual(answer: Any) -> str:
-    """For one with a key, a float or a very long number that the encoder does not write by itself."""
+    """Encodes a value with a key, a float or a very long integer that the standard encoder rejects."""
     with unlimited("the answer", frames=None):
         return strict(bare(answer))
 
@@ -131,7 +131,7 @@ dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", "
 
 
 def bare(value: Any) -> Any:
-    """The bare form of a value, by its class."""
+    """Converts a value to untagged JSON values, according to its runtime class."""
     cls = type(value)
     if cls in SCALARS:
         return lenient(value) if cls is float and not isfinite(value) else value

@@ -1,4 +1,4 @@
-"""What the author of a machine with methods writes: decorators, events, timers and waiting."""
+"""The public API for machines with methods: decorators, events, timers and waiting."""
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -20,13 +20,14 @@ EMIT, SET, CANCEL = range(3)
 HEAD = Struct("<BI").pack
 TIMED_HEAD = Struct("<BQI").pack
 LENGTH = Struct("<I").pack
-# The last time that the host can hold: in nanoseconds, and in seconds rounded up.
+# The latest time that the host can represent, in nanoseconds and in seconds (rounded up).
 LAST = 2**64 - 1
 LAST_SECONDS = LAST // 10**9 + 1
 
 
 class Wait(Exception):
-    """Says "not yet": the command has no effect, and a client that waits tries again after the next event on the topic."""
+    """Raise this to answer "not yet". The call has no effect, and a waiting client retries after an event on `topic`.
+    """
 
     def __init__(self, topic: str) -> None:
         super().__init__(topic)
@@ -38,16 +39,17 @@ def command(method: F, /) -> F: ...
 @overload
 def command(*, checks_first: bool = False) -> Callable[[F], F]: ...
 def command(method: Any = None, /, *, checks_first: bool = False) -> Any:
-    """Lets clients and timers call a method, which may change the state.
+    """Marks a method that clients and timers can call, and that may change the state.
 
-    `checks_first` promises that it changes nothing before it refuses or waits. That spares the host the work of undoing it.
+    `checks_first` promises that the method changes nothing before it raises `Refused` or `Wait`. The host then skips
+    the undo, which makes refusals cheaper.
     """
     mark = partial(marked, Mark(COMMAND, checks_first))
     return mark if method is None else mark(method)
 
 
 def query(method: F, /) -> F:
-    """Lets clients call a method that only looks at the state."""
+    """Marks a read-only method that clients can call."""
     return marked(Mark(QUERY), method)
 
 
@@ -64,7 +66,7 @@ def marked(mark: Mark, method: F) -> F:
 
 
 def emit(topic: str, data: Any = None) -> None:
-    """Tells those who watch the topic or wait for it, if the command succeeds."""
+    """Publishes an event to the clients that watch or wait for the topic, if the command succeeds."""
     name, json = topic_of(topic), to_json(data)
     if running.effects is None:
         return outside_of_commands("emit")
@@ -74,7 +76,7 @@ def emit(topic: str, data: Any = None) -> None:
 
 
 def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
-    """Has a method of the machine called so many seconds from now. A timer with the same method and arguments is moved."""
+    """Sets a timer that calls a method after `delay` seconds. Replaces a timer with the same method and arguments."""
     if running.effects is None:
         return outside_of_commands("after")
     time = host.environment.time() + nanoseconds(delay)
@@ -82,7 +84,7 @@ def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.arg
 
 
 def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
-    """Like `after`, for a `datetime` or seconds as `time.time()` gives them."""
+    """Sets a timer as `after` does, but for an absolute time: a `datetime`, or seconds since the Unix epoch."""
     if running.effects is None:
         return outside_of_commands("at")
     since = time.astimezone(UTC) - EPOCH if isinstance(time, datetime) else time
@@ -99,18 +101,18 @@ def cancel(method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) ->
 
 
 def due() -> float | None:
-    """The time for which the running timer was set, in seconds as `time.time()` gives them. None unless a timer calls."""
+    """Returns the scheduled time of the running timer in seconds since the Unix epoch, or None outside a timer."""
     return running.due / 10**9 if running.due else None
 
 
 def outside_of_commands(name: str) -> None:
-    """In a test outside of a component, methods can be called as they are, and their effects are dropped."""
+    """Rejects an effect outside a command. If a unit test calls the method directly, the effect is ignored."""
     if host.environment is not None:
         raise RuntimeError(f"`{name}` works only in a `@command` or a timer: not in a query, in `apply`, or while the state is made")
 
 
 def nanoseconds(length: float | timedelta) -> int:
-    """Within the range of the host's clock, since a client may have chosen the number."""
+    """Converts a duration to nanoseconds. Values out of range are clamped, because they may come from a client."""
     if isinstance(length, timedelta):
         return max(length // MICROSECOND * 1000, 0)
     if isinstance(length, int):
@@ -134,7 +136,7 @@ def check_unit(time: float) -> None:
 
 
 def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
-    """The effects that set a timer, or cancel it if the time is None."""
+    """Returns the effects that set a timer, or that cancel the timer if `time` is None."""
     found: Method | None = running.targets.get(getattr(method, "__func__", None))
     if found is None:
         name = getattr(method, "__qualname__", method)

@@ -1,4 +1,4 @@
-"""States of earlier builds: as dictionaries and lists that an author's function can change."""
+"""Presents the state of an earlier build as dictionaries and lists, which a `migrate` function can change."""
 
 import gc
 from collections.abc import Callable, Iterable
@@ -29,15 +29,15 @@ from .text import lenient, parse
 from .walks import MAX_DEPTH, MAX_OPEN, ROOT, SHORT, Reader, Writer
 
 NEEDS_MIGRATE = "this state holds more than JSON can, so `restore` cannot change it: use `@machine(migrate=...)` in its place"
-# The tags of a saved state go a little deeper than its containers.
+# Tags add a few levels of nesting beyond the depth of the containers.
 MAX_PACKED_DEPTH = MAX_DEPTH + 50
 
-# A tag around a value: its word, and its name if it has one.
+# The kind of a tag, such as "class", and its name if it has one.
 Tag = tuple[str, str | None]
 
 
 class Tags:
-    """The tags that were around a container, from the inside out. Most have none, and get no list for them."""
+    """Stores the tags around a container, innermost first. The list is created lazily, as most containers have none."""
 
     __slots__ = ()
     saved_tags: Any
@@ -55,7 +55,7 @@ class Tags:
 
 
 class Members(Tags, dict[Any, Any]):
-    """A dictionary or an instance of a saved state."""
+    """A dictionary or a record from a saved state."""
 
     __slots__ = ("saved_tags",)
 
@@ -67,27 +67,27 @@ class Elements(Tags, list[Any]):
 
 
 class Tagged:
-    """Any other value with a tag, such as the member of an enum where no type is declared. Also a key that has no hash."""
+    """A tagged value that is not a container, such as an untyped enum member. Also wraps an unhashable key."""
 
     def __init__(self, value: Any, tags: list[Tag]) -> None:
         self.value, self.tags = value, tags
 
 
 class Escaped(str):
-    """A key that was escaped, since its type would take it for something else."""
+    """A string key that was escaped, because it would otherwise be decoded as another type."""
 
 
 CONTAINERS = frozenset([Members, Elements, Tagged])
 
 
 class Opener:
-    """Makes dictionaries and lists of a saved state. A shared object is one object."""
+    """Converts a saved state to dictionaries and lists, preserving shared references."""
 
     def __init__(self, saved: Saved) -> None:
         self.root = saved.json
         self.source = Reader(catalog.any, saved.shared is not None, saved.shared)
         self.opened: dict[Any, Any] = {}
-        # How many references are being followed, and the containers that were too deep within them to be filled at once.
+        # The depth of nested references, and the containers whose filling is deferred because of that depth.
         self.depth = 0
         self.unfilled: list[Callable[[], None]] = []
 
@@ -145,7 +145,7 @@ class Opener:
         elements.extend([item if type(item) in SCALARS else self.open(item) for item in json])
 
     def fill_members(self, members: Members, json: Any) -> None:
-        # Each run and each shared object has been parsed alone, so it has its own copies of the names of fields.
+        # Intern field names, because each separately parsed chunk and shared object has its own copies.
         is_record, is_marked = len(json) <= SHORT, self.source.marked
         for text, item in json.items():
             key = self.key(text) if is_marked and text[:3] == ESCAPE else intern(text) if is_record and self.depth else text
@@ -172,11 +172,11 @@ def refuse_if_lost(members: Members, json: Any) -> None:
 
 
 class TooDeep(RecursionError):
-    """A migration has made JSON that cannot become text."""
+    """The result of a migration is nested too deeply to be encoded as text."""
 
 
 class Uncut(Writer):
-    """Without types nobody can tell where a reference is harmless. So it makes none for the sake of depth."""
+    """A writer that never replaces deep nesting with references, which would be unsafe without type information."""
 
     def __init__(self, packs: bool, first: Writer | None = None) -> None:
         super().__init__(catalog.any, first)
@@ -190,12 +190,12 @@ class Uncut(Writer):
 
 
 class Opened(Compound):
-    """Writes what a migration has made of an opened state, to be read by the types of this build."""
+    """Encodes the result of a migration, so that it can be decoded with the types of this build."""
 
     classes = CONTAINERS | {dict, list}
 
     def __init__(self, shared: list[Any]) -> None:
-        # Shared objects stay references, for the sake of the chains that were cut there.
+        # Shared objects remain references, because deep chains were split at these objects.
         self.shared = {id(value): value for value in shared if type(value) in CONTAINERS}
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
@@ -265,17 +265,18 @@ def migrated(saved: Saved, migrate: Callable[[Any], Any]) -> Saved:
             first.walk(form, state)
             out = Uncut(False, first)
             return Saved(out.walk(form, state), out.shared)
-    # What the migration has worked on makes room for the state itself. It may have cycles.
+    # Free the migration's data, which may contain cycles, before the state is decoded.
     del state, answer, form, _
     gc.collect()
     return read_state(text)
 
 
 class OwnRestore:
-    """While an author's `restore` runs, `from_json` makes objects without running their code.
+    """Runs a custom `restore` method, during which `from_json` creates objects without running their code.
 
-    Such a method was written for plain JSON. If it stumbles over a marked state, it is called again with plain JSON that looks
-    like that state. Where it changes nothing, the marked state is the answer; changes could not be carried over to it.
+    Such a method expects plain JSON. If it fails to parse a tagged state, it is called again with an untagged copy. If
+    the method leaves that copy unchanged, the tagged state is restored. Changes cannot be transferred, and are
+    rejected.
     """
 
     running: "OwnRestore | None" = None
@@ -289,10 +290,10 @@ class OwnRestore:
         outer, OwnRestore.running = OwnRestore.running, self
         try:
             return restore(file)
-        except JSONDecodeError as wrong:
-            if MARK not in wrong.doc:
+        except JSONDecodeError as error:
+            if MARK not in error.doc:
                 raise
-            return self.again(restore, parse_state(wrong.doc))
+            return self.again(restore, parse_state(error.doc))
         finally:
             OwnRestore.running = outer
 
@@ -318,7 +319,7 @@ class OwnRestore:
 
 
 def plain(value: Any, around: set[int]) -> Any:
-    """An opened state without tags and sharing."""
+    """Returns a copy of a state from `Opener`, without tags and shared references."""
     if type(value) is Tagged:
         return plain(value.value, around)
     if type(value) not in (Members, Elements):

@@ -1,4 +1,4 @@
-"""Which code is the author's, and the names by which a state knows classes and functions."""
+"""Identifies the project's own modules, and names the classes and functions that a snapshot refers to."""
 
 import sys
 from collections.abc import Iterable, Iterator
@@ -9,14 +9,14 @@ from typing import Any
 from .base import Unfit
 
 roots: set[str] = set()
-# A class goes by its bare name, as in other languages, unless the build has two of that name.
+# A class is saved under its unqualified name, as in other languages, unless that name is ambiguous.
 classes: dict[str, set[type]] = {}
 # In a unit test of an upgrade, the classes that replace those of the earlier versions.
 successors: dict[type, type] = {}
 
 
 def root_of(module: ModuleType | None) -> str | None:
-    """The folder from which a module's package was imported."""
+    """Returns the directory from which a module's package was imported."""
     path: str | None = getattr(module, "__file__", None)
     if module is None or path is None:
         return None
@@ -34,7 +34,7 @@ def own_modules() -> list[ModuleType]:
 
 
 def own_classes(holder: Any) -> Iterator[type]:
-    """The classes that are defined in a module or a class."""
+    """Yields the classes that are defined in a module or a class."""
     prefix = f"{holder.__qualname__}." if isinstance(holder, type) else ""
     for value in [*vars(holder).values()]:
         if isinstance(value, type) and is_own(value.__module__) and value.__qualname__ == prefix + value.__name__:
@@ -43,7 +43,7 @@ def own_classes(holder: Any) -> Iterator[type]:
 
 
 def adopt(module: ModuleType) -> None:
-    """Takes the folder of this module for the author's."""
+    """Registers the directory of this module as part of the project."""
     root = root_of(module)
     if root is not None:
         roots.add(root)
@@ -55,7 +55,7 @@ def declare(more: Iterable[type]) -> None:
 
 
 def name_of(thing: Any) -> str:
-    """The name of a class or a function, under which `find` finds it."""
+    """Returns the name under which `find` resolves a class or a function."""
     module = getattr(thing, "__module__", None)
     for name in getattr(thing, "__name__", ""), f"{module}:{getattr(thing, '__qualname__', '')}":
         if find(name) is thing:

@@ -1,4 +1,4 @@
-"""Makes errors of the options that a plugin cannot honour. Python would take them, and give wrong results."""
+"""Rejects the settings that a plugin cannot honour. Python would otherwise accept them and give wrong results."""
 
 import locale
 import os
@@ -24,7 +24,7 @@ class HostRandom(SystemRandom):
 
 
 def only_plain_locales(category: int, name: str | None = None) -> str:
-    """The C library takes any name, and has the data of none."""
+    """Sets the locale, rejecting all but the C locale. The C library accepts any name, but has no locale data."""
     before = set_locale(category)
     after: str = set_locale(category, name)
     if not LOCALES.issuperset(after.split(";")):

@@ -1,4 +1,4 @@
-"""The text of a state that is being written. As dictionaries and lists, the JSON of a state would be several times its size."""
+"""Buffers a snapshot as compressed text. A tree of dictionaries and lists would be several times as large."""
 
 import zlib
 from collections.abc import Iterator
@@ -7,13 +7,13 @@ from typing import Any
 
 from .text import SURROGATE, TOKEN, tagged_token
 
-# Text is compressed in blocks of at least this size, and as quickly as possible.
+# The minimum size of a compressed block, and zlib's fastest level.
 BLOCK_BYTES = 1 << 16
 QUICKEST = 1
 
 
 class Packed:
-    """JSON that is text already. It may stand for a value within other JSON."""
+    """Serialised JSON, which can be embedded as a value in other JSON."""
 
     __slots__ = "blocks", "rest", "size"
 
@@ -45,12 +45,12 @@ class Packed:
 
 
 class Packer:
-    """Makes text of JSON, parts of which may be `Packed`."""
+    """Serialises JSON values that may contain `Packed` parts."""
 
     def __init__(self) -> None:
-        # True once a float or a text has needed a tag.
+        # True once a float or a string has needed a tag.
         self.has_tagged = False
-        # The encoder writes this text in the place of each packed part.
+        # The placeholder that the encoder writes for each packed part.
         self.hole = "~#packed"
         self.parts: list[Packed] = []
         self.strict, self.lenient = (
@@ -66,7 +66,7 @@ class Packer:
     def add(self, packed: Packed, json: Any, brackets: bool = True) -> None:
         text = self.text(json)
         while self.parts and text.count(f'"{self.hole}"') != len(self.parts):
-            self.hole += "'"  # The state has that text itself.
+            self.hole += "'"  # The state itself contains the placeholder.
             text = self.text(json)
         data = (text if brackets else text[1:-1]).encode()
         *pieces, last = data.split(f'"{self.hole}"'.encode()) if self.parts else [data]

@@ -1,4 +1,4 @@
-"""The forms of objects with named fields: dataclasses, attrs, ordinary classes, `TypedDict` and `NamedTuple`."""
+"""The forms (codecs) of records: dataclasses, attrs classes, ordinary classes, `TypedDict` and `NamedTuple`."""
 
 from collections import defaultdict
 from collections.abc import Callable
@@ -21,13 +21,13 @@ lenient: set[Any] = set()
 
 
 def allow_unknown_fields(cls: type[T]) -> type[T]:
-    """Lets commands of this class have more fields than it has. They are ignored."""
+    """A class decorator that makes unknown fields in arguments of this class ignored instead of rejected."""
     lenient.add(cls)
     return cls
 
 
 class Nominal(Form):
-    """The form of a class that a state knows by its name."""
+    """The form of a class that a snapshot identifies by name."""
 
     cls: Any
     word = "class"
@@ -51,7 +51,7 @@ class Nominal(Form):
 
 
 class Fields(Nominal, Compound):
-    """An object in JSON, with a member for each field."""
+    """The form of a class that is encoded as a JSON object with a member for each field."""
 
     shapes = frozenset([dict])
 
@@ -59,12 +59,13 @@ class Fields(Nominal, Compound):
         self.cls, self.name, self.classes = cls, name, frozenset([cls])
         self.fields: dict[str, Form] = {}
         self.firsts: dict[str, Callable[[Any], Any]] = {}
-        # What a command may have, what it must have, and the texts by which a union may tell its class.
+        # The allowed and the required members of an argument, and the string defaults that identify the class in a
+        # union.
         self.parameters: dict[str, Form] = {}
         self.required: list[str] = []
         self.defaults: dict[str, str] = {}
         self.lenient = any(base in lenient for base in cls.__mro__)
-        # The validators of attrs raise both.
+        # The validators of attrs raise `TypeError` as well as `ValueError`.
         self.invalid: tuple[type[Exception], ...] = (ValueError, TypeError) if hasattr(cls, "__attrs_attrs__") else (ValueError,)
 
     def wanted(self) -> str:
@@ -87,8 +88,8 @@ class Fields(Nominal, Compound):
                         json[name] = out.undeclared(None, depth)
                     else:
                         json[name] = form.write(item, out, depth)
-        except Unfit as wrong:
-            raise wrong.at(f".{name}") from None
+        except Unfit as error:
+            raise error.at(f".{name}") from None
         return json
 
     def defaults_to_none(self, name: str) -> bool:
@@ -99,11 +100,11 @@ class Fields(Nominal, Compound):
     def read_field(self, name: str, json: Any, source: Reader) -> Any:
         try:
             return self.fields[name].read(json, source)
-        except Unfit as wrong:
-            raise wrong.at(f".{name}") from None
+        except Unfit as error:
+            raise error.at(f".{name}") from None
 
     def refuse(self, unknown: list[str], missing: list[str]) -> None:
-        """A build must not lose a field, nor make one up."""
+        """Raises an error for unknown or missing fields, because a restore must neither lose nor invent data."""
         reasons = [f"{short(name)} is unknown" for name in unknown] + [f"{name} is missing" for name in missing]
         if reasons:
             remedy = "to rename or drop a field of" if unknown else "give a new field a first value; or, to compute it for"
@@ -126,8 +127,8 @@ class Fields(Nominal, Compound):
                 form = parameters[name]
                 try:
                     arguments[name] = item if type(item) in form.taken else form.take(item)
-                except Unfit as wrong:
-                    raise wrong.at(f".{name}") from None
+                except Unfit as error:
+                    raise error.at(f".{name}") from None
             elif not self.lenient:
                 raise Unfit(f"{short(name)} is unknown")
         for name in self.required:
@@ -135,12 +136,12 @@ class Fields(Nominal, Compound):
                 raise Unfit(f"{name} is missing")
         try:
             return self.cls(**arguments)
-        except self.invalid as wrong:
-            raise Unfit(wrong.args[0] if len(self.invalid) > 1 and wrong.args else wrong) from None
+        except self.invalid as error:
+            raise Unfit(error.args[0] if len(self.invalid) > 1 and error.args else error) from None
 
 
 class Record(Fields):
-    """An instance is restored attribute by attribute. None of its code runs, but for the first values of new fields."""
+    """The form of a class that is restored attribute by attribute. Only the default factories of new fields run."""
 
     def __init__(self, cls: Any, name: str) -> None:
         super().__init__(cls, name)
@@ -165,7 +166,7 @@ class Record(Fields):
         return self.written(values, out, depth)
 
     def irregular(self, value: Any, out: Writer, depth: int) -> Any:
-        """An instance that lacks a field, or has attributes that are none."""
+        """Encodes an instance that lacks a field or has undeclared attributes."""
         attributes = attributes_of(value, self.slots)
         names = attributes if not self.slots and attributes.keys() >= self.names else self.names
         values = {name: getattr(value, name) for name in names if name in self.names and hasattr(value, name)}
@@ -193,8 +194,8 @@ class Record(Fields):
                     put(value, name, item)
                 elif not source.marked or item != UNSET:
                     put(value, name, form.read(item, source))
-        except Unfit as wrong:
-            raise wrong.at(f".{name}") from None
+        except Unfit as error:
+            raise error.at(f".{name}") from None
         if self.tables:
             self.give_factories(value, json, source)
 
@@ -216,7 +217,7 @@ class Record(Fields):
         self.give_factories(value, json, source)
 
     def give_factories(self, value: Any, json: Any, source: Reader) -> None:
-        """A `defaultdict` that was saved as a `dict` gets the factory of its field's first value."""
+        """Gives each `defaultdict` that was saved as a `dict` the factory of its field's default value."""
         for name in self.tables:
             saved = json.get(name)
             if shape_of(saved) is dict and not (source.marked and tag_of(saved) in ("as", "ref")):
@@ -228,13 +229,13 @@ def is_attribute(json: Any, source: Reader) -> bool:
 
 
 def write_attributes(attributes: dict[str, Any], out: Writer, depth: int) -> dict[str, Any]:
-    """Attributes that no class declares say so. Any other member that is no field is one that a build has lost."""
+    """Encodes undeclared attributes with a tag, which distinguishes them from fields that a later build has removed."""
     json = {}
     for name, item in attributes.items():
         try:
             json[out.key(name)] = out.tag("as", [ATTRIBUTE, out.any.write(item, out, depth + 2)])
-        except Unfit as wrong:
-            raise wrong.at(f".{name}") from None
+        except Unfit as error:
+            raise error.at(f".{name}") from None
     return json
 
 
@@ -242,8 +243,8 @@ def read_attributes(value: Any, json: dict[str, Any], slots: dict[str, Any], sou
     for key, item in json.items():
         try:
             name, attribute = source.key(key), source.any.read(item, source)
-        except Unfit as wrong:
-            raise wrong.at(f".{key}") from None
+        except Unfit as error:
+            raise error.at(f".{key}") from None
         if name in slots:
             slots[name].__set__(value, attribute)
         elif hasattr(value, "__dict__"):
@@ -253,7 +254,7 @@ def read_attributes(value: Any, json: dict[str, Any], slots: dict[str, Any], sou
 
 
 class Keyed(Fields):
-    """A `TypedDict`, which is a `dict` when the machine runs."""
+    """The form of a `TypedDict`, whose values are plain dictionaries at runtime."""
 
     def __init__(self, cls: Any, name: str) -> None:
         super().__init__(cls, name)
@@ -285,7 +286,7 @@ class Keyed(Fields):
 
 
 class Named(Fields):
-    """A `NamedTuple`. A state has the names of its fields, so that a build cannot mix them up. A list is read, too."""
+    """The form of a `NamedTuple`. Fields are saved by name, so that they can be reordered. A list is also accepted."""
 
     shapes = frozenset([dict, list])
     tags = frozenset(["tuple"])

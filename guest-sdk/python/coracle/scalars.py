@@ -1,4 +1,4 @@
-"""The forms of values that hold no others."""
+"""The forms (codecs) of scalar values."""
 
 import re
 from binascii import a2b_base64
@@ -19,7 +19,7 @@ NOT_FINITE = "NaN", "Infinity", "-Infinity"
 
 
 class RawText(str):
-    """A text of another language that is not UTF-8. It is written back with the same bytes."""
+    """A string from another language that is not valid UTF-8. It is written back with the same bytes."""
 
 
 def bytes_of(text: str) -> bytes:
@@ -34,7 +34,7 @@ def text_of(payload: str) -> str:
 
 
 def float_of(number: Decimal) -> float:
-    """The nearest float, unless that is another whole number."""
+    """Returns the nearest float. Raises `Inexact` if that would overflow or change an integer's value."""
     near = float(number)
     if not isfinite(near):
         raise Inexact(f"{near} is not of type float")
@@ -44,7 +44,7 @@ def float_of(number: Decimal) -> float:
 
 
 class Scalar(Form):
-    """What JSON has itself. A tag may stand for it, too."""
+    """The form of a native JSON type. It also reads the equivalent tags."""
 
     def __init__(self, cls: type, **tags: Callable[[Any], Any]) -> None:
         self.name = cls.__name__
@@ -98,7 +98,7 @@ class Float(Scalar):
 
 
 class Spelled(Form):
-    """A type whose bare form is a text. In a state it has its tag."""
+    """The form of a type that is encoded as a string, which is tagged in a saved state."""
 
     shapes = TEXT
 
@@ -116,7 +116,7 @@ class Spelled(Form):
 
     def read(self, json: Any, source: Reader) -> Any:
         if type(json) is dict and len(json) == 1 and source.marked and type(text := json.get(self.key)) is str:
-            return self.parsed(text)  # This spares most values four calls.
+            return self.parsed(text)  # This fast path saves four calls for most values.
         return self.parsed(json) if type(json) is str else self.read_other(json, source)
 
     def take(self, json: Any) -> Any:
@@ -151,7 +151,7 @@ class Bytes(Spelled):
 
 
 class Decimals(Spelled):
-    """A `Decimal` is also made of a JSON number, with all of its digits."""
+    """The form of `Decimal`. It also accepts a JSON number, and preserves all digits."""
 
     shapes = TEXT | NUMBERS
 
@@ -169,7 +169,7 @@ class Decimals(Spelled):
 
 
 class Choice(Form):
-    """A `Literal`: one of some values, each with the form of its own class."""
+    """The form of a `Literal`. Each value is encoded with the form of its class."""
 
     def __init__(self, values: tuple[Any, ...], forms: list[Form]) -> None:
         self.name = f"Literal[{', '.join(map(short, values))}]"

@@ -1,4 +1,4 @@
-"""The schema of a machine with methods: its forms as JSON Schema (docs/reference/contract.md)."""
+"""Generates the schema of a machine with methods, with its types as JSON Schema (docs/reference/contract.md)."""
 
 import inspect
 import re
@@ -22,7 +22,7 @@ Json = dict[str, Any]
 
 WORDS: dict[Form, str] = {STR: "string", INT: "integer", FLOAT: "number", BOOL: "boolean", NONE: "null"}
 WORDS_OF_VALUES: dict[type, str] = {str: "string", int: "integer", bool: "boolean", NoneType: "null"}
-# What generated clients have to know of a `Spelled`, by its word.
+# The schema annotations that generated clients need for each string-encoded type, by tag name.
 NOTES: dict[str, Json] = {
     "time": {"format": "date-time", "x-fraction-digits": 6},
     "date": {"format": "date"},
@@ -31,23 +31,23 @@ NOTES: dict[str, Json] = {
     "uuid": {"format": "uuid"},
     "bytes": {"format": "byte"},
 }
-# The host takes a schema of this size, and types that are nested this deep.
+# The host's limits on the size of a schema and on the nesting of types.
 MAX_BYTES = 256 << 10
 MAX_DEPTH = 48
-# The parts that one type may have, in a schema that would be too large with all of them.
+# Limits on the number of nodes in one type, which are tried in order until the schema is small enough.
 PARTS = 16384, 4096, 1024, 256, 64, 16, 1
-# The command with which the host has a row converted.
+# The command with which the host requests the conversion of a row.
 CONVERT = b"coracle_convert"
 
 
 def schema_of(methods: Methods, tables: Json | None = None) -> bytes:
-    """The schema has no references, so it repeats each type. Where that is too much, the largest types lose their details."""
+    """Returns the schema. Types are repeated inline, and the largest lose detail if the schema would be too large."""
     for parts in PARTS:
         json = described(methods, parts)
         if tables:
             json["methods"].append({"name": CONVERT.decode(), "kind": "table_conversion"})
             json["tables"] = tables
-        # Half a surrogate pair is JSON that most parsers refuse.
+        # Most JSON parsers reject lone surrogates.
         schema = SURROGATE.sub("\ufffd", dumps(json)).encode()
         if len(schema) <= MAX_BYTES:
             break
@@ -78,7 +78,7 @@ def parameters_of(method: Method, types: "Types") -> list[Json]:
 
 
 class Types:
-    """Describes arguments or, once it has the description of those, results and events. Some forms take more than they give."""
+    """Describes argument types or, given `of_arguments`, result and event types. Arguments allow more formats."""
 
     def __init__(self, of_arguments: "Types | None", parts: int = PARTS[0]) -> None:
         self.of_arguments = of_arguments
@@ -90,7 +90,7 @@ class Types:
         if not self.open:
             self.left = self.parts
         self.left -= 1
-        # The schema has no references, so a type within itself is anything.
+        # The schema has no references, so a recursive occurrence of a type accepts any value.
         if form in self.open or len(self.open) == MAX_DEPTH or self.left < 0 and not isinstance(form, (Scalar, Spelled)):
             return {}
         self.open.add(form)
@@ -128,7 +128,7 @@ class Types:
         return self.record(form) if isinstance(form, Fields) else {}
 
     def keys(self, form: Form) -> Json:
-        """Describes the keys of a dictionary, if they are more than text."""
+        """Describes the keys of a dictionary, unless they are plain strings."""
         if isinstance(form, (Spelled, Member)) and (key := Types(self, self.left).of(form)).get("type") == "string":
             return {"propertyNames": key}
         types = Types(self, self.left)
@@ -142,7 +142,7 @@ class Types:
         fields, required = form.parameters, form.required
         if self.of_arguments is not None and not isinstance(form, Keyed):
             fields = {name: each for name, each in form.fields.items() if has_fields(form.cls) or not name.startswith("_")}
-            # A record that also is an argument stays one type, so that a client can pass on what it has got.
+            # A record that is also an argument keeps the same type, so that a client can pass a result back.
             if form not in self.of_arguments.records or fields != form.parameters:
                 required = [*fields]
         title = "".join(word[0].upper() + word[1:] for word in re.findall(r"\w+", form.name))
@@ -158,7 +158,7 @@ class Types:
 
 
 def is_comparable(value: Any) -> bool:
-    """True if the host reads a value as it is meant. The host holds no numbers beyond a float's, and no half of a surrogate pair."""
+    """True if the host parses a value exactly, which excludes very large integers and lone surrogates."""
     if isinstance(value, (list, dict)):
         return all(map(is_comparable, value.values() if isinstance(value, dict) else value))
     return not SURROGATE.search(value) if type(value) is str else type(value) is not int or abs(value) < 2**64

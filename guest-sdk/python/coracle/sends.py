@@ -1,4 +1,4 @@
-"""How a command sends a message to another machine or to a hook."""
+"""Sends messages from a command to another machine or to a webhook."""
 
 import re
 from collections.abc import Callable
@@ -20,10 +20,11 @@ MAX_MESSAGE_BYTES = 256 << 10
 
 
 def send(link: str, method: str, arguments: object = None, *, then: Callback | None = None, bounced: Callback | None = None) -> None:
-    """Calls a method at the other end of a link, if the command succeeds. The arguments are a dictionary or a dataclass.
+    """Calls a method at the other end of a link, if the command succeeds. `arguments` is a dictionary or a dataclass.
 
-    `then` takes every answer, and `bounced` those that are not ok. Either is a `@timer` with a parameter `answer: Answer`:
-    `self.refund`, or with its other arguments `(self.refund, source, amount)` or `partial(self.refund, amount=5)`.
+    The callback `then` receives every answer, whereas `bounced` receives only answers that are not ok. A callback is a
+    `@timer` method with a parameter `answer: Answer`. Pass `self.refund`, or add arguments with `(self.refund, source,
+    amount)` or `partial(self.refund, amount=5)`.
     """
     if running.effects is None:
         return outside_of_commands("send")

@@ -1,4 +1,4 @@
-"""The forms of lists, deques, tuples and sets."""
+"""The forms (codecs) of lists, deques, tuples and sets."""
 
 from collections import deque
 from collections.abc import Iterable
@@ -18,12 +18,12 @@ from .walks import SHORT, Reader, Writer
 
 SKETCH_DEPTH = 3
 
-# The order in which the last restore has found the members of each set, all by their addresses.
+# The position of each set member in the last restored snapshot, by the `id` of the set and of the member.
 ranks: dict[int, dict[int, int]] = {}
 
 
 def in_order(items: Iterable[Any]) -> list[Any]:
-    """A set in an order that does not depend on its history."""
+    """Sorts the members of a set into an order that does not depend on how they were inserted."""
     try:
         return sorted(items)
     except TypeError:
@@ -31,7 +31,7 @@ def in_order(items: Iterable[Any]) -> list[Any]:
 
 
 def sketch(value: Any, depth: int = SKETCH_DEPTH) -> str:
-    """What a value is, in short, and without addresses."""
+    """Returns a short description of a value without memory addresses, for use as a sort key."""
     if type(value) in SCALARS or isinstance(value, (bytes, Enum, Decimal, UUID, date, timedelta)):
         return repr(value)
     parts: Iterable[Any] = ()
@@ -48,8 +48,8 @@ def write_all(forms: Iterable[Form], items: Iterable[Any], out: Writer, depth: i
     try:
         for form, item in zip(forms, items):
             json.append(item if type(item) in form.same else form.write(item, out, depth))
-    except Unfit as wrong:
-        raise wrong.at(f"[{start + len(json)}]") from None
+    except Unfit as error:
+        raise error.at(f"[{start + len(json)}]") from None
     return json
 
 
@@ -58,13 +58,13 @@ def read_all(forms: Iterable[Form], json: Iterable[Any], source: Reader) -> list
     try:
         for form, item in zip(forms, json):
             items.append(item if type(item) in form.same else form.read(item, source))
-    except Unfit as wrong:
-        raise wrong.at(f"[{len(items)}]") from None
+    except Unfit as error:
+        raise error.at(f"[{len(items)}]") from None
     return items
 
 
 class Items(Compound):
-    """Any number of items of one type; as it stands, a `list`."""
+    """The form of a `list`, and the base class for other collections with one item type."""
 
     shapes = frozenset([list])
     tags = frozenset(["set", "tuple"])
@@ -145,7 +145,7 @@ class Sets(Items):
 
     def contents(self, value: Any, out: Writer, depth: int) -> Any:
         if self.item is UUIDS and UUIDS.classes.issuperset(map(type, value)):
-            # That is the order of their JSON, which need not be there all at once.
+            # This order equals that of the JSON, so the JSON need not be in memory all at once.
             return super().contents(sorted(value, key=attrgetter("int")), out, depth)
         json = out.unpacked(self.ordered, value, depth)
         return out.in_runs(b"[]", json, lambda run, _: run) if len(json) > SHORT and out.packs else json
@@ -159,8 +159,8 @@ class Sets(Items):
             return sorted(json, key=repr) if unordered else in_order(json)
         if not out.refers:
             return in_order(super().contents(value, out, depth))
-        # Shared objects are numbered as they are met, so the order must be settled before. Members that look alike stay
-        # as the last restore has found them: a state that is restored and saved gives the same bytes.
+        # Shared objects are numbered as they are visited, so sort before encoding. Members with equal sort keys keep
+        # their order from the last restore, so that restoring and saving a state produces the same bytes.
         out.fragile |= not self.hollow
         rank = ranks.get(id(value), {})
         return super().contents(sorted(value, key=lambda item: (sketch(item), rank.get(id(item), 0))), out, depth)
@@ -173,7 +173,7 @@ class Sets(Items):
         if type(json) is not list and shape_of(json) is not list:
             return self.read_other(json, source)
         if self.hollow:
-            # Most sets are not shared, and have scalars that differ. This spares them five calls.
+            # Most sets are unshared and contain distinct scalars. This fast path saves five calls.
             if source.opening is None and self.item.same.issuperset(map(type, json)) and len(plain := set(json)) == len(json):
                 return plain
             return source.build(self, set(), json)
@@ -183,8 +183,8 @@ class Sets(Items):
         source.fill_since(unfilled)
         try:
             value = frozenset(items)
-        except (TypeError, AttributeError) as wrong:
-            raise Unfit(f"no frozenset can be made of its members: {wrong}") from None
+        except (TypeError, AttributeError) as error:
+            raise Unfit(f"no frozenset can be made of its members: {error}") from None
         source.when_filled(lambda: self.check(value, items, source))
         return value
 
@@ -194,8 +194,8 @@ class Sets(Items):
         def finish() -> None:
             try:
                 value.update(items)
-            except TypeError as wrong:
-                raise Unfit(f"no {self.name} can be made of its members: {wrong}") from None
+            except TypeError as error:
+                raise Unfit(f"no {self.name} can be made of its members: {error}") from None
             self.check(value, items, source)
 
         if SCALARS.issuperset(map(type, items)):
@@ -219,7 +219,7 @@ class Sets(Items):
 
 
 class Row(Compound):
-    """A tuple with a type for each of its parts."""
+    """The form of a fixed-length tuple, with a type for each position."""
 
     classes = frozenset([tuple])
     shapes = frozenset([list])

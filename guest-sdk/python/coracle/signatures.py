@@ -1,4 +1,4 @@
-"""The methods of a machine: which there are, what they take, and how a call of one is written."""
+"""Discovers a machine's methods, validates their signatures, and encodes and decodes their calls."""
 
 import ast
 import inspect
@@ -24,17 +24,17 @@ from .text import DIGITS, SURROGATE, WHOLE, parse, with_decimals
 from .timer_names import MAX_DECIMAL_PLACES, Normaliser
 
 COMMAND, QUERY, TIMER = "command", "query", "timer"
-# The attribute in which a decorator leaves its `Mark`. `functools.wraps` passes it on.
+# The attribute in which a decorator stores its `Mark`. `functools.wraps` copies the attribute.
 MARK = "__coracle__"
 NAME = re.compile("[A-Za-z_][A-Za-z0-9_]{0,63}")
 WRONG_NAME = "it needs a name of at most 64 letters, digits and underscores, all ASCII"
-# What the host calls by itself, and with which arguments.
+# The lifecycle methods that the host calls, with their arguments.
 HOOKS = {"on_start": (), "on_members": ("index", "voters", "learners", "witnesses")}
-# For each function that names a timer, the place of the method among its arguments.
+# The position of the method argument in each timer function.
 NAMING = {"after": 1, "at": 1, "cancel": 0}
-# Values that have only one spelling in JSON.
+# The types whose values have only one JSON representation.
 PLAIN = frozenset([str, int, bool, NoneType])
-# From here on, other languages write a whole float with an exponent.
+# From this magnitude, other languages write an integral float with an exponent.
 MAX_WHOLE = 1e21
 MAX_TOPIC_BYTES = 256
 CONTROL = re.compile(rb"[\0-\x1f\x7f]")
@@ -46,11 +46,11 @@ class Mark(NamedTuple):
 
 
 class BadCall(Exception):
-    """There is no such method, or the arguments do not fit it."""
+    """The method does not exist, or the arguments do not match its parameters."""
 
 
 class Method:
-    """A method of the machine's class. One without a decorator is for timers."""
+    """A method of the machine's class. Only timers can call a method without a decorator."""
 
     def __init__(self, name: str, function: FunctionType) -> None:
         self.name = name
@@ -75,7 +75,7 @@ class Method:
         # The command of a timer, with a placeholder for the JSON of each argument.
         members = ",".join(f'"{each}":%({each})b' for each in sorted(self.parameters))
         self.template, self.placeholders = f"{name} {{{members}}}".encode(), [*map(str.encode, self.positional)]
-        # The host must know a callback as a timer, and only one with the decorator is sure to be in the schema.
+        # A callback must be a timer in the schema, which only the decorator guarantees.
         self.takes_answers = self.kind == TIMER and is_marked(function) and getattr(self.parameters.get("answer"), "cls", None) is Answer
 
     def read_signature(self, function: Any) -> None:
@@ -117,7 +117,7 @@ class Method:
             self.result = form_of("", layouts.annotations_of(function).get("return", Any))
 
     def arguments(self, data: bytes, of_timer: bool = False) -> dict[str, Any]:
-        """Makes the arguments of what follows the name in a call. Raises `BadCall`."""
+        """Parses and validates the JSON arguments of a call. Raises `BadCall` if they are invalid."""
         if not of_timer:
             running.arguments = data
         answer = None
@@ -134,11 +134,11 @@ class Method:
                 end = 0
             if end < len(text):
                 given = parse(text, self.parser)
-            # A timer may name any text of the state.
+            # A timer's arguments may contain any string from the state.
             if "\\u" in text and not (of_timer or running.due):
-                with_decimals(given).encode()  # Fails for half a character.
-        except ValueError as wrong:
-            raise BadCall(f"{self.name}: the arguments cannot be read as JSON: {wrong}") from None
+                with_decimals(given).encode()  # Rejects lone surrogates.
+        except ValueError as error:
+            raise BadCall(f"{self.name}: the arguments cannot be read as JSON: {error}") from None
         if type(given) is not dict:
             raise BadCall(f"{self.name}: the arguments are {short(given)}: want a JSON object that has them by name")
         parameters = self.parameters
@@ -148,12 +148,12 @@ class Method:
             if type(item) not in parameters[name].taken:
                 try:
                     given[name] = parameters[name].take(item)
-                except ValueError as wrong:
-                    raise BadCall(f"{self.name}: `{name}`: {wrong}") from None
+                except ValueError as error:
+                    raise BadCall(f"{self.name}: `{name}`: {error}") from None
         return given if answer is None else given | {"answer": answer}
 
     def known(self, given: dict[str, Any]) -> dict[str, Any]:
-        """Checks the names of the arguments. A hook gets only those that it asks for."""
+        """Checks the names of the arguments. A lifecycle method receives only the arguments that it declares."""
         if self.name in HOOKS:
             given = {name: item for name, item in given.items() if name in self.parameters}
         for name in given:
@@ -168,7 +168,7 @@ class Method:
         return f"{self.name} has no parameter {short(name)}; it has {', '.join(self.parameters) or 'none'}"
 
     def bind(self, positional: tuple[Any, ...], named: dict[str, Any], is_callback: bool = False) -> dict[str, Any]:
-        """The arguments of a timer or callback, by name."""
+        """Maps the arguments of a timer or callback to their parameter names."""
         if self.faults:
             raise Faults(self.faults)
         places = [name for name in self.positional if name != "answer"] if is_callback else self.positional
@@ -185,7 +185,7 @@ class Method:
         return given
 
     def command(self, given: dict[str, Any], is_callback: bool = False) -> bytes:
-        """The command of a timer or callback, with the arguments as the author gave them."""
+        """Encodes the command of a timer or callback, without normalising its arguments."""
         members, fits = [], len(given) + is_callback == len(self.parameters)
         for name in sorted(given):
             item = given[name]
@@ -197,15 +197,15 @@ class Method:
             members.append(b'"%b":%b' % (name.encode(), to_json(item)))
         data = b"{%b}" % b",".join(members)
         if not fits or len(data) >= LIMIT:
-            # Better now than when the timer is due.
+            # Report invalid arguments now, rather than when the timer fires.
             try:
                 self.arguments(b",".join([BLANK, *members]) + b"}" if is_callback else data, of_timer=True)
-            except BadCall as wrong:
-                raise TypeError(str(wrong)) from None
+            except BadCall as error:
+                raise TypeError(str(error)) from None
         return b"%b %b" % (self.name.encode(), data)
 
     def plain_timer(self, arguments: tuple[Any, ...]) -> bytes | None:
-        """The only name of a timer whose arguments are all positional and plain. None for any other timer."""
+        """Returns the command that names a timer if all arguments are positional and plain, and otherwise None."""
         if self.faults or not len(arguments) == len(self.plain) == len(self.parameters):
             return None
         members = {}
@@ -217,7 +217,7 @@ class Method:
         return command if len(command) < LIMIT else None
 
     def timer_names(self, given: dict[str, Any], to_cancel: bool) -> list[bytes]:
-        """The name of a timer, followed by other names under which the same timer may have been set."""
+        """Returns the name of a timer, followed by other names under which the same timer may have been set."""
         # SDKs up to 0.3.0 used this name.
         verbatim = self.command(given)
         if all(type(item) in self.parameters[name].taken for name, item in given.items()):
@@ -256,7 +256,7 @@ def has_methods(cls: type) -> bool:
 
 
 def timer_targets() -> Iterator[str]:
-    """The names that the author's code gives to `after`, `at` and `cancel`, as far as its text shows them."""
+    """Yields the method names that the project's source code passes directly to `after`, `at` and `cancel`."""
     for module in names.own_modules():
         path = module.__file__ or ""
         if not path.endswith(".py"):
@@ -275,7 +275,7 @@ class Methods:
 
     def __init__(self, cls: type, events: dict[str, Any]) -> None:
         self.faults: list[Fault] = []
-        # A timer may name any method, also one that only an earlier build has set timers for.
+        # A timer can call any method, including a method for which only an earlier build has set timers.
         self.all: list[Method] = []
         for name, member in members_of(cls).items():
             if type(member) is FunctionType and (is_marked(member) or not name.startswith("__") and name != "snapshot"):
@@ -294,8 +294,8 @@ class Methods:
                 self.events[topic] = catalog.of_type(kind, cls)
             except Faults as found:
                 self.faults += found.faults
-            except ValueError as wrong:
-                self.faults.append(Fault(cls, "", str(wrong)))
+            except ValueError as error:
+                self.faults.append(Fault(cls, "", str(error)))
 
 
 def topic_of(topic: str) -> bytes:

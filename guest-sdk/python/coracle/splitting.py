@@ -1,4 +1,4 @@
-"""The text of a state that is being read. Its long lists and objects stay text, and are parsed run by run."""
+"""Parses a snapshot incrementally. Long lists and objects stay text, and are parsed in chunks called runs."""
 
 import re
 import zlib
@@ -9,12 +9,12 @@ from typing import Any
 
 from .packing import QUICKEST
 
-# A list or an object is long if it does not end within the characters at hand, which are at least so many.
+# The minimum number of buffered characters. A list or object is long if it does not end within the buffer.
 WINDOW = 1 << 16
 RUN = WINDOW // 2
 # A shorter run is not worth compressing.
 MIN_COMPRESSED = 1 << 12
-# Tags and pairs have no more members than this. They are never `Long`, so that no form has to expect it.
+# Tags and pairs have at most this many members. They are never `Long`, so forms need not handle that case.
 FEW = 2
 
 SPACES = re.compile(r"[ \t\n\r]*")
@@ -23,7 +23,7 @@ END_OF_MEMBER = re.compile(r"[ \t\n\r]*(?:(,)[ \t\n\r]*|[\]}])")
 
 
 class Long:
-    """A list or an object, as runs of its members."""
+    """A long list or object, stored as chunks of members that are parsed on demand."""
 
     def __init__(self, shape: type, parser: JSONDecoder) -> None:
         self.shape, self.parser = shape, parser
@@ -59,7 +59,7 @@ class Long:
         return self.parsed(self.runs[place])[0]
 
     def whole(self) -> Any:
-        """As a list or a dictionary, whose members may be long."""
+        """Converts this value to a list or a dictionary, whose members may still be `Long`."""
         return list(self) if self.shape is list else dict(self.items())
 
     def __repr__(self) -> str:
@@ -75,7 +75,7 @@ def whole(json: Any) -> Any:
 
 
 class Splitter:
-    """Reads JSON values, one after the other."""
+    """Reads consecutive JSON values from a stream."""
 
     def __init__(self, pieces: Iterable[bytes], parser: JSONDecoder) -> None:
         self.texts, self.parser = iterdecode(pieces, "utf-8"), parser
@@ -90,7 +90,7 @@ class Splitter:
         return splitter
 
     def want(self, count: int) -> None:
-        """Has so many characters at hand, or all that are left."""
+        """Buffers at least `count` characters, or the rest of the input."""
         if len(self.text) - self.at >= count or self.has_ended:
             return
         texts = [self.text[self.at :]]
@@ -104,7 +104,7 @@ class Splitter:
         self.text, self.at = "".join(texts), 0
 
     def peek(self) -> str:
-        """The next character that is no space. It is empty at the end."""
+        """Skips whitespace and returns the next character, or an empty string at the end of the input."""
         while True:
             self.want(WINDOW)
             spaces = SPACES.match(self.text, self.at)
@@ -124,7 +124,7 @@ class Splitter:
         while True:
             try:
                 value, end = self.parser.raw_decode(self.text, self.at)
-                # A number may go on behind the characters at hand, also behind a point or an `e+`.
+                # A number may continue beyond the buffer, even after a decimal point or an `e+`.
                 if self.has_ended or end + len("e+") < len(self.text):
                     self.at = end
                     return value
@@ -158,11 +158,11 @@ class Splitter:
             self.take('"')
         key = self.value()
         self.take(":")
-        # References come in any order, so each shared object is a run of its own.
+        # References are resolved in any order, so each shared object is a separate run.
         return {key: self.value(0 if is_outermost and key == "shared" else RUN)}
 
     def skip_members(self, has_keys: bool, until: int) -> int:
-        """Goes behind whole members, up to the first that ends behind this place, and tells how many they were."""
+        """Skips complete members until the offset `until` is reached, and returns their number."""
         text, at, count = self.text, self.at, 0
         decode, key_at, end_at = self.parser.raw_decode, KEY.match, END_OF_MEMBER.match
         while True:

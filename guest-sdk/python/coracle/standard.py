@@ -1,4 +1,4 @@
-"""The SDK's hooks for those types of the standard library that other languages lack."""
+"""The `save` and `load` functions for standard library types that other languages lack."""
 
 import sys
 from datetime import time, timedelta, timezone
@@ -45,7 +45,7 @@ HOOKS: dict[type, Hook] = {
     complex: Hook(lambda number: (number.real, number.imag), lambda saved: complex(*saved), tuple[float, float]),
     range: Hook(lambda steps: (steps.start, steps.stop, steps.step), lambda saved: range(*saved), tuple[int, int, int]),
 }
-# These are saved where they turn up, but no type may name them: a command must not choose code.
+# These values can be saved, but cannot be declared types, because an argument must not select code to run.
 CALLABLES: dict[type, Hook] = {
     partial: Hook(lambda call: (call.func, call.args, dict(call.keywords)), lambda saved: partial(saved[0], *saved[1], **saved[2])),
     MethodType: Hook(save_method, lambda saved: getattr(*saved)),

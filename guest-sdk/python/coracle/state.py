@@ -1,4 +1,4 @@
-"""A whole state as text: plain JSON if that will do, and otherwise a mark and JSON with tags."""
+"""Encodes and decodes a whole state: as plain JSON if possible, and otherwise as a header followed by tagged JSON."""
 
 import gc
 import sys
@@ -19,13 +19,13 @@ from .walks import Reader, Writer
 
 MARK = "~#state"
 VERSION = 1
-# Calls from Python to Python take no stack, and the walks limit their depth themselves.
+# The recursion limit while encoding or decoding. Python calls use no C stack, and the codecs limit their own depth.
 FRAMES = 1_000_000
 
 
 class Saved(NamedTuple):
     json: Any
-    # None if the state is plain.
+    # The shared objects, or None if the state is plain JSON.
     shared: list[Any] | Long | None
     # True if parts of the JSON may be `Long`.
     is_split: bool = False
@@ -33,15 +33,15 @@ class Saved(NamedTuple):
 
 @contextmanager
 def unlimited(name: str, frames: int | None = FRAMES) -> Iterator[None]:
-    """Lifts Python's limits, which are there for input. Errors get the way to their value, from this name on."""
+    """Lifts Python's limits on recursion and integer length. Adds the value's path, starting at `name`, to errors."""
     usual, digits, collects = sys.getrecursionlimit(), sys.get_int_max_str_digits(), gc.isenabled()
     sys.setrecursionlimit(frames or usual)
     sys.set_int_max_str_digits(0)
-    gc.disable()  # A walk makes many objects and no garbage.
+    gc.disable()  # Encoding and decoding allocate many objects, but create no cyclic garbage.
     try:
         yield
-    except Unfit as wrong:
-        raise StateError(name, wrong) from None
+    except Unfit as error:
+        raise StateError(name, error) from None
     except RecursionError:
         raise ValueError(f"{name}: it is nested too deep") from None
     finally:
@@ -52,7 +52,7 @@ def unlimited(name: str, frames: int | None = FRAMES) -> Iterator[None]:
 
 
 def text_of(form: Form, state: Any, first: Writer, second: Callable[[Writer], Writer]) -> tuple[Packed, Writer]:
-    """The text of a state, and the walk that has written it."""
+    """Returns the text of a state, and the writer that produced it."""
     out, body = first, Packed()
     json = out.walk(form, state)
     out.seen.clear()
@@ -82,7 +82,7 @@ def packed(form: Form, state: Any) -> Packed:
         text, out = text_of(form, state, Writer(catalog.any), partial(Writer, catalog.any))
     if out.fragile and out.refers:
         del out
-        # Only an attempt shows whether each hook and each hash finds ready what it needs.
+        # Only a trial restore shows whether a cycle passes an incomplete object to a `load` or hash function.
         ranks = sequences.ranks.copy()
         try:
             load(form, read_state(text))
@@ -101,7 +101,7 @@ def is_mark(json: Any) -> bool:
 
 
 def parse_state(text: str, parser: JSONDecoder | None = None) -> Saved:
-    """A state that is at hand whole. Nothing of it is `Long`."""
+    """Parses a state that is entirely in memory. No part of the result is `Long`."""
     return saved_in(Splitter.of_text(text, parser or usual_parser()))
 
 

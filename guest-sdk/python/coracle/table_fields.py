@@ -7,7 +7,7 @@ from weakref import WeakValueDictionary
 
 from .host import running
 
-# The databases by the addresses of their machines, so that a test can look at tables between calls.
+# The database of each machine by the machine's `id`, so that a test can inspect tables between calls.
 databases: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
 
@@ -17,14 +17,14 @@ class TableBase:
 
 @dataclass(eq=False)
 class Declaration:
-    """Stands in the class for a table, which is no part of an instance."""
+    """The class attribute that declares a table. Instances do not store their tables."""
 
     indexes: Sequence[str | tuple[str, ...]]
     unique: Sequence[str | tuple[str, ...]]
     version: int
     migrate: Callable[[Any, int], Any] | None
     name: str = ""
-    # The annotation, and the class that has it.
+    # The annotation, and the class that declares it.
     kind: tuple[Any, type] | None = None
     defer_unique: bool = True
 

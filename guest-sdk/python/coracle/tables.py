@@ -1,4 +1,4 @@
-"""What the author of a machine with tables writes: their declaration, lookups and scans."""
+"""The public API for tables: declarations, lookups and scans."""
 
 from collections.abc import Callable, Iterator, MutableMapping, Sequence
 from copy import deepcopy
@@ -19,10 +19,10 @@ MISSING = object()
 
 
 class Table(TableBase, MutableMapping[K, V]):
-    """A dictionary that the host keeps on disk, in the order of its keys. `table` declares one.
+    """A dictionary that the host stores on disk, sorted by key. Declare it with `table`.
 
     A key is a `str`, `int`, `bool`, `bytes`, `UUID`, `date`, `datetime`, `time`, an enum, or a tuple of these. Within a
-    command a key always gives the same object, and a change to that object changes the table.
+    command, a key always returns the same object, and changing that object changes the table.
     """
 
     def __init__(self, rows: "Rows") -> None:
@@ -72,20 +72,20 @@ class Table(TableBase, MutableMapping[K, V]):
     def scan(
         self, *, start: Any = None, end: Any = None, after: Any = None, prefix: Any = None, limit: int | None = None, reverse: bool = False
     ) -> Iterator[tuple[K, V]]:
-        """Keys and rows from `start` to below `end`, fetched as they are needed. Rows that are added meanwhile are left out.
+        """Lazily yields keys and rows from `start` (inclusive) to `end` (exclusive), omitting rows added meanwhile.
 
-        `after` is the last key of the page before, in either direction. `prefix` is the start of a `str` or `bytes`
-        key, or the first whole parts of a tuple key. The other bounds may also be the first parts of a tuple.
+        `after` is the last key of the previous page, in either direction. `prefix` is the start of a `str` or `bytes`
+        key, or the leading items of a tuple key. The other bounds can also be the leading items of a tuple.
         """
         return self._rows.reader().scan(None, self._rows.shape.span(prefix, start, end, after, reverse), limit)
 
     def by(self, index: str | tuple[str, ...], /, *values: object) -> "Selection[K, V]":
-        """The rows that have these values in the first fields of an index."""
+        """Selects the rows that have these values in the leading fields of an index."""
         return Selection(self._rows, self._rows.shape.index(index), values)
 
 
 class Selection(Generic[K, V]):
-    """Keys and rows in the order of an index: by its fields, and then by their keys."""
+    """The keys and rows that `Table.by` selects, sorted by the indexed fields and then by key."""
 
     def __init__(self, rows: "Rows", index: "Index", values: tuple[object, ...]) -> None:
         self._rows, self._index, self._values = rows, index, values
@@ -105,15 +105,16 @@ class Selection(Generic[K, V]):
         return any(shape.keys.encode(key) == wanted for key, _ in self.scan())
 
     def first(self) -> V | None:
-        """The first row, if there is one."""
+        """Returns the first row, or None if the selection is empty."""
         return next((row for _, row in self.scan(limit=1)), None)
 
     def scan(
         self, *, start: Any = None, end: Any = None, after: Any = None, limit: int | None = None, reverse: bool = False
     ) -> Iterator[tuple[K, V]]:
-        """Keys and rows, as from `Table.scan`. A bound has the fields that `by` has left open and then the key, or the first of these.
+        """Yields keys and rows as `Table.scan` does.
 
-        A row whose indexed fields change meanwhile comes at most once.
+        A bound consists of the indexed fields that `by` did not fix, followed by the key. Trailing parts can be
+        omitted. A row whose indexed fields change during the scan is returned at most once.
         """
         return self._rows.reader().scan(self._index, self._index.span(self._values, start, end, after, reverse), limit)
 
@@ -126,13 +127,13 @@ def table(
     migrate: Callable[[Any, int], Any] | None = None,
     defer_unique: bool = True,
 ) -> Table[K, V]:
-    """Declares a field of a machine with methods as a table: `orders: Table[int, Order] = table(indexes=["customer"])`.
+    """Declares a table in a machine with methods: `orders: Table[int, Order] = table(indexes=["customer"])`.
 
-    An index is a field of the rows, or a tuple of fields. Those in `unique` refuse a command that leaves a duplicate.
-    They are checked when the command ends, so that rows can swap values. With `defer_unique=False`, assigning a
-    duplicate row also raises `Refused` immediately, which the command can catch.
+    An index is a field of the rows, or a tuple of fields. An index in `unique` refuses a command that leaves a
+    duplicate. Uniqueness is checked when the command ends, so that rows can swap values. With `defer_unique=False`,
+    assigning a duplicate row also raises `Refused` immediately, which the command can catch.
 
-    `migrate` gets a row of an earlier `version` as dictionaries and lists, and that version. It changes the row or returns another.
-    The upgrade stores the result, so a later build can omit `migrate`.
+    `migrate` receives a row of an earlier `version` as dictionaries and lists, and that version. It changes the row or
+    returns a new row. The upgrade stores the result, so a later build can omit `migrate`.
     """
     return cast("Table[K, V]", Declaration(indexes, unique, version, migrate, defer_unique=defer_unique))

@@ -1,4 +1,4 @@
-"""JSON as text."""
+"""Parses and serialises JSON text."""
 
 import json
 import re
@@ -11,7 +11,7 @@ from typing import Any
 from .base import ESCAPE, Unfit
 
 SPACE = " \t\n\r"
-# From here on, a float does not hold every whole number.
+# Beyond this magnitude, a float cannot represent every integer.
 EXACT = 2.0**53
 SURROGATE = re.compile("[\ud800-\udfff]")
 TOKEN = re.compile(r'("(?:[^"\\]++|\\.)*+")(:?)|NaN|-?Infinity')
@@ -22,7 +22,7 @@ with_decimals = json.JSONEncoder(ensure_ascii=False, default=str).encode
 
 
 def marked_text(tree: Any) -> str:
-    """The text of a part of a marked state. Odd floats and texts get their tags only here, so that no other pays for a check."""
+    """Serialises tagged JSON. Non-finite floats and lone surrogates are tagged here, to avoid checking every value."""
     try:
         text = strict(tree)
         if text.isascii() or not SURROGATE.search(text):
@@ -67,7 +67,7 @@ def no_number(text: str) -> None:
     raise Unfit(f"{text} is not JSON")
 
 
-# From the fastest to the most exact.
+# The decoders, ordered from the fastest to the most precise.
 FLOATS = json.JSONDecoder(parse_constant=no_number)
 WHOLE = json.JSONDecoder(parse_constant=no_number, parse_float=every_whole_digit)
 DIGITS = json.JSONDecoder(parse_constant=no_number, parse_float=every_digit)

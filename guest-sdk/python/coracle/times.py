@@ -1,4 +1,4 @@
-"""The forms of days, points in time and lengths of time."""
+"""The forms (codecs) of `date`, `datetime` and `timedelta`."""
 
 import re
 import sys
@@ -26,7 +26,7 @@ MIN_AMBIGUOUS = 10**9
 NANOSECONDS_PER_MILLISECOND = 10**6
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MICROSECOND = timedelta(microseconds=1)
-# A `timedelta` has 14 digits before the point, and 6 behind it.
+# A `timedelta` in seconds has up to 14 digits before the decimal point, and 6 after it.
 MAX_EXPONENT = 20
 
 
@@ -62,7 +62,7 @@ def resembles_nanoseconds(number: int) -> bool:
 
 
 def key_of(zone: tzinfo | None) -> str | None:
-    """The name of a `ZoneInfo`. Its module is large, and only there if the author has imported it."""
+    """Returns the key of a `ZoneInfo`, or None. Avoids importing `zoneinfo`, which is large."""
     module = sys.modules.get("zoneinfo")
     return getattr(zone, "key", None) if module and type(zone) is module.ZoneInfo else None
 
@@ -110,7 +110,7 @@ def text_says_all(time: datetime) -> bool:
 
 
 class Times(Spelled):
-    """A `datetime` of which RFC 3339 cannot say all is written in parts: its local time, its zone and its fold."""
+    """The form of `datetime`. A value that RFC 3339 cannot represent is saved as its local time, zone and fold."""
 
     def __init__(self) -> None:
         super().__init__(datetime, "time", spell_time, parse_time)
@@ -150,7 +150,7 @@ def parse_duration(text: str) -> timedelta:
 
 
 class Durations(Spelled):
-    """In a command, a number of seconds will do, too."""
+    """The form of `timedelta`. An argument can also be a number of seconds."""
 
     def __init__(self) -> None:
         super().__init__(timedelta, "duration", spell_duration, parse_duration)

@@ -43,12 +43,12 @@ class CheckingWriter(Writer):
         """Returns the value's JSON, or raises a `TypeError` that names the field."""
         try:
             return self.walk(form, value)
-        except WrongType as wrong:
-            raise TypeError(f"{name}{wrong.path()} {wrong.reason()}: convert the value, or change the type") from None
+        except WrongType as error:
+            raise TypeError(f"{name}{error.path()} {error.reason()}: convert the value, or change the type") from None
 
 
 class OutputWriter(CheckingWriter):
-    """A client sees only JSON, in which a string can stand for a UUID, for example."""
+    """Checks results and events. A client sees only JSON, so a string is acceptable for a UUID, for example."""
 
     def accepts(self, value: object, converted: object) -> bool:
         return True

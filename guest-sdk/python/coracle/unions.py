@@ -1,4 +1,4 @@
-"""The form of a value that has one of several types."""
+"""The form (codec) of union types."""
 
 from enum import Enum
 from reprlib import repr as short
@@ -11,16 +11,16 @@ from .scalars import FLOAT, INT, NONE, Choice
 from .splitting import shape_of
 from .walks import Reader, Undecided, Writer, fits
 
-# How many containers deep a value is looked at to tell, for example, `list[int]` from `list[str]`.
+# The number of container levels that are inspected to distinguish, for example, `list[int]` from `list[str]`.
 LOOK = 6
-# In a `~#as`, this word comes before the name of the option that a value has.
+# The prefix of a `~#as` name that identifies an option of a union.
 OPTION = "type "
 
 
 class Union(Form):
-    """In a state, bare JSON is of the first type that fits, and what that would get wrong says which type it has.
+    """Decodes untagged saved JSON as the first matching type, and tags the values for which that would be wrong.
 
-    A command must fit only one type, or name it by a tag.
+    An argument must match exactly one type, or identify its type with a discriminator field.
     """
 
     def link(self, options: list[Form]) -> None:
@@ -47,7 +47,7 @@ class Union(Form):
         self.names = {option: name for name, option in self.by_name.items()}
         records = [option for option in options if isinstance(option, Fields)]
         self.literals, self.defaults = literal_tags(records), default_tags(records)
-        # The usual objects, by the names of their members: those of a state, and those of a command, that fit only one class.
+        # Fast lookups from member names to the only matching class, for saved states and for arguments.
         self.of_state: dict[tuple[str, ...], Form] = {}
         self.of_command: dict[tuple[str, ...], Form] = {}
         objects = self.by_shape.get(dict, [])
@@ -88,7 +88,7 @@ class Union(Form):
         return out.tag("as", [self.names[option], json])
 
     def is_found(self, option: Form, json: Any, out: Writer) -> bool:
-        """Whether a reader would take this JSON for a value of the option."""
+        """True if a reader would decode this JSON as the given option."""
         marked = not out.unescaped
         word = tag_of(json) if marked else None
         if word == "as" and json["~#as"][0] == ANY:
@@ -128,21 +128,21 @@ class Union(Form):
             return candidates[0].read(json, source)
         reasons = []
         for candidate in candidates:
-            # What a failed attempt has made of shared objects could not be taken back.
+            # Try with a separate reader, because the shared objects from a failed attempt could not be discarded.
             trial = source if source.shared is None else Reader(source.any, True)
             try:
                 value = candidate.read(json, trial)
             except Undecided:
                 if trial is source:
                     raise
-            except Unfit as wrong:
-                reasons.append((candidate, wrong))
+            except Unfit as error:
+                reasons.append((candidate, error))
                 continue
             return value if trial is source else candidate.read(json, source)
         raise FitsNone(json, self, reasons)
 
     def closest(self, candidates: list[Form], json: Any, source: Reader) -> Form:
-        """The option that loses the fewest fields. Once unknown fields are ignored, wrong options can fit too."""
+        """Returns the option that loses the fewest fields. If unknown fields are ignored, several options can match."""
         losses: dict[Form, int] = {}
         for option in candidates:
             if fits(option, json, source.any, source.marked):
@@ -159,7 +159,7 @@ class Union(Form):
         return best[0]
 
     def take(self, json: Any) -> Any:
-        # `T | None` takes all that `T` takes, including the forms that only other languages write.
+        # `T | None` accepts everything that `T` accepts, including the formats that only other languages write.
         candidates = self.by_shape.get(type(json)) or (self.optional if type(json) in (list, dict) else [])
         if len(candidates) > 1 and type(json) is dict:
             if usual := self.of_command.get(tuple(json)):
@@ -173,12 +173,12 @@ class Union(Form):
                 taken.append((candidate, candidate.take(json)))
             except Ambiguous:
                 raise
-            except Unfit as wrong:
-                reasons.append((candidate, wrong))
+            except Unfit as error:
+                reasons.append((candidate, error))
         if not taken:
             raise FitsNone(json, self, reasons)
         value = json if type(json) is int and taken[0][0] is FLOAT and INT in candidates else taken[0][1]
-        # `Any` takes what is left, and the value of an enum is as good as a tag.
+        # `Any` is only a fallback, and an enum value identifies its type, so neither causes ambiguity.
         rivals = [(form, other) for form, other in taken[1:] if not form.untyped and not alike(value, other)]
         if rivals and not any(isinstance(each, Enum) for _, each in taken):
             names = " and ".join(form.name for form, _ in [taken[0], *rivals])
@@ -187,7 +187,7 @@ class Union(Form):
         return value
 
     def narrowed(self, candidates: list[Form], json: dict[str, Any]) -> list[Form]:
-        """Leaves out what the names and tags of a command rule out, before any code of the author's runs."""
+        """Filters the candidates by member names and discriminator fields, before any user code runs."""
         for name, options in self.literals.items():
             tag = json.get(name)
             if type(tag) in SCALARS and (type(tag), tag) in options:
@@ -207,7 +207,7 @@ class Union(Form):
 class FitsNone(Mismatch):
     def reason(self) -> str:
         json, form, reasons = self.args
-        why = "; ".join(f"as {option.name}: {wrong}" for option, wrong in reasons if isinstance(option, Fields))
+        why = "; ".join(f"as {option.name}: {error}" for option, error in reasons if isinstance(option, Fields))
         return Mismatch(json, form).reason() + (f" ({why})" if why else "")
 
 
@@ -220,7 +220,7 @@ def alike(one: Any, other: Any) -> bool:
 
 
 def literal_tags(records: list[Fields]) -> dict[str, dict[Any, list[Form]]]:
-    """For each field that is a `Literal` in all classes: the classes of each of its values."""
+    """Maps the values of each field that is a `Literal` in all classes to the classes that allow them."""
     tags: dict[str, dict[Any, list[Form]]] = {}
     for record in records:
         for name, form in record.parameters.items():
@@ -233,7 +233,7 @@ def literal_tags(records: list[Fields]) -> dict[str, dict[Any, list[Form]]]:
 
 
 def default_tags(records: list[Fields]) -> dict[str, dict[str, Fields]]:
-    """For each field whose first value is another text in each class, as in `op: str = "cancel"`: the class of each text."""
+    """Maps the defaults of each field to their classes, if they are distinct strings as in `op: str = "cancel"`."""
     tags = {}
     for name in dict.fromkeys(name for record in records for name in record.defaults):
         having = [record for record in records if name in record.defaults]

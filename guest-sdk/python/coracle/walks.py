@@ -1,4 +1,4 @@
-"""One walk through a state, to write or to read it: which objects are shared, and how deep it goes."""
+"""Traverses a state to encode or decode it, tracking shared objects and the nesting depth."""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -12,14 +12,14 @@ from .packing import BLOCK_BYTES, Packed, Packer
 from .splitting import Long
 from .text import marked_text, parse
 
-# A state that is nested deeper than this is cut into pieces of the second depth, which stand in `shared`.
-# Python writes and parses JSON by a recursion, for which the stack of a plugin has room about 700 times.
+# A state that is nested deeper than `MAX_DEPTH` is split into pieces of `PIECE_DEPTH`, which are stored in `shared`.
+# Python's JSON functions are recursive, and a plugin's stack allows about 700 levels.
 MAX_DEPTH = 500
 PIECE_DEPTH = 40
-# How many references a reader follows, one within the other, before it leaves the next for later.
+# The maximum number of nested references that a reader follows before it defers the next reference.
 MAX_OPEN = 100
 ROOT = "root"
-# A container with more members than this becomes text run by run. The runs have between so many members.
+# A container with more than `SHORT` members is serialised in chunks of `MIN_RUN` to `MAX_RUN` members.
 SHORT = 64
 MIN_RUN, MAX_RUN = 8, 1024
 
@@ -38,7 +38,7 @@ class Untyped(Form):
 
 
 class Writer:
-    """Makes JSON of a state. The first walk hopes that nothing is shared; if it was wrong, a second one uses what it has found."""
+    """Encodes a state. The first pass assumes that nothing is shared. If it finds sharing, a second pass follows."""
 
     def __init__(self, anything: Untyped, first: "Writer | None" = None) -> None:
         self.any = anything
@@ -50,14 +50,14 @@ class Writer:
         self.refers: bool = first is not None and bool(first.twice or first.shared)
         self.stand_ins: dict[int, tuple[Any, Any]] = first.stand_ins if first else {}
         self.tags = 0
-        # Whether a key looks like a tag and was left as it is, which only a plain state may.
+        # True if a key resembles a tag and was not escaped, which is valid only in an untagged state.
         self.unescaped = False
-        # Whether something is made of contents that a cycle could keep from being ready.
+        # True if restoring some value requires contents that a cycle could leave incomplete.
         self.fragile = False
-        # True if long containers and shared objects become text at once.
+        # True if long containers and shared objects are serialised immediately.
         self.packs = True
         self.packer = Packer()
-        # By their places: what is written of the shared objects, the objects, and their forms if they have only one.
+        # Parallel lists for the shared objects: their JSON, their values, and their forms (None if there are several).
         self.shared: list[Any] = []
         self.values: list[Any] = []
         self.forms: list[Compound | None] = []
@@ -81,7 +81,7 @@ class Writer:
         return json
 
     def forget(self) -> None:
-        """Frees what it knows of each shared object."""
+        """Frees the data about shared objects."""
         for table in self.shared, self.values, self.forms, self.places:
             table.clear()
 
@@ -92,13 +92,13 @@ class Writer:
         return bool(self.twice or self.shared or self.is_marked() and self.unescaped)
 
     def lean(self, json: Any) -> bytes | Packed:
-        """The text of a shared object. A state may have a million of those."""
+        """Serialises a shared object into a compact value, because a state may have a million shared objects."""
         packed = Packed()
         self.packer.add(packed, json)
         return packed if packed.blocks else bytes(packed.rest)
 
     def in_runs(self, brackets: bytes, members: Iterable[Any], write: Callable[[list[Any], int], Any]) -> Packed:
-        """Writes a long container. The function makes JSON of some members, and is told how many have come before."""
+        """Serialises a long container in chunks. `write` receives a chunk and the index of its first member."""
         packed, rest, done, count = Packed(), iter(members), 0, MIN_RUN
         while run := [*islice(rest, count)]:
             size = packed.size
@@ -111,7 +111,7 @@ class Writer:
         return packed
 
     def unpacked(self, write: Callable[[Any, "Writer", int], Any], value: Any, depth: int) -> Any:
-        """Writes a value for somebody who looks into its JSON."""
+        """Encodes a value without serialising it, so that the caller can inspect the JSON."""
         packs, self.packs = self.packs, False
         json = write(value, self, depth)
         self.packs = packs
@@ -122,7 +122,7 @@ class Writer:
         return {TAG + word: payload}
 
     def undeclared(self, value: Any, depth: int) -> Any:
-        """Writes a value that is not of the type of its place."""
+        """Encodes a value that does not have its declared type."""
         return self.tag("as", [ANY, self.any.write(value, self, depth + 2)])
 
     def mistyped(self, form: Form, value: Any, depth: int) -> Any:
@@ -138,14 +138,14 @@ class Writer:
     def escaped(self, json: Any) -> str:
         self.tags += 1
         if type(json) is dict and len(json) == 1:
-            # Most are a tag around a plain text, for which it would take far longer to set an encoder up.
+            # Most keys are a tag around an ASCII string, for which setting up an encoder would take much longer.
             ((word, text),) = json.items()
             if type(text) is str and text.isascii() and word.isascii():
                 return f"{ESCAPE}{{{encode_basestring(word)}:{encode_basestring(text)}}}"
         return ESCAPE + marked_text(json)
 
     def stand_in(self, value: Any, make: Callable[[Any], Any]) -> Any:
-        """What is written in place of a value. It is kept, since objects are known by their addresses."""
+        """Returns the substitute that is encoded for a value. Both are kept alive, as objects are tracked by `id`."""
         if id(value) not in self.stand_ins:
             self.stand_ins[id(value)] = value, make(value)
         return self.stand_ins[id(value)][1]
@@ -168,9 +168,9 @@ class Writer:
         if place is None:
             place = self.places[id(value)] = self.add(form, value)
         elif isinstance(place, int) and self.forms[place] not in (form, None):
-            # Nobody knows by which of its types a reader will come to it first.
+            # The object has several declared types, and a reader may reach it through any of them first.
             self.forms[place] = None
-            # The places before those that wait have been written.
+            # The object was already encoded with its first type, so encode it again.
             if place < self.reached:
                 self.waiting.append(place)
         return self.tag("ref", place)
@@ -185,28 +185,28 @@ class Writer:
 
 
 class Undecided(Exception):
-    """A trial has come to a reference."""
+    """A trial decoding has reached a reference, which it cannot resolve."""
 
 
 class Reader:
-    """Makes a state of JSON."""
+    """Decodes a state from JSON."""
 
     def __init__(
         self, anything: Untyped, marked: bool, shared: list[Any] | Long | None = None, drops_unknown: bool = False
     ) -> None:
         self.any = anything
         self.marked = marked
-        # None in a plain state, and in a trial.
+        # The JSON of the shared objects. None for an untagged state, and in a trial decoding.
         self.shared = shared
         # Whether a record ignores the fields that its class lacks, as the rollback of a table requires.
         self.drops_unknown = drops_unknown
-        # Whether a list may lose its duplicates to a set, and the like: an author's own `restore` has asked for that.
+        # True if lossy conversions, such as from a list to a set, are allowed, as in a custom `restore`.
         self.converts = False
-        # Whether JSON without a type is its own value: it has no tags, no Decimals, and nobody else has it.
+        # True if untyped JSON can be used without copying: it has no tags, no Decimals and no other owner.
         self.verbatim = False
         self.made: dict[int | str, Any] = {}
         self.open: set[int | str] = set()
-        # The place in `shared` of the object that is made next.
+        # The index in `shared` of the next object to be created.
         self.opening: int | str | None = None
         self.unfilled: list[tuple[Compound, Any, Any]] = []
         self.unfinished: list[Callable[[], object]] = []
@@ -216,7 +216,7 @@ class Reader:
         return self.whole(form, json)
 
     def whole(self, form: Form, json: Any) -> Any:
-        """Reads a value, and leaves nothing of it for later."""
+        """Decodes a value completely, including the work that would otherwise be deferred."""
         unfilled, unfinished = len(self.unfilled), len(self.unfinished)
         value = form.read(json, self)
         self.fill_since(unfilled)
@@ -246,7 +246,7 @@ class Reader:
         return hollow
 
     def when_filled(self, finish: Callable[[], object]) -> None:
-        """For what takes hashes: in a cycle, an object is met before it has its fields."""
+        """Defers work that hashes objects, because an object in a cycle is reached before its fields are set."""
         if self.shared is None:
             finish()
         else:
@@ -284,7 +284,7 @@ class Reader:
 
 
 def fits(form: Form, json: Any, anything: Untyped, marked: bool, drops_unknown: bool = False) -> bool:
-    """Whether a form would read this, as far as that shows without the shared objects."""
+    """True if the form can decode the JSON, as far as can be determined without the shared objects."""
     try:
         form.read(json, Reader(anything, marked, None, drops_unknown))
     except ValueError:

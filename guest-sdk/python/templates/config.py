@@ -12,7 +12,7 @@ class Entry:
 
 
 def next_version(last: int) -> int:
-    """A restore brings an old count back, but the log's index and the microseconds go on."""
+    """Returns a larger version. A restore rewinds the counter, but the log index and the time keep increasing."""
     return max(last + 1, index() + time.time_ns() // 1000)
 
 
@@ -25,7 +25,7 @@ class Config:
 
     @command(checks_first=True)
     def set(self, key: str, value: str, if_version: int | None = None) -> int:
-        """Sets a key, and tells its new version. A key that is absent has version 0."""
+        """Sets a key, and returns its new version. A missing key has version 0."""
         # The key becomes part of a topic.
         if len(key.encode()) > 200 or any(c < " " or c == "\x7f" for c in key):
             raise Refused("a key has at most 200 bytes, and no control characters")
@@ -39,7 +39,7 @@ class Config:
 
     @command
     def remove(self, key: str) -> bool:
-        """Removes a key, and tells whether it was there."""
+        """Removes a key, and returns whether it existed."""
         if self.values.pop(key, None) is None:
             return False
         self.version = next_version(self.version)

@@ -56,7 +56,7 @@ class Shop:
 
     @command(checks_first=True)
     def reserve(self, customer: str, item: str, count: int, seconds: float = SECONDS_TO_PAY) -> int:
-        """Gives the id of a new order, which ends unless it is paid in time."""
+        """Creates an order and returns its id. The order expires unless it is paid in time."""
         if count <= 0:
             raise Refused("count must be positive")
         if self.available(item) < count:
@@ -78,7 +78,7 @@ class Shop:
     # This needs a hook: `coracle dev --hook billing`, or `coracle fsm link shop billing --url URL --secret-file FILE`.
     @command(checks_first=True)
     def checkout(self, id: int) -> None:
-        """Charges for an order, which does not expire until the answer."""
+        """Requests payment for an order. The order does not expire while the answer is pending."""
         order = self.unpaid(id)
         if id in self.charging:
             raise Refused("already being charged")
@@ -99,7 +99,7 @@ class Shop:
             after(SECONDS_TO_PAY, self.expire, id)
             emit("declined", id)
         else:
-            # The customer may have been charged. A person finds out, and calls `pay`.
+            # The customer may have been charged. An operator must check, and call `pay` if so.
             emit("unsettled", id)
 
     @command(checks_first=True)
@@ -121,7 +121,7 @@ class Shop:
 
     @query
     def orders_of(self, customer: str, after: int = 0, limit: int = 20) -> list[Order]:
-        """A page ends with the id after which the next one begins."""
+        """Returns a page of orders. To get the next page, pass the last order's id as `after`."""
         page = self.orders.by("customer", customer).scan(after=after, limit=min(limit, MAX_PAGE))
         return [order for _, order in page]
 

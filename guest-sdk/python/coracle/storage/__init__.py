@@ -1,1 +1,1 @@
-"""Tables on the store of the host (docs/reference/contract-tables.md). Only a machine that has some imports this."""
+"""Implements tables on the host's store (docs/reference/contract-tables.md). Imported only by machines with tables."""

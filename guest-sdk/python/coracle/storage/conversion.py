@@ -19,8 +19,8 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
         row = shape.decode(value, version, drops_unknown)
         indexed = shape.indexed(row)
         return [shape.encode(row), *[index.entry(indexed, key) for index in shape.indexes.values()]]
-    except (AttributeError, TypeError, ValueError) as wrong:
-        raise Refused(str(wrong)) from wrong
+    except (AttributeError, TypeError, ValueError) as error:
+        raise Refused(str(error)) from error
 
 
 def answer_request(tables: dict[str, Rows], request: bytes) -> bytes:

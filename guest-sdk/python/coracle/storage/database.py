@@ -1,4 +1,4 @@
-"""All tables of a running machine, from the beginning of each call to its end."""
+"""Manages the tables of a running machine, and commits their changes at the end of each call."""
 
 from collections.abc import Callable, Sequence
 from json import loads
@@ -25,7 +25,7 @@ from .transaction import Transaction
 
 T = TypeVar("T")
 
-# A map moves into its table in batches of so many rows, so that their JSON is never in memory all at once.
+# The batch size for moving a map into a table, so that its JSON is never in memory all at once.
 MOVE_ROWS = 256
 CATALOG = b".catalog"
 
@@ -56,7 +56,7 @@ class Database(Transaction):
             running.effects = effects
 
     def open(self, make: Callable[[], object]) -> Any:
-        """Makes or restores the state."""
+        """Loads the catalog, and then calls `make` to create or restore the state."""
 
         def begin() -> None:
             self.state = make()
@@ -92,7 +92,7 @@ class Database(Transaction):
         self.loaded.clear()
 
     def run(self, call: Callable[[], T], may_write: bool) -> T:
-        """Carries out a command or a query, and stores what it has changed if it succeeds."""
+        """Runs a command or a query, and stores its changes if it succeeds."""
         running.database, self.call, self.may_write, self.has_written = self, object(), may_write, False
         try:
             result = call()
@@ -104,7 +104,8 @@ class Database(Transaction):
                 self.kept.take(self.state, used, self.parts)
             return result
         except (Refused, Wait):
-            # A method that checks first is not undone, and its change would fail all later commands.
+            # A `checks_first` method is not undone, so its change to a retained part of a row would fail all later
+            # commands.
             if may_write:
                 self.kept.check()
             raise
@@ -139,6 +140,6 @@ class Database(Transaction):
                         rows.commit()
                         rows.forget()
                         self.parts.clear()
-                except TypeError as wrong:
-                    refuse(name, f"{wrong}; mend the state's map in `@machine(migrate=...)`")
+                except TypeError as error:
+                    refuse(name, f"{error}; mend the state's map in `@machine(migrate=...)`")
         return saved._replace(json=fields)

@@ -17,7 +17,7 @@ from .row_types import OPAQUE, RowTypes, essence, type_of
 from .shapes import Shape
 
 SDK = "python"
-# The rest of the schema is left to the methods.
+# The rest of the schema's size limit is reserved for the methods.
 MAX_DECLARATION_BYTES = MAX_BYTES * 3 // 4
 
 
@@ -49,7 +49,7 @@ class DeclaredTypes(RowTypes):
 
 
 class Fingerprint:
-    """Describes all that decides whether a key and a row can be read.
+    """Hashes everything that determines whether a key and a row can be decoded.
 
     A row type hides some changes, such as from a list to a set. The fingerprint shows them to the host, which then
     converts all rows and finds those that no longer fit.
@@ -79,7 +79,7 @@ class Fingerprint:
         return [form.name, self.contents(form), [*map(self.of, self.substitutes(form))]]
 
     def substitutes(self, form: Form) -> list[Nominal]:
-        """The classes whose instances a value of this type can be, besides the declared class."""
+        """Returns the classes, other than the declared class, that a value of this type can have."""
         base = object if form.untyped else form.cls if isinstance(form, (Fields, Member)) else None
         found = [each for each in self.named if base in each.cls.__mro__[1:]]
         self.has_hidden_details |= bool(found)

@@ -1,7 +1,7 @@
-"""The rows that a call has in hand, and who else refers to them. Python tells nobody when an object changes.
+"""Tracks the rows that a call has loaded and the references to them, because Python cannot report mutations.
 
-A machine may keep a part of a row past its command, and read it. A list cannot be frozen, so each later command compares such
-parts with copies.
+A machine may retain a part of a row, such as a list, after its command, but must not change it. A list cannot be
+frozen, so each later command compares the retained parts with copies.
 """
 
 import logging
@@ -23,13 +23,14 @@ from ..base import SCALARS
 from ..layouts import attributes_of, is_frozen, slots_of
 from .indexes import Indexed
 
-# So many rows are watched before it is worth asking which of them the machine has let go.
+# The number of watched rows above which unreferenced rows are pruned.
 MIN_WATCHED = 16
-# The search for a row in the state ends after so many references.
+# The maximum number of references to follow when searching the state for a row.
 MAX_SEARCHED = 10_000
 LEAVES = SCALARS | {bytes, type, Decimal, UUID, date, datetime, timedelta}
 NO_DATA = type, ModuleType, FunctionType, Enum
-# Each command pays for the watch, so it has a limit. An item weighs 1, and a part this much more than its items.
+# Every command compares the retained parts, so their total weight is limited. A part weighs `PART_WEIGHT` plus 1 per
+# item.
 PART_WEIGHT = 16
 MAX_WEIGHT = 1 << 17
 # Parts that the machine has released are forgotten whenever the weight has doubled, but not below this weight.
@@ -39,7 +40,8 @@ KEEPS_PART = (
     "and is not detected after an upgrade or a restore: keep the key or a `deepcopy`"
 )
 TOO_MANY = "the state keeps more parts of rows than can be watched, and a change to one does not reach its table: keep keys or copies"
-# The count that `map(getrefcount, ...)` gives for an object that only the mapped list holds. Python may not count a variable.
+# The result of `map(getrefcount, ...)` for an object that only the mapped list refers to. A variable would be
+# unreliable, because Python may not count it.
 LISTED = max(map(getrefcount, [object()]))
 
 
@@ -50,7 +52,7 @@ class Held:
         self.row = row
         # The stored value and the indexed fields. None if nothing is stored, or nothing was read to compare with.
         self.value, self.indexed = value, indexed
-        # True if the value may be spelled as another SDK does.
+        # True if another SDK may have encoded the value, with different bytes.
         self.is_foreign = False
         # The row's number among the keys that this call has added, or 0.
         self.added = 0
@@ -71,12 +73,12 @@ def references(held: Held) -> int:
     return getrefcount(held.row)
 
 
-# The count of a row that nobody else has. It depends on Python's release.
+# The reference count of a row that only its `Held` refers to. It depends on the Python version.
 ALONE = references(Held(object()))
 
 
 class Watch:
-    """The rows whose indexed fields the machine can still assign to. Each scan of an index has to look at those."""
+    """The rows whose indexed fields the machine can still change. Each index scan must check these rows."""
 
     def __init__(self) -> None:
         self.rows: dict[bytes, Held] = {}
@@ -91,14 +93,14 @@ class Watch:
         return sorted(compress(self.rows, map(ne, map(indexed, map(ROW, rows)), map(INDEXED, rows))))
 
     def thin(self) -> None:
-        """Drops the rows that the machine has let go. All that have moved must be written before."""
+        """Drops the rows that the machine no longer refers to. Changes to indexed fields must be written first."""
         if len(self.rows) > self.most:
             self.rows = {key: held for key, held in self.rows.items() if references(held) > ALONE}
             self.most = 2 * len(self.rows) + MIN_WATCHED
 
 
 def kept_by(state: object, rows: dict[bytes, Held]) -> bytes | None:
-    """The key of one of these rows that is mutable, and that the state refers to."""
+    """Returns the key of a mutable row that the state refers to, or None if none is found."""
     wanted = {id(held.row): key for key, held in rows.items() if is_mutable(held.row)}
     level, seen, left = [state], {id(state)}, MAX_SEARCHED
     while wanted and level and left:
@@ -132,14 +134,14 @@ def is_flat(row: object) -> bool:
 
 
 class Parts:
-    """The objects within the rows of the running command, unless the machine had them before a row did."""
+    """The objects nested in the running command's rows, excluding objects that were already referenced elsewhere."""
 
     def __init__(self) -> None:
         self.objects: list[Any] = []
         self.counts: list[int] = []
 
     def note(self, row: object) -> None:
-        """Adds the objects that nothing holds but this row."""
+        """Records the objects that only this row refers to."""
         if is_flat(row):
             return
         level = contents([row])
@@ -154,10 +156,10 @@ class Parts:
             level = contents(level)
 
     def are_shared(self) -> bool:
-        """True if an object has got another holder since it was noted."""
+        """True if an object has gained a reference since it was recorded."""
         if not any(map(gt, map(getrefcount, self.objects), self.counts)):
             return False
-        # A list that was replaced by a filtered one still holds its items, until it is let go here.
+        # A list that was replaced by a filtered copy still refers to its items until it is released here.
         for at, count in enumerate(map(getrefcount, self.objects)):
             if count == LISTED:
                 self.objects[at], self.counts[at] = None, maxsize
@@ -169,7 +171,7 @@ class Parts:
 
 
 def owned(level: list[Any], met: dict[int, int]) -> list[Any]:
-    """The objects of a level whose holders have all been met. `met` counts those by address."""
+    """Returns the objects in `level` whose references have all been visited. `met` counts the visits by `id`."""
     for address in map(id, level):
         met[address] = met.get(address, 0) + 1
     level[:] = dict(zip(map(id, level), level)).values()
@@ -177,7 +179,7 @@ def owned(level: list[Any], met: dict[int, int]) -> list[Any]:
 
 
 def reached(root: object, seen: set[int]) -> list[Any]:
-    """The objects that are not in `seen` yet, each before its contents."""
+    """Returns the objects that are reachable from `root` and not in `seen`, parents first."""
     found: list[Any] = []
     level = [root]
     while level:
@@ -189,9 +191,9 @@ def reached(root: object, seen: set[int]) -> list[Any]:
 
 
 def escaped(tables: Sequence[HeldRows], parts: Parts) -> list[tuple[str, Any]]:
-    """The objects of rows that something else reaches too, each with the title of its row."""
+    """Returns the parts of rows that are also referenced from elsewhere, each with its row's display name."""
     own = {*map(id, parts.objects)}
-    # This frees what the rows have dropped, which may hold parts that they still have.
+    # Free the objects that were removed from rows, because they may refer to parts that remain.
     parts.clear()
     found: list[Any] = []
     places: list[tuple[HeldRows, bytes]] = []
@@ -215,18 +217,18 @@ def escaped(tables: Sequence[HeldRows], parts: Parts) -> list[tuple[str, Any]]:
 
 
 def copier(part: object) -> Callable[[Any], Any] | None:
-    """The function that makes a shallow copy to compare with. None if the part has nothing that could change."""
+    """Returns a function that makes a shallow copy for comparison, or None if the part is immutable."""
     if isinstance(part, dict):
         return dict
     if isinstance(part, (list, deque, set, bytearray, array)):
         return list
-    # Later attributes do not count, since to read a `cached_property` makes one.
+    # Attributes that are added later are ignored, because reading a `cached_property` adds one.
     names = attributes_of(part, slots_of(type(part)))
     return attrgetter("__class__", *names) if names and not is_frozen(type(part)) else None
 
 
 class Kept:
-    """The parts that earlier commands have kept, oldest first."""
+    """The parts of rows that earlier commands have retained, oldest first."""
 
     def __init__(self) -> None:
         self.has_warned = self.has_kept = False
@@ -234,7 +236,7 @@ class Kept:
         self.forget()
 
     def forget(self) -> None:
-        # The parts, copiers, copies and titles have the same order. The titles are by the addresses of the parts.
+        # These four collections have the same order. `titles` is keyed by the `id` of each part.
         self.parts: list[Any] = []
         self.copiers: list[Callable[[Any], Any]] = []
         self.copies: list[Any] = []
@@ -242,7 +244,7 @@ class Kept:
         self.weight = 0
 
     def check(self) -> None:
-        """Raises if the running command has changed a part."""
+        """Raises `RuntimeError` if the running command has changed a retained part."""
         if self.parts and (now := [*map(call, self.copiers, self.parts)]) != self.copies:
             title = next(title for title, copy, before in zip(self.titles.values(), now, self.copies) if copy != before)
             raise RuntimeError(
@@ -251,7 +253,7 @@ class Kept:
             )
 
     def take(self, state: object, tables: Sequence[HeldRows], parts: Parts) -> None:
-        """Watches what a command has kept, once its rows are written. Raises if the state keeps a whole row."""
+        """Tracks the parts that a command has retained. Raises `RuntimeError` if the state retains a whole row."""
         is_shared = bool(parts.objects) and parts.are_shared()
         for rows in tables:
             if shared := {key: held for key, held in rows.held.items() if held and references(held) > ALONE and type(held.row) not in LEAVES}:
@@ -280,18 +282,18 @@ class Kept:
         self.weight += PART_WEIGHT + len(self.copies[-1])
 
     def thin(self) -> None:
-        """Forgets the parts that the machine has let go. If that is not enough, the oldest go too."""
+        """Drops the parts that the machine no longer refers to, and then the oldest parts if too many remain."""
         old, others = self.parts[::-1], [*zip(self.titles.values(), self.copiers, map(len, self.copies))]
         self.forget()
         alive = []
-        # A part goes before its contents are counted.
+        # Release each part before counting the references to its contents.
         for title, copy, size in others:
             last = [old.pop()]
             if max(map(getrefcount, last)) > LISTED:
                 alive.append((last[0], title, copy, PART_WEIGHT + size))
         left = sum(weight for *_, weight in alive)
         for part, title, copy, weight in alive:
-            # Half stays free, or each later command would come here.
+            # Leave half of the limit free, or every later command would prune again.
             if left <= MAX_WEIGHT // 2:
                 self.add(part, title, copy)
             else:

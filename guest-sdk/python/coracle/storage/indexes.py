@@ -1,4 +1,4 @@
-"""The keys that an index has for rows, and for the bounds of a scan."""
+"""Encodes the entries of an index, and the bounds of index scans."""
 
 import re
 from collections.abc import Callable
@@ -20,7 +20,7 @@ from .key_types import KeyType, instant_text, time_of_day_text
 from .row_types import type_of
 from .store import MAX_KEY_BYTES, Span, Store, scanned
 
-# A row's values in all the fields that any index of its table is on.
+# A row's values for all indexed fields of its table.
 Indexed = tuple[Any, ...]
 TIME_TEXTS: dict[Any, Callable[[Any], str]] = {datetime: instant_text, time: time_of_day_text}
 # The texts that sort correctly among dates: a date with any suffix, or the start of a date, as in "2026-01~".
@@ -73,14 +73,14 @@ class Index:
         return keys.storable(self.title, self.parts(indexed), key)
 
     def entry_if_any(self, indexed: Indexed | None, key: bytes) -> bytes | None:
-        """None if the values do not fit into the index, which a command may still correct before it ends."""
+        """Returns a row's entry, or None if its values cannot be indexed, which the command may still correct."""
         try:
             return None if indexed is None else self.entry(indexed, key)
         except (TableRefused, TypeError):
             return None
 
     def claim(self, indexed: Indexed) -> Span | None:
-        """The entries among which this row must be alone."""
+        """Returns the range of entries that must contain only this row, or None if uniqueness does not apply."""
         return self.claim_of_parts(self.parts(indexed)) if self.is_unique else None
 
     def claim_of_parts(self, parts: list[Any]) -> Span | None:
@@ -97,7 +97,7 @@ class Index:
         return TableRefused(f"{self.title} is unique, and two rows have {', '.join(map(short, parts))}")
 
     def sought(self, at: int, value: Any) -> Any:
-        """The part for a value in one field. One of another type would find wrong rows, and hide the mistake."""
+        """Converts a search value for one field. Rejects other types, which would silently match the wrong rows."""
         if self.time_classes[at]:
             return self.time_part(at, value)
         if self.holds_uuid[at] and isinstance(value, str):
@@ -105,7 +105,7 @@ class Index:
                 value = UUID(value)
         part, words = bare(value), self.words[at]
         word = WORDS_OF_VALUES.get(type(part))
-        # The text of a `datetime` is longer than that of its day, and so sorts behind it even at midnight.
+        # Reject a `datetime` for a date field: its text sorts after that of its date, even at midnight.
         if part is None or word in words or word == "string" and "date" in words and part[10:11] != "T":
             return part
         raise self.mismatch(at, value, " or ".join(sorted(words)))
@@ -133,17 +133,17 @@ class Index:
 
 
 def classes_of(form: Form) -> set[type]:
-    """The classes that a field can hold, apart from None."""
+    """Returns the classes that a field can hold, apart from None."""
     return {cls for option in getattr(form, "options", [form]) for cls in option.classes or [object]} - {NoneType}
 
 
 def time_class(form: Form) -> Any:
-    """`datetime` or `time` if a field holds only that class, and otherwise None."""
+    """Returns `datetime` or `time` if a field holds only that class, and otherwise None."""
     return next((cls for cls in TIME_TEXTS if classes_of(form) == {cls}), None)
 
 
 def words_of(kind: Json) -> set[str]:
-    """The types of JSON that an indexed field has, and `date`."""
+    """Returns the JSON type names of an indexed field, with `date` as a separate type."""
     if "anyOf" in kind:
         return {word for each in kind["anyOf"] for word in words_of(each)}
     if "enum" in kind:

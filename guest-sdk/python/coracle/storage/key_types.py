@@ -21,7 +21,7 @@ SUPPORTED = "str, int, bool, bytes, UUID, date, datetime, time or an enum"
 
 
 def instant_text(value: datetime) -> str:
-    """The time in UTC with nine decimals, which sorts chronologically. A naive time is in a plugin's zone, UTC."""
+    """Formats a time in UTC with nine decimals, which sorts chronologically. A naive time is treated as UTC."""
     try:
         utc = value if value.utcoffset() is None else value.astimezone(UTC).replace(tzinfo=None)
     except OverflowError:
@@ -36,7 +36,7 @@ def datetime_key(value: datetime) -> str:
 
 
 def time_of_day_text(value: time) -> str:
-    """Has 0, 3 or 6 decimals, like the text that the Rust SDK stores for chrono's `NaiveTime`."""
+    """Formats a time with 0, 3 or 6 decimals, as the Rust SDK does for chrono's `NaiveTime`."""
     if value.tzinfo is not None:
         raise TableRefused(f"{value} cannot be in a key or an index: want a time of day without a time zone")
     return value.isoformat().removesuffix("000")
@@ -108,7 +108,7 @@ class KeyType:
         return TypeError(f"{', '.join(map(short, values))} is no key of {self.table}: want {self.name}")
 
     def loaded(self, stored: tuple[Any, ...]) -> tuple[Any, ...] | None:
-        """The values of these stored parts, or None if no key of this type is stored that way."""
+        """Converts stored parts to their values. Returns None if they are not a valid key of this type."""
         if self.is_primitive:
             return stored
         try:
@@ -151,7 +151,7 @@ class KeyType:
         return None if given is None else keys.encode(self.stored(keys.parts_of(given)))
 
     def prefix(self, given: Any) -> bytes:
-        """The bytes that all keys with this prefix start with."""
+        """Returns the bytes that all keys with this prefix start with."""
         if given is None or self.is_tuple:
             return self.bound(given) or b""
         if not self.is_primitive or self.classes[0] not in (str, bytes):

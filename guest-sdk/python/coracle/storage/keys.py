@@ -1,4 +1,4 @@
-"""Keys as bytes that sort as their parts do."""
+"""An order-preserving binary encoding of keys."""
 
 from collections.abc import Iterable
 from reprlib import repr as short
@@ -18,7 +18,7 @@ POSITIVE_PART = Struct(">BQ").pack
 
 
 def encode(parts: Iterable[object]) -> bytes:
-    """Encodes a key to look up. A part that cannot be stored gets bytes that no key has, at its place in the order."""
+    """Encodes a key for a lookup. A part that cannot be stored sorts correctly, but matches no key."""
     key = b""
     for part in parts:
         if isinstance(part, str):
@@ -48,7 +48,7 @@ def encode_simple(part: object) -> bytes | None:
 
 
 def storable(table: str, parts: Iterable[object], rest: bytes = b"") -> bytes:
-    """Encodes a key to store. A client may have chosen the parts, so what does not fit is a refusal."""
+    """Encodes a key for storage. An invalid part causes a refusal, because it may come from a client."""
     for part in parts:
         if isinstance(part, int) and not LEAST <= part <= MOST:
             raise TableRefused(f"{table}: {short(part)} cannot be in a key: want an integer from -2^63 to 2^64-1")
@@ -61,7 +61,7 @@ def storable(table: str, parts: Iterable[object], rest: bytes = b"") -> bytes:
 
 
 def decode(key: bytes, count: int) -> tuple[list[Any], bytes]:
-    """The first parts, and the rest of the key."""
+    """Decodes the first `count` parts, and returns them with the remaining bytes."""
     parts: list[Any] = []
     for _ in range(count):
         kind, end = key[0], 1
@@ -83,7 +83,7 @@ def parts_of(key: Any) -> tuple[Any, ...]:
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """An upper bound for the keys that start with these bytes."""
+    """Returns an upper bound for the keys that start with these bytes."""
     if prefix.endswith(END):
         return prefix[:-1] + b"\2"
     stem = prefix.rstrip(ABOVE)

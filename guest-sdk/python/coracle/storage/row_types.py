@@ -1,17 +1,17 @@
-"""The type of rows as the catalog has it."""
+"""Describes row types in the format of the table catalog."""
 
 from ..base import Form
 from ..records import Fields, Keyed, Named, Record
 from ..schema import Json, Types
 
-# Marks a field that a row may lack. One that merely has a default is always written.
+# Marks a field that a row may lack. A field that merely has a default is always written.
 OPTIONAL = "x-optional"
 # Marks a value whose reader can change without any change to its type.
 OPAQUE = "x-opaque"
 
 
 class RowTypes(Types):
-    """Describes values as a state has them, with private fields and with names in a `NamedTuple`."""
+    """Describes values as they are stored, including private fields and the field names of a `NamedTuple`."""
 
     def described(self, form: Form) -> Json:
         return self.record(form) if isinstance(form, Named) else super().described(form)
@@ -29,7 +29,7 @@ def type_of(form: Form) -> Json:
 
 
 def essence(kind: Json) -> Json:
-    """A type without titles and hints for clients, which must not cause a new layout."""
+    """Removes titles and client hints from a type, because changing them must not create a new layout."""
     json = {word: kind[word] for word in ("type", OPTIONAL, OPAQUE) if word in kind}
     json |= {word: sorted(kind[word], key=repr) for word in ("enum", "required") if kind.get(word)}
     json |= {word: essence(kind[word]) for word in ("items", "additionalProperties") if word in kind}

@@ -1,4 +1,4 @@
-"""One table while a call runs: reads its rows, and writes them back together with their indexes."""
+"""Reads the rows of one table during a call, and writes the changed rows and their index entries."""
 
 from collections.abc import Iterator
 from reprlib import repr as short
@@ -26,11 +26,11 @@ class Rows:
         self.versions: dict[int, int] = {}
         self.unbuilt: dict[Index, UnbuiltIndex] = {}
         self.for_queries = QueryRows(self)
-        # None is a deleted row, which the page of a running scan may still have.
+        # The loaded rows by key. None marks a deleted row, which the page of a running scan may still contain.
         self.held: dict[bytes, Held | None] = {}
         self.unwritten: dict[bytes, Held] = {}
         self.watch = Watch()
-        # Unique values are checked only at the end, so that a command can swap two.
+        # The index ranges to check for duplicates. The check is deferred, so that a command can swap two values.
         self.claims: dict[tuple[Index, Span], None] = {}
         self.added = 0
 
@@ -59,15 +59,15 @@ class Rows:
         drops_unknown = layout != self.layout and version == self.shape.version
         try:
             return self.shape.decode(value, version, drops_unknown)
-        except Unreadable as wrong:
-            raise Unreadable(f"{self.title(key)} cannot be read ({wrong})") from wrong.__cause__
+        except Unreadable as error:
+            raise Unreadable(f"{self.title(key)} cannot be read ({error})") from error.__cause__
 
     def hold(self, key: bytes, layout: int, value: bytes) -> Held:
         shape, row = self.shape, self.decoded(key, layout, value)
         if self.database.may_write:
             self.database.parts.note(row)
-        # Changes are detected by comparing with this SDK's spelling. The general codec is slow, so `write` computes
-        # that spelling only if the stored value differs.
+        # Changes are detected by comparing with this SDK's encoding. The general codec is slow, so `write` computes
+        # that encoding only if the stored value differs.
         is_foreign = layout == self.layout and not shape.is_specialised
         held = Held(row, value if is_foreign else shape.encode(row), shape.indexed(row))
         held.is_foreign = is_foreign
@@ -91,7 +91,7 @@ class Rows:
         return bool(self.held[key] if key in self.held else self.store.get(self.shape.table, key))
 
     def outgoing(self, key: bytes) -> Held | None:
-        """The row that is about to be replaced or deleted. It is read only to find its entries."""
+        """Returns the row that is about to be replaced or deleted. It is decoded only to find its index entries."""
         self.database.must_write(self.shape.name)
         if key not in self.held and not self.shape.indexes:
             return Held(None) if self.has(key) else None
@@ -166,7 +166,7 @@ class Rows:
         self.unwritten.pop(key, None)
 
     def reindex(self, key: bytes, old: Indexed | None, new: Indexed | None) -> None:
-        """Moves the entries of a row that is about to be written. It refuses before it writes, since the machine may catch that and go on."""
+        """Updates a row's index entries. Validates all entries first, because the machine may catch a refusal."""
         moves = [
             (index, index.entry_if_any(old, key), index.entry(new, key) if new else None)
             for index in self.shape.indexes.values()
@@ -180,7 +180,7 @@ class Rows:
                     self.claims[index, claim] = None
 
     def write_order(self, index: Index | None) -> None:
-        """Writes what decides which keys a scan finds. It sees all other changes in the rows that are held."""
+        """Writes the changes that affect which keys a scan finds. The scan sees other changes in the loaded rows."""
         if index:
             for key in self.watch.moved(self.shape.indexed):
                 self.write(key, self.watch.rows[key])
@@ -198,7 +198,7 @@ class Rows:
                 raise TableRefused(f"{refusal} ({DEFERRED})") if self.shape.defer_unique else refusal
 
     def row_at(self, index: Index, entry: bytes) -> tuple[bytes, Held] | None:
-        """The key and the row of an entry, unless the row has left that place."""
+        """Returns the key and the row of an index entry, or None if the entry is out of date."""
         _, key = keys.decode(entry, len(index.fields))
         held = self.get(key)
         return (key, held) if held and index.entry_if_any(self.shape.indexed(held.row), key) == entry else None
@@ -221,7 +221,7 @@ class Rows:
         while limit is None or count < limit:
             if call is not self.database.call:
                 raise self.outlived()
-            # `clear` replaces what is held.
+            # `clear` replaces `self.held`, which ends the scan.
             found = next(rows, None) if self.held is began_with else None
             if found is None:
                 return

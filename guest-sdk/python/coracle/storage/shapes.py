@@ -1,4 +1,4 @@
-"""What a build declares of its tables, and all that is wrong with that."""
+"""Validates table declarations, and derives their key types, row codecs and indexes."""
 
 from collections.abc import Callable, Sequence
 from operator import attrgetter
@@ -28,7 +28,7 @@ class Unreadable(ValueError):
 
 
 class Shape:
-    """The keys, rows and indexes of a table. Raises `Faults`."""
+    """The key type, row type and indexes of a table. The constructor raises `Faults` for an invalid declaration."""
 
     def __init__(self, declared: Declaration) -> None:
         assert declared.kind, "the definition has taken the annotation"
@@ -37,8 +37,8 @@ class Shape:
         self.table, self.defer_unique = self.name.encode(), declared.defer_unique
         try:
             kind = catalog.bare(layouts.evaluate(annotation, self.owner))
-        except UNRESOLVED as wrong:
-            self.fault(str(wrong), unresolved=True)
+        except UNRESOLVED as error:
+            self.fault(str(error), unresolved=True)
         if TableBase not in getattr(get_origin(kind), "__bases__", ()) or len(get_args(kind)) != 2:
             self.fault("it needs the types of its keys and rows, such as `Table[str, int]`")
         key, self.form = (catalog.of_type(each, self.owner, self.name) for each in get_args(kind))
@@ -83,7 +83,7 @@ class Shape:
         if not names:
             self.indexed = lambda _: ()
         elif not isinstance(self.form, Keyed):
-            # With a single name it would give no tuple.
+            # Repeat a single name, so that `attrgetter` always returns a tuple.
             self.indexed = attrgetter(*names, *names[: len(names) == 1])
 
     def encode(self, row: Any) -> bytes:
@@ -91,7 +91,7 @@ class Shape:
             try:
                 return values.stored_text(text)
             except UnicodeEncodeError:
-                pass  # Half a surrogate pair needs a tag.
+                pass  # A lone surrogate needs a tag.
         return values.encode(self.form, row)
 
     def decode(self, value: bytes, version: int, drops_unknown: bool) -> Any:
@@ -110,10 +110,10 @@ class Shape:
             return values.decode(self.form, value, drops_unknown)
         except MemoryError:
             raise
-        except Exception as wrong:
-            # A migration's KeyError must not pass for a missing row.
-            reason = str(wrong).replace("@machine(migrate", "table(version=..., migrate")
-            raise Unreadable(f"{type(wrong).__name__}: {reason}") from wrong
+        except Exception as error:
+            # A migration's KeyError must not be mistaken for a missing row.
+            reason = str(error).replace("@machine(migrate", "table(version=..., migrate")
+            raise Unreadable(f"{type(wrong).__name__}: {reason}") from error
 
     def index(self, name: str | tuple[str, ...]) -> Index:
         if found := type(name) is str and self.indexes.get((name,)) or self.indexes.get(fields_of(name)):

@@ -1,4 +1,4 @@
-"""The host's interface `store`: its limits, and what its answers hold."""
+"""The limits and response formats of the host's `store` interface."""
 
 from collections.abc import Iterator
 from struct import Struct
@@ -10,7 +10,7 @@ MAX_VALUE_BYTES = 1 << 20
 MAX_ANSWER_BYTES = 1 << 20
 MAX_TABLES = 256
 MAX_LAYOUTS = 64
-# The pages of a scan double from the first number of rows to the second.
+# The page size of a scan starts at `FIRST_PAGE` rows, and doubles up to `MAX_PAGE`.
 FIRST_PAGE, MAX_PAGE = 16, 1024
 
 NUMBER, PAIR, COUNT = Struct("<I"), Struct("<II"), Struct("<IQ")
@@ -27,7 +27,7 @@ class Store(Protocol):
 
 
 class Span(NamedTuple):
-    """The keys from `start` to below `end`. No key begins with `ff`."""
+    """A key range from `start` (inclusive) to `end` (exclusive). No key starts with the byte 0xff."""
 
     start: bytes = b""
     end: bytes = b"\xff"
@@ -38,7 +38,7 @@ class Span(NamedTuple):
 
 
 def scanned(store: Store, table: bytes, span: Span, most: int = FIRST_PAGE) -> Iterator[tuple[bytes, int, bytes]]:
-    """The key, the layout and the value of each row. `most` is the size of the first page."""
+    """Yields the key, layout and value of each row. `most` is the size of the first page."""
     while span.start < span.end:
         page, at, count = store.scan(table, *span, most), 0, 0
         while at < len(page):

@@ -10,7 +10,7 @@ from .store import Store
 class Transaction:
     def __init__(self, store: Store) -> None:
         self.store = store
-        # A token of the running call. Between calls, rows can be read and are not held.
+        # Identifies the running call. None between calls, when rows can be read but are not tracked.
         self.call: object = None
         self.may_write = False
         self.has_written = False

@@ -21,7 +21,7 @@ class RowSource(Protocol):
 
 
 class UnbuiltIndex:
-    """The entries stay valid, because no row changes in an instance that converts rows."""
+    """An index computed in memory. It stays valid, because no row changes in an instance that converts rows."""
 
     def __init__(self, rows: RowSource, index: Index) -> None:
         self.rows, self.index = rows, index

@@ -1,4 +1,4 @@
-"""Writes and reads rows, which have the form of a whole state. Their tags count also without the mark, which another SDK may leave out."""
+"""Encodes and decodes rows in the snapshot format. Tags apply even without the header, which other SDKs may omit."""
 
 from collections.abc import Callable
 from typing import Any
@@ -16,7 +16,7 @@ from ..walks import ROOT, Reader, Writer
 MARKED = '{"~#state":1}\n'
 # The tag of a value that does not have its declared type.
 MISTYPED = b'{"~#as":["any",'
-# To make a writer costs more than to write a row, so the last one is used again.
+# The last writer is reused, because creating a writer costs more than encoding a row.
 spare: list[Writer] = []
 
 
@@ -24,7 +24,7 @@ def encode(form: Form, row: Any) -> bytes:
     try:
         return written(form, row)
     except (RecursionError, ValueError):
-        # Few rows need Python's limits lifted. A real error comes again, with the way to its value.
+        # Retry without Python's limits. A real error is raised again, with the path to the value.
         with unlimited(form.name):
             return written(form, row)
 
@@ -55,7 +55,7 @@ def stored_text(text: str) -> bytes:
 
 
 def type_checked(form: Form, row: Any, value: bytes, stored: bytes | None, title: str) -> bytes:
-    """The value to store for a row with a mistyped field. Raises `TypeError` if the field cannot be converted."""
+    """Returns the bytes for a row with a mistyped field. Raises `TypeError` if the field cannot be converted."""
     old = decode(form, stored) if stored and MISTYPED in stored else None
     with unlimited(form.name):
         try:
@@ -74,14 +74,14 @@ def decode(form: Form, value: bytes, drops_unknown: bool = False, migrate: Calla
         try:
             return form.read(usual_parser().raw_decode(text)[0], Reader(catalog.any, True, None, drops_unknown))
         except (RecursionError, ValueError):
-            pass  # The second way lifts Python's limits, and gives a real error its path.
+            pass  # The slow path below lifts Python's limits, and adds the value's path to an error.
     saved, known = parse_state(text), len(ranks)
     saved = Saved(saved.json, saved.shared or [])
     if migrate:
         saved = migrated(saved, migrate)
     with unlimited(form.name):
         row = Reader(catalog.any, True, saved.shared, drops_unknown).walk(form, saved.json)
-    # The orders of a row's sets would pile up.
+    # Discard the recorded order of the row's sets, which would otherwise leak memory.
     while len(ranks) > known:
         ranks.popitem()
     return row
@@ -98,7 +98,7 @@ def decode_fields(form: Form, value: bytes, names: list[str]) -> tuple[Any, ...]
 
 
 def migrated(saved: Saved, migrate: Callable[[Any], Any]) -> Saved:
-    """Unlike a whole state, a row is too small to be packed or to be worth a collection of garbage."""
+    """Applies `migrate` to a row. Unlike a whole state, a row needs neither compression nor garbage collection."""
     with unlimited("the row"):
         opener = Opener(saved)
         row = opener.state()

@@ -1,6 +1,6 @@
-"""Has Python's clocks show the machine's time while it runs, and the real one at all other times.
+"""Patches Python's clocks to show the machine's time during a call.
 
-Meanwhile it refuses a seed, a time zone and a locale, as a plugin does.
+During a call, setting a random seed, a time zone or a locale is rejected, as it is in a plugin.
 """
 
 import gc
@@ -50,7 +50,7 @@ class Clock:
             (datetime, "utcnow"): lambda cls: now(cls, UTC).replace(tzinfo=None),
             (date, "today"): lambda cls: cls.fromtimestamp(functions["time"]()),
         }
-        # Each place that has a clock: how it is read, how it is set, and what stands in.
+        # The getter, the setter and the replacement for each patched location.
         self.places: list[tuple[Callable[[], Any], Set, Any]] = []
         for name, function in functions.items():
             self.add(vars(time), name, function)
@@ -73,7 +73,7 @@ class Clock:
         self.places.append((partial(table.get, name), partial(table.__setitem__, name), stand_in))
 
     def add_aliases(self, stand_ins: dict[Any, Any]) -> None:
-        """Finds what `from time import time` and `default_factory=datetime.now` have kept of the real clocks."""
+        """Patches the references to real clocks from `from time import time` and `default_factory=datetime.now`."""
 
         def is_clock(value: object) -> bool:
             return type(value) in (BuiltinFunctionType, MethodType) and value in stand_ins
@@ -104,7 +104,7 @@ class Clock:
 
 
 def set_method(cls: type, name: str, method: Any) -> None:
-    """Python protects its own classes. A subclass would not do in their place: a state tells the two apart."""
+    """Patches a method of a built-in class. Substituting a subclass would change how values are saved."""
     gc.get_referents(vars(cls))[0][name] = method
     pythonapi.PyType_Modified(py_object(cls))
 

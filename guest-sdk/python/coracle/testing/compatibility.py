@@ -1,4 +1,4 @@
-"""The checks by which a node refuses a table's new declaration before it converts any row."""
+"""The compatibility checks that a node applies to a table's new declaration before it converts any row."""
 
 from ..schema import WORDS_OF_VALUES, Json
 from ..storage.database import refuse
@@ -27,7 +27,7 @@ def check(shape: Shape, old: Json, used: list[str]) -> None:
 
 
 def loss(old: Json, new: Json, path: str = "row") -> str | None:
-    """Names what the new type would lose or misread. That type is Python's, and so has no bounds."""
+    """Describes what the new type would lose or misread, if anything. Python types have no numeric bounds to check."""
     fewer = f"{path} takes fewer values than before"
     if new.keys() <= {OPTIONAL} or old == new:
         return None

@@ -1,4 +1,4 @@
-"""Calls a machine as a node does."""
+"""The test harness, which calls a machine as a node does."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -39,9 +39,9 @@ __all__ = ["BadCall", "Event", "Harness", "Trap", "upgraded"]
 M = TypeVar("M")
 T = TypeVar("T")
 
-# Where `coracle test` begins too, in seconds.
+# The initial time in seconds since the Unix epoch, which `coracle test` also uses.
 BEGIN = 1_700_000_000
-# The timers that a cluster of one node sets for a machine that starts, by their methods.
+# The timer commands that a single-node cluster sets when a machine starts, by method name.
 START_CALLS = {
     "on_start": b"on_start",
     "on_members": b'on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}',
@@ -54,7 +54,7 @@ turn = RLock()
 
 
 class Trap(Exception):
-    """The machine has a bug, which is the cause of this. The call is undone."""
+    """The machine raised an unexpected exception, which is available as `__cause__`. The call was undone."""
 
 
 class Event(NamedTuple):
@@ -64,10 +64,10 @@ class Event(NamedTuple):
 
 
 class Harness(Generic[M]):
-    """A new machine with its settings, clock, timers and events. Its `on_start` and `on_members` have run.
+    """Runs a new machine with simulated settings, time, timers and events. Calls `on_start` and `on_members` first.
 
-    The machine's methods are attributes of the harness: `queue.push("paint")`. Arguments and results go through JSON. A call
-    raises `Refused`, `Wait`, `BadCall` or `Trap`. Time passes, and timers fire, only in `advance`.
+    The machine's methods are attributes of the harness: `queue.push("paint")`. Arguments and results pass through JSON.
+    A call can raise `Refused`, `Wait`, `BadCall` or `Trap`. Time passes, and timers fire, only in `advance`.
     """
 
     def __init__(self, machine: type[M], *, config: Mapping[str, str] | None = None, now: float | datetime = BEGIN) -> None:
@@ -83,14 +83,14 @@ class Harness(Generic[M]):
         self._events: list[Event] = []
         # The first bug in a timer that `advance` has not raised yet.
         self._trap: Trap | None = None
-        #: The name of the access token with which calls come.
+        #: The name of the access token that `caller()` returns during calls.
         self.caller: str | None = "test"
         with self._hosted(None):
-            #: The machine itself, to look at.
-            self.state: M = self._made(machine)
+            #: The machine instance, for inspection.
+            self.state: M = self._create_state(machine)
         for name, command in START_CALLS.items():
             if name in self._methods:
-                self._ring(Pending.at_once(self._time)._replace(command=command))
+                self._run_timer(Pending.at_once(self._time)._replace(command=command))
 
     def _load(self, machine: type, store: MemoryStore) -> None:
         self._definition = examined(machine)
@@ -101,7 +101,7 @@ class Harness(Generic[M]):
         self._store = store
         self._database = self._definition.database(store)
 
-    def _made(self, make: Callable[[], Any]) -> Any:
+    def _create_state(self, make: Callable[[], Any]) -> Any:
         if self._database:
             prepare_tables(self._database, self._store)
             return self._database.open(make)
@@ -112,7 +112,7 @@ class Harness(Generic[M]):
         return make()
 
     def _restart(self) -> None:
-        """After an upgrade, a node queues its own timers behind those that are due or were dormant."""
+        """Runs the lifecycle methods after an upgrade. As on a node, due and dormant timers fire first."""
         self._timers.revive()
         for name, command in START_CALLS.items():
             if name in self._methods:
@@ -150,19 +150,19 @@ class Harness(Generic[M]):
     def call(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
         """Calls a command or query as a client does. The result has the type that the method declares."""
         if not self._definition.methods:
-            return self._plain(method, *args, **kwargs)
+            return self._call_untyped(method, *args, **kwargs)
         found = self._find(method, "command or query", COMMAND, QUERY)
         return self._run(found, arguments_of(found, args, kwargs), None)
 
     def fire(self, method: str, /, *args: Any, **kwargs: Any) -> None:
-        """Calls a method as a timer would that is due now. The timers that are set stay."""
+        """Calls a method as if its timer were due now. Pending timers are not removed."""
         if method == FILL and self._database:
             return
         found = self._find(method, "method for timers", COMMAND, TIMER)
         self._run(found, arguments_of(found, args, kwargs), Pending.at_once(self._time))
 
     def advance(self, delay: float | timedelta) -> None:
-        """Lets so many seconds pass, and fires each timer at its time. Raises the first `Trap` at the end."""
+        """Advances time by `delay` seconds, firing each timer when it is due. Raises the first `Trap` at the end."""
         if not (delay.total_seconds() if isinstance(delay, timedelta) else delay) >= 0:
             raise ValueError(f"time cannot advance by {delay!r}: want 0 or more seconds")
         end = min(self._time + nanoseconds(delay), LAST)
@@ -175,18 +175,18 @@ class Harness(Generic[M]):
             raise trap
 
     def take_events(self) -> list[Event]:
-        """The events since this was last asked, in their order."""
+        """Returns the events that were emitted since the previous call of this method, in order."""
         events, self._events = self._events, []
         return events
 
     @property
     def timers(self) -> list[Timer]:
-        """The timers that are set, in the order in which they fire."""
+        """The pending timers, in firing order."""
         return self._timers.listed()
 
     @property
     def now(self) -> float:
-        """The machine's time, in seconds as `time.time()` gives them."""
+        """The machine's time, in seconds since the Unix epoch."""
         return self._time / SECOND
 
     def _find(self, name: str, what: str, *kinds: str) -> Method:
@@ -203,7 +203,7 @@ class Harness(Generic[M]):
     def _fire_timer(self, timer: Pending) -> None:
         try:
             with suppress(Refused, Wait):
-                self._ring(timer)
+                self._run_timer(timer)
         except Trap as trap:
             self._trap = self._trap or trap
         except BadCall as wrong:
@@ -212,7 +212,7 @@ class Harness(Generic[M]):
                 self._trap = Trap(f"the timer {method_of(timer.command)} does not fit the machine: {wrong}")
                 self._trap.__cause__ = wrong
 
-    def _ring(self, timer: Pending) -> None:
+    def _run_timer(self, timer: Pending) -> None:
         name, _, arguments = timer.command.partition(b" ")
         try:
             self._run(self._find(name.decode(), "method for timers", COMMAND, TIMER), arguments, timer)
@@ -245,10 +245,10 @@ class Harness(Generic[M]):
 
         result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first)
         for effect in effects:
-            self._keep(effect, timer)
+            self._apply_effect(effect, timer)
         return result
 
-    def _plain(self, name: str, command: Any = "") -> Any:
+    def _call_untyped(self, name: str, command: Any = "") -> Any:
         if name not in ("apply", "query"):
             raise BadCall(f"there is no method {name!r}; the machine has apply, query")
         function = getattr(self._definition.cls, name)
@@ -271,7 +271,7 @@ class Harness(Generic[M]):
         return typed(form, result)
 
     def _attempt(self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool, checks_first: bool) -> T:
-        """Undoes what a node would undo. A query runs on a copy there."""
+        """Runs a call, and undoes the changes that a node would discard, including all changes by a query."""
         self._index += not is_query
         undo = checkpoint(self.state)
         self._store.begin(may_write=not is_query)
@@ -314,8 +314,8 @@ class Harness(Generic[M]):
         prefix = max((each for each in self._topics if topic.startswith(each)), key=len, default="")
         return self._topics.get(prefix, catalog.any)
 
-    def _keep(self, effect: bytes, by: Pending | None) -> None:
-        """Takes in an effect as docs/reference/contract.md spells it."""
+    def _apply_effect(self, effect: bytes, by: Pending | None) -> None:
+        """Applies an effect in the format of docs/reference/contract.md."""
         if effect[0] == EMIT:
             end = 5 + int.from_bytes(effect[1:5], "little")
             topic = effect[5:end].decode()
@@ -330,11 +330,13 @@ class Harness(Generic[M]):
 
 
 def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
-    """A harness in which this machine has taken over a snapshot, the tables, timers and messages. The old one stays as it is.
+    """Returns a new harness in which `machine` takes over the state, tables, timers and messages of `harness`.
 
-    The machine may be the same, to test a restore. Dormant timers and answers fire again: before `on_start` and
-    `on_members` if the machine has either, and otherwise in `advance`. The next `advance` raises a bug in any of these.
-    All rows are converted, and new indexes are complete. Raises `Refused` if the upgrade is refused.
+    The original harness is unchanged. Pass the same machine to test a restore. All rows are converted, and new indexes
+    are complete. Raises `Refused` if the upgrade is refused.
+
+    Dormant timers and answers fire again: before `on_start` and `on_members` if the machine has either, and otherwise
+    in `advance`. If any of these calls traps, the next `advance` raises the `Trap`.
     """
     new, file = copy(harness), BytesIO()
     new._load(machine, harness._store.copy())
@@ -346,7 +348,7 @@ def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
         with harness._hosted(None):
             harness.state.snapshot(file)
         with new._hosted(None):
-            new.state = new._made(partial(new._definition.cls.restore, BytesIO(file.getvalue())))
+            new.state = new._create_state(partial(new._definition.cls.restore, BytesIO(file.getvalue())))
     except ValueError as wrong:
         raise Refused(str(wrong)) from wrong
     new._restart()
@@ -360,7 +362,7 @@ def examined(machine: type) -> Definition:
     if not isinstance(machine, type) or machine not in definitions:
         raise TypeError(f"{machine!r} is no machine: give the class that has `@machine`, without calling it")
     if machine not in checked:
-        # By now each name in an annotation has a meaning.
+        # Validate again, because forward references can be resolved by now.
         if faults := definitions[machine].examine():
             raise Faults(faults)
         checked.add(machine)
@@ -377,7 +379,7 @@ def arguments_of(method: Method, positional: tuple[Any, ...], named: dict[str, A
 
 
 def typed(form: Form, json: bytes) -> Any:
-    """A value of the declared type. An answer may lack private fields, and then stays what a client gets: plain JSON."""
+    """Decodes a result as its declared type. Falls back to plain JSON, for example if private fields are missing."""
     text = json.decode()
     if form is not catalog.any:
         with suppress(ValueError):

@@ -1,6 +1,6 @@
-"""Answers the messages of a harness, by hand or by another harness.
+"""Answers the messages of a harness, either manually or by delivering them to another harness.
 
-None of this is a member of `Harness`, where it would hide a machine's method of the same name.
+These functions are not methods of `Harness`, where they would hide a machine's methods of the same name.
 """
 
 import logging
@@ -16,20 +16,20 @@ from .harness import BadCall, Harness, Trap
 from .outbox import Message, is_answer
 from .timers import Pending
 
-# Machines that are not quiet after so many messages are taken to send in a circle.
+# Machines that are still sending after this many messages are assumed to be in an infinite loop.
 MAX_DELIVERIES = 10_000
-# The statuses from 400 to 499 that are no refusal.
+# The 4xx statuses that do not count as refusals.
 UNDECIDED = 401, 403, 408, 409, 425, 429
 
 
 def sent(harness: Harness[Any]) -> list[Message]:
-    """The messages that have no answer yet, the oldest first."""
+    """Returns the unanswered messages, oldest first."""
     calls = [(each.link, each.command.decode().partition(" ")) for each in harness._outbox.listed()]
     return [Message(link, method, parse(json, FLOATS)) for link, (method, _, json) in calls]
 
 
 def set_queue_full(harness: Harness[Any], link: str, full: bool = True) -> None:
-    """While a queue is full, a call that sends on its link is undone and raises `Wait`, and a timer is dormant."""
+    """Simulates a full queue. A call that sends on the link is undone and raises `Wait`. A timer becomes dormant."""
     if full:
         harness._outbox.full_links.add(link)
     else:
@@ -38,28 +38,31 @@ def set_queue_full(harness: Harness[Any], link: str, full: bool = True) -> None:
 
 
 def answer(harness: Harness[Any], link: str, outcome: Outcome = "ok", *, result: Any = None, reason: str = "") -> None:
-    """Answers the oldest message on a link. Raises what the callback raises, and the answer then stays as a dormant timer."""
+    """Answers the oldest message on a link.
+
+    An exception from the callback is propagated, and the answer then remains as a dormant timer.
+    """
     if outcome not in get_args(Outcome):
         raise ValueError(f"{outcome!r} is no outcome: want one of {', '.join(get_args(Outcome))}")
     settle(harness, link, Answer(outcome, reason=reason), to_json(result))
 
 
 def respond(harness: Harness[Any], link: str, status: int, body: str = "") -> None:
-    """Answers the oldest message on a link with the last response of a hook's server. Raises as `answer` does."""
+    """Answers the oldest message on a link with a webhook's final response. Propagates exceptions as `answer` does."""
     outcome: Outcome = "ok" if 200 <= status < 300 else "refused" if 400 <= status < 500 and status not in UNDECIDED else "unknown"
     reason = "" if outcome == "ok" else f"the server has answered {status}"
     settle(harness, link, Answer(outcome, reason=reason, status=status, body=body))
 
 
 class Network:
-    """Harnesses by the names of their fsms. Each keeps its own clock and its own queues."""
+    """Connects harnesses, which are identified by fsm name. Each harness keeps its own clock and queues."""
 
     def __init__(self, /, **machines: Harness[Any]) -> None:
         self._machines = machines
         self._links: dict[tuple[str, str], str] = {}
 
     def link(self, sender: str, link: str, receiver: str) -> None:
-        """Leads the sender's link of this name to the receiver."""
+        """Connects the sender's link of this name to the receiver."""
         for name in sender, receiver:
             if name not in self._machines:
                 raise LookupError(f"the network has no machine {name!r}; it has {', '.join(self._machines)}")
@@ -68,7 +71,10 @@ class Network:
         self._links[sender, link] = receiver
 
     def deliver(self, limit: int = MAX_DELIVERIES) -> int:
-        """Carries messages and answers until its links are quiet, and counts the messages. Raises as `answer` does."""
+        """Delivers messages and answers until none remain, and returns the number of messages.
+
+        Propagates exceptions from callbacks as `answer` does.
+        """
         count, before = 0, -1
         while count > before:
             before = count
@@ -91,8 +97,8 @@ def receive(harness: Harness[Any], command: bytes, caller: str) -> tuple[Answer,
         failure = Answer("refused", reason=str(refusal))
     except Wait as wait:
         failure = Answer("refused", reason=f"not yet: {wait.topic}")
-    except BadCall as wrong:
-        failure = Answer("refused", reason=f"bad call: {wrong}")
+    except BadCall as error:
+        failure = Answer("refused", reason=f"bad call: {error}")
     except Trap:
         # A node logs the details of a bug, and does not tell the sender.
         logging.getLogger(__name__).exception("a message from %s has failed", caller)
@@ -104,4 +110,4 @@ def settle(harness: Harness[Any], link: str, given: Answer, result: bytes = b"nu
     if command := harness._outbox.pop(link).timer(given, result):
         # Older answers that an upgrade has made due again come first.
         harness._fire_through(is_answer)
-        harness._ring(Pending.at_once(harness._time)._replace(command=command))
+        harness._run_timer(Pending.at_once(harness._time)._replace(command=command))

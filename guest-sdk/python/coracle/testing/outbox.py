@@ -1,4 +1,4 @@
-"""The messages of a machine that have no answer yet."""
+"""Queues the unanswered messages of a machine."""
 
 import re
 from collections import deque
@@ -18,7 +18,7 @@ NOT_BRACKETS = re.compile(rb'"(?:[^"\\]++|\\.)*+"|[^][{}"]++')
 class Message(NamedTuple):
     link: str
     method: str
-    # Plain JSON.
+    # The arguments as plain JSON values.
     arguments: dict[str, Any]
 
 
@@ -30,7 +30,7 @@ class Queued(NamedTuple):
     callback: bytes
 
     def timer(self, answer: Answer, result: bytes) -> bytes | None:
-        """The command that brings an answer with this JSON as its result, if the callback takes it."""
+        """Returns the timer command that delivers an answer, or None if no callback applies to the outcome."""
         if self.when == NEVER or answer.ok and self.when != ALWAYS:
             return None
         members: dict[str, Any] = {"link": self.link, "id": f"msg_{self.number:032x}"}
@@ -65,7 +65,7 @@ class Outbox:
                 raise QueueFull(link)
 
     def add(self, effect: bytes) -> None:
-        """Takes in a send as docs/reference/contract-messages.md spells it."""
+        """Queues a send effect in the format of docs/reference/contract-messages.md."""
         link, rest = split(effect[1:])
         command, rest = split(rest)
         self.count += 1

@@ -1,4 +1,4 @@
-"""The host's store in memory, with its limits and its undo."""
+"""An in-memory implementation of the host's store, with the same limits and with undo."""
 
 from bisect import bisect_left, insort
 from collections import Counter

@@ -1,4 +1,4 @@
-"""Does the host's part when a machine with tables starts: checks and converts the rows, and writes the catalog."""
+"""Simulates the host when a machine with tables starts: checks and converts the rows, and writes the catalog."""
 
 import json
 from functools import partial
@@ -49,7 +49,7 @@ def layout_of(shape: Shape) -> Json:
 
 
 def can_return(shape: Shape, replaced: Replaced, store: MemoryStore) -> bool:
-    """A node retains a converted table for the previous plugin until the first write."""
+    """True if the table can be rolled back. A node retains the previous rows until the first write."""
     previous: Json = replaced.record["layouts"][str(replaced.record["current"])]
     return previous == layout_of(shape) and store.of(shape.table).rows == replaced.converted
 
@@ -70,9 +70,9 @@ def convert_table(database: Database, rows: Rows, target: MemoryStore) -> None:
         call = partial(convert, shape, key, stored, rows.versions[layout])
         try:
             value, *entries = database.run(call, may_write=False)
-        except Refused as wrong:
+        except Refused as error:
             remedy = f"mend the type or the migration, or {MIGRATE}"
-            refuse(shape.name, f"{rows.title(key)} cannot be read ({wrong}): {remedy}")
+            refuse(shape.name, f"{rows.title(key)} cannot be read ({error}): {remedy}")
         if len(value) > MAX_VALUE_BYTES:
             refuse(shape.name, f"{rows.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
         target.put(shape.table, key, rows.layout, value)

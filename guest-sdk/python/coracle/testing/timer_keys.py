@@ -54,7 +54,7 @@ def comparable(shape: Json, json: Any) -> object:
 
 
 def alternatives(shape: Json, json: Any) -> list[Json]:
-    """The members of a union that a string, list or object can belong to."""
+    """Returns the members of a union that a string, list or object can belong to."""
     if "anyOf" in shape:
         return [each for option in shape["anyOf"] for each in alternatives(option, json)]
     fits = shape.get("type") in (None, KINDS[type(json)]) and allows(shape, json)

@@ -8,27 +8,27 @@ from ..text import FLOATS, parse
 from .timer_keys import equal_timers
 
 SECOND = 10**9
-# So many timers may set each other for at once before a second passes. On a node, time passes by itself.
+# A chain of this many immediately due timers is delayed by a second, because simulated time does not pass by itself.
 MAX_CHAINED = 100
 
 
 class Timer(NamedTuple):
     method: str
-    # Plain JSON.
+    # The arguments as plain JSON values.
     arguments: dict[str, Any]
-    # In seconds, as `time.time()` gives them.
+    # The scheduled time, in seconds since the Unix epoch.
     due: float
-    # A dormant timer waits for an upgrade, because its method has had a bug or has not taken an answer.
+    # A dormant timer waits for an upgrade, because its method has trapped or has refused an answer.
     dormant: bool = False
 
 
 class Pending(NamedTuple):
-    # When it fires: at its due time, or at once if it was set into the past.
+    # The firing time: the due time, or the time at which the timer was set if that is later.
     ready: int
     due: int
     number: int
     command: bytes
-    # How many timers have set each other for at once, up to this one.
+    # The length of the chain of immediately due timers that led to this timer.
     chained: int = 0
     dormant: bool = False
     # The link whose full queue has made the timer dormant.
@@ -52,7 +52,7 @@ class Timers:
         chained = by.chained + 1 if by and due <= now else 0
         ready = now + SECOND if chained == MAX_CHAINED else max(due, now)
         self.count += 1
-        # A due time of 0 would mean that no timer calls.
+        # A due time of 0 is reserved for calls that do not come from a timer.
         self.by_command[command] = Pending(ready, max(due, 1), self.count, command, chained % MAX_CHAINED)
 
     def cancel(self, command: bytes) -> None:
@@ -71,7 +71,7 @@ class Timers:
         return any(not each.dormant and matches(each.command) for each in self.by_command.values())
 
     def pop(self, until: int) -> Pending | None:
-        """Removes the first one, if it fires by this time."""
+        """Removes and returns the next timer, if it fires no later than `until`."""
         first = min((each for each in self.by_command.values() if not each.dormant), default=None)
         return self.by_command.pop(first.command) if first and first.ready <= until else None
 

@@ -1,4 +1,4 @@
-"""Puts a state back as it was, in the same objects. A node does that with the whole memory."""
+"""Restores a state in place after a failed call. A node restores the plugin's whole memory instead."""
 
 from array import array
 from collections import OrderedDict, deque
@@ -24,14 +24,14 @@ from types import (
 from typing import Any, NamedTuple
 from uuid import UUID
 
-# The types whose values never change, or are not the state's own.
+# The types whose values are immutable, or do not belong to the state.
 FIXED = frozenset([NoneType, bool, int, float, complex, str, bytes, Decimal, UUID])
 FIXED_KINDS = type, ModuleType, Enum, Logger, date, time, timedelta
 ABSENT = object()
 
 
 class Part(NamedTuple):
-    """Something that an object holds. One object may have several: a subclass of `dict` with attributes has two."""
+    """Accessors for one kind of an object's contents. A subclass of `dict` has two kinds: entries and attributes."""
 
     read: Callable[[Any], list[Any]]
     # An immutable part has no `write`.
@@ -41,7 +41,7 @@ class Part(NamedTuple):
 
 
 def checkpoint(state: object) -> Callable[[], None]:
-    """Notes all that the state reaches, and returns the function that brings it back."""
+    """Records all objects that are reachable from the state, and returns a function that restores them."""
     noted: list[tuple[Part, Any, list[Any]]] = []
     seen, todo = {id(state)}, [state]
     while todo:
@@ -65,7 +65,7 @@ def checkpoint(state: object) -> Callable[[], None]:
 
 
 def mapping(base: Any) -> Part:
-    """The entries of a mapping. It uses the methods of the base, since a subclass keeps the rest in its attributes."""
+    """Returns accessors for a mapping's entries. They bypass a subclass, whose attributes are restored separately."""
 
     def write(value: Any, items: list[Any]) -> None:
         base.clear(value)

@@ -22,6 +22,6 @@ def successors(old: type, new: type, earlier: dict[type, type]) -> dict[type, ty
 
 
 def closeness(*classes: type) -> int:
-    """The number of leading path components that the source files of these classes share."""
+    """Returns the number of leading path components that the source files of these classes share."""
     files = [getattr(sys.modules.get(cls.__module__), "__file__", None) or "" for cls in classes]
     return len(commonprefix([Path(file).parts for file in files]))

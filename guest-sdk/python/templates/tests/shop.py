@@ -19,7 +19,7 @@ def test_an_unpaid_order_gives_its_stock_back() -> None:
     assert [order.id for order in shop.orders_of("ann")] == [paid]
 
 
-# The test plays the hook. A cluster needs `coracle fsm link`: see `checkout`.
+# The test mocks the webhook. A cluster needs `coracle fsm link`: see `checkout`.
 def test_a_checkout_follows_the_answer_of_billing() -> None:
     shop = Harness(Shop)
     shop.restock("tea", 3)
