@@ -40,16 +40,16 @@ class Shape:
         except UNRESOLVED as error:
             self.fault(str(error), unresolved=True)
         if TableBase not in getattr(get_origin(kind), "__bases__", ()) or len(get_args(kind)) != 2:
-            self.fault("it needs the types of its keys and rows, such as `Table[str, int]`")
+            self.fault("the table needs the types of its keys and rows, such as `Table[str, int]`")
         key, self.form = (catalog.of_type(each, self.owner, self.name) for each in get_args(kind))
         self.as_map = catalog.of_type(GenericAlias(dict, get_args(kind)), self.owner, self.name)
         forms = key.parts if isinstance(key, Row) else [key]
         parts = [part for part in map(part_type, forms) if part]
         if not forms or len(parts) < len(forms):
-            self.fault(f"{key.name} cannot be the key of a table: want {SUPPORTED}, or a tuple of these")
+            self.fault(f"{key.name} cannot be the key of a table: expected {SUPPORTED}, or a tuple of these")
         self.keys, self.words = KeyType(self.name, parts, isinstance(key, Row)), [part.encoding for part in parts]
         if type(self.version) is not int or not 0 < self.version <= MAX_VERSION:
-            self.fault(f"its version is {self.version!r}: want an integer from 1 to {MAX_VERSION}")
+            self.fault(f"invalid version {self.version!r}: expected an integer from 1 to {MAX_VERSION}")
         self.key_form = key
         self.classes = tuple(cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object])
         self.read, self.write = row_reader(self.form), row_writer(self.form)
@@ -58,23 +58,23 @@ class Shape:
         self.add_indexes(declared)
         for name in self.table, *(index.table for index in self.indexes.values()):
             if len(name) > MAX_NAME_BYTES:
-                self.fault(f"the name {name.decode()} is too long: want at most {MAX_NAME_BYTES} bytes")
+                self.fault(f"the name {name.decode()} is too long: expected at most {MAX_NAME_BYTES} bytes")
 
     def fault(self, text: str, unresolved: bool = False) -> NoReturn:
         raise Faults([Fault(self.owner, self.name, text, unresolved)])
 
     def add_indexes(self, declared: Declaration) -> None:
         if isinstance(declared.indexes, str) or isinstance(declared.unique, str):
-            self.fault('its indexes must be a list, such as `["customer", ("item", "day")]`')
+            self.fault('the indexes must be a list, such as `["customer", ("item", "day")]`')
         wanted = dict.fromkeys(map(fields_of, declared.indexes), False) | dict.fromkeys(map(fields_of, declared.unique), True)
         names = sorted({name for fields in wanted for name in fields})
         self.indexed_fields = names
         known = self.form.fields if isinstance(self.form, Fields) else {}
         for name in names:
             if name not in known:
-                self.fault(f"an index is on {name!r}, which is no field of {self.form.name}; it has {', '.join(known) or 'none'}")
+                self.fault(f"an index is on {name!r}, which is not a field of {self.form.name}; it has {', '.join(known) or 'none'}")
             if not time_class(known[name]) and not is_indexable(type_of(known[name])):
-                self.fault(f"an index cannot be on {name}, a {known[name].name}: want {SUPPORTED}")
+                self.fault(f"an index cannot be on {name}, a {known[name].name}: expected {SUPPORTED}")
         self.indexes = {
             each: Index(self.keys, each, wanted[each], [*map(names.index, each)], [known[name] for name in each])
             for each in sorted(wanted)
@@ -113,7 +113,7 @@ class Shape:
         except Exception as error:
             # A migration's KeyError must not be mistaken for a missing row.
             reason = str(error).replace("@machine(migrate", "table(version=..., migrate")
-            raise Unreadable(f"{type(wrong).__name__}: {reason}") from error
+            raise Unreadable(f"{type(error).__name__}: {reason}") from error
 
     def index(self, name: str | tuple[str, ...]) -> Index:
         if found := type(name) is str and self.indexes.get((name,)) or self.indexes.get(fields_of(name)):
@@ -145,11 +145,11 @@ def shapes_of(cls: type, declared: dict[str, Declaration], dropped: Sequence[str
         except Faults as found:
             faults += found.faults
         if declared[name].name != name:
-            faults.append(Fault(cls, name, "it needs a call of `table` of its own"))
+            faults.append(Fault(cls, name, "each table needs its own call of `table`"))
     if isinstance(dropped, str):
         faults.append(Fault(cls, "", f"`dropped_tables` must be a list, such as `[{dropped!r}]`"))
-    faults += [Fault(cls, name, "it is declared, so remove it from `dropped_tables`") for name in dropped if name in declared]
+    faults += [Fault(cls, name, "the table is declared, so remove it from `dropped_tables`") for name in dropped if name in declared]
     # The catalog is a table too.
     if (count := sum(1 + len(shape.indexes) for shape in shapes)) >= MAX_TABLES:
-        faults.append(Fault(cls, "", f"it has {count} tables and indexes: want at most {MAX_TABLES - 1}"))
+        faults.append(Fault(cls, "", f"{count} tables and indexes exceed the limit of {MAX_TABLES - 1}"))
     return shapes, faults
