@@ -241,7 +241,7 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 		transport.CloseIdleConnections()
 	}
 	if isConnected.Load() {
-		return nil, noResponse("%s gave no answer: %v", a.endpoint, err)
+		return nil, noResponse("%s did not respond: %v", a.endpoint, err)
 	}
 	return nil, &problem{code: "unreachable", detail: fmt.Sprintf("%s cannot be reached: %v", a.endpoint, err), retryable: true}
 }
@@ -257,7 +257,7 @@ func (e *exchange) finish(replies int) attemptResult {
 	body, err := io.ReadAll(http.MaxBytesReader(nil, e.Body, maxReplyBytes*int64(max(1, replies))))
 	resp := attemptResult{status: e.StatusCode, header: e.Header, body: body}
 	if err != nil {
-		resp.problem = noResponse("the answer of %s broke off: %v", e.Request.URL.Host, err)
+		resp.problem = noResponse("the response from %s was interrupted: %v", e.Request.URL.Host, err)
 	} else if e.StatusCode != http.StatusOK && e.StatusCode != http.StatusCreated {
 		resp.problem = readProblem(body, e.StatusCode)
 	}

@@ -85,10 +85,10 @@ func readProblem(body []byte, status int) *problem {
 	}
 	if json.Unmarshal(body, &payload) != nil || payload.Outcome == "" {
 		if status == http.StatusRequestEntityTooLarge {
-			return &problem{code: "too-large", detail: "a proxy in front of the node takes no body of this size"}
+			return &problem{code: "too-large", detail: "the request body exceeds the size limit of a proxy in front of the node"}
 		}
 		// The body may be a proxy's error page, which does not show whether the request reached a node.
-		return noResponse("the answer is not that of a Coracle node: %.80q", body)
+		return noResponse("the response is not from a Coracle node: %.80q", body)
 	}
 	details := append([]string{payload.Detail}, payload.Details...)
 	if payload.Hint != "" {

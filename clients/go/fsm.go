@@ -129,7 +129,7 @@ func (f *Fsm) ApplyWithKey(ctx context.Context, command []byte, key string) (rep
 
 func (f *Fsm) applyWithKey(ctx context.Context, command []byte, key string, until time.Time) outcome {
 	if key == "" || len(key) > maxKeyBytes || strings.ContainsFunc(key, func(r rune) bool { return r < '!' || r > '~' }) {
-		return outcome{err: badCall("the idempotency key is %.140q: want 1 to %d visible ASCII characters", key, maxKeyBytes)}
+		return outcome{err: badCall("invalid idempotency key %.140q: expected 1 to %d visible ASCII characters", key, maxKeyBytes)}
 	}
 	resp := f.client.sendWithRetries(ctx, attempt{
 		method:   http.MethodPost,
@@ -151,16 +151,16 @@ func encodeArgs(method string, args any) ([]byte, error) {
 		return r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
 	}
 	if method == "" || strings.ContainsFunc(method, isInvalid) {
-		return nil, badCall("%q is no name of a method", method)
+		return nil, badCall("%q is not a valid method name", method)
 	}
 	body, err := Marshal(args)
 	switch {
 	case err != nil:
-		return nil, badCall("the arguments of %s: %v", method, err)
+		return nil, badCall("cannot encode the arguments of %s: %v", method, err)
 	case string(body) == "null":
 		return []byte("{}"), nil
 	case body[0] != '{':
-		return nil, badCall("the arguments of %s: want a struct or map with their names, not %T", method, args)
+		return nil, badCall("invalid arguments for %s: expected a struct or map of named arguments, not %T", method, args)
 	}
 	return body, nil
 }
@@ -170,7 +170,7 @@ func decode(reply []byte, index uint64, result any) error {
 		return nil
 	}
 	if err := Unmarshal(reply, result); err != nil {
-		message := fmt.Sprintf("the call has succeeded, but %.80q does not fit %T: %v", reply, result, err)
+		message := fmt.Sprintf("the call succeeded, but its result %.80q cannot be decoded into %T: %v", reply, result, err)
 		return &Error{Code: "bad-reply", Message: message, Index: index}
 	}
 	return nil

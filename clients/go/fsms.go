@@ -49,13 +49,13 @@ func (c *Client) CreateFsmWithReplicas(ctx context.Context, name string, options
 	}{options.Digest, options.Config, options.Limits, replicas}
 	hasFile := len(options.Plugin) > 0
 	if hasFile == (options.Digest != "") {
-		return info, badCall("the plugin of %s: give either Plugin or Digest", name)
+		return info, badCall("cannot create %s: set either Plugin or Digest", name)
 	} else if hasFile {
 		spec.Plugin = fmt.Sprintf("%x", sha256.Sum256(options.Plugin))
 	}
 	body, err := json.Marshal(spec)
 	if err != nil {
-		return info, badCall("the options of %s: %v", name, err)
+		return info, badCall("cannot encode the options of %s: %v", name, err)
 	}
 	put := func(path, kind string, body []byte) attemptResult {
 		a := attempt{method: http.MethodPut, path: path, body: body, headers: map[string]string{"Content-Type": kind}}

@@ -85,7 +85,7 @@ type lane struct {
 	inDoubt bool
 }
 
-var queueTimeout = &problem{code: "busy", detail: "earlier commands of this client took all of its time"}
+var queueTimeout = &problem{code: "busy", detail: "timed out waiting for earlier commands of this client"}
 
 // isIdle reports whether the lane has neither commands nor a live session, and so can be discarded.
 func (l *lane) isIdle() bool {
@@ -112,7 +112,7 @@ func (l *lane) apply(ctx context.Context, command []byte, until time.Time) outco
 	l.mutex.Lock()
 	if len(l.queue) >= maxQueued {
 		l.mutex.Unlock()
-		detail := fmt.Sprintf("%d commands wait in this client; make fewer calls at once", maxQueued)
+		detail := fmt.Sprintf("%d commands are already queued in this client; make fewer calls at once", maxQueued)
 		return outcome{err: (&problem{code: "busy", detail: detail}).err(false)}
 	}
 	l.queue = append(l.queue, j)
@@ -243,7 +243,7 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 			return 0, resp.problem
 		}
 		if l.session, l.answered = resp.header.Get("Coracle-Session"), 0; l.session == "" {
-			return 0, noResponse("%s has opened no session", a.endpoint)
+			return 0, noResponse("%s did not open a session", a.endpoint)
 		}
 		return 0, nil
 	}
@@ -296,7 +296,7 @@ func (l *lane) deliver(jobs []*job, a attempt, resp attemptResult) (count int, p
 		for frame = frame[answersBytes:]; left > 0 && count < len(jobs) && len(frame) >= answerBytes; left-- {
 			end := answerBytes + uint64(le.Uint32(frame[answerBytes-lengthBytes:]))
 			if end > uint64(len(frame)) {
-				return count, noResponse("the answer is not that of a Coracle node")
+				return count, noResponse("the response is not from a Coracle node")
 			}
 			jobs[count].end(readOutcome(frame[0], le.Uint64(frame[1:]), frame[answerBytes:end:end]))
 			frame, count = frame[end:], count+1
@@ -308,7 +308,7 @@ func (l *lane) deliver(jobs []*job, a attempt, resp attemptResult) (count int, p
 	case resp.problem != nil:
 		return count, resp.problem
 	}
-	return count, noResponse("the answer broke off")
+	return count, noResponse("the response was interrupted")
 }
 
 func readOutcome(status byte, index uint64, reply []byte) outcome {
@@ -321,9 +321,9 @@ func readOutcome(status byte, index uint64, reply []byte) outcome {
 	case statusFailed:
 		p = readProblem(reply, http.StatusOK)
 	case statusForgotten:
-		p = &problem{code: "forgotten", detail: "the command had its turn, and its answer is no longer kept", unknown: true}
+		p = &problem{code: "forgotten", detail: "the command was processed, but its result is no longer stored", unknown: true}
 	default:
-		p = noResponse("the answer has the status %d; take the library of the nodes' release", status)
+		p = noResponse("the response has the unknown status %d; use the client library of the nodes' release", status)
 	}
 	return outcome{index: p.index, err: p.err(p.unknown)}
 }

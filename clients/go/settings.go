@@ -53,12 +53,12 @@ func findSettings(given Options) (found settings, err error) {
 		return found, err
 	}
 	if found.timeout = cmp.Or(given.Timeout, defaultTimeout); found.timeout < 0 {
-		return found, settingsError("the timeout is %v; want one above 0", given.Timeout)
+		return found, settingsError("invalid timeout %v: expected a positive duration", given.Timeout)
 	}
 	token := trimmed(cmp.Or(given.Token, variable("CORACLE_TOKEN"), saved.Token))
 	found.token = func() string { return token }
 	if strings.ContainsFunc(token, func(r rune) bool { return r < '!' || r > '~' }) {
-		return found, settingsError("the token has characters that no token has; copy it again")
+		return found, settingsError("the token contains invalid characters; copy it again")
 	}
 	if found.roots, err = readRoots(cmp.Or(given.CA, variable("CORACLE_CA"), saved.CA)); err != nil {
 		return found, err
@@ -74,7 +74,7 @@ func findSettings(given Options) (found settings, err error) {
 				// Hide the part before the @, which may contain a password.
 				url = "..." + url[at:]
 			}
-			return found, settingsError("%q is not an endpoint; want http://HOST:PORT or https://HOST:PORT", url)
+			return found, settingsError("%q is not an endpoint: expected http://HOST:PORT or https://HOST:PORT", url)
 		case strings.HasPrefix(url, "https:") && found.roots == nil:
 			return found, settingsError("%s cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt", url)
 		case !slices.Contains(found.endpoints, url):
@@ -92,13 +92,13 @@ func readRoots(ca string) (*x509.CertPool, error) {
 	if !strings.Contains(ca, "-----BEGIN") {
 		text, err := readText(ca)
 		if err != nil {
-			return nil, settingsError("%v; want ca.crt of the cluster", err)
+			return nil, settingsError("%v; expected the cluster's ca.crt", err)
 		}
 		pem, name = []byte(text), ca
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {
-		return nil, settingsError("%s has no certificate; want ca.crt of the cluster", name)
+		return nil, settingsError("%s has no certificate; expected the cluster's ca.crt", name)
 	}
 	return roots, nil
 }

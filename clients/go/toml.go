@@ -47,7 +47,7 @@ func readToml(text string) (map[string][]string, error) {
 	if r.kind == "wrong" {
 		// Do not quote the line, which may contain an access token.
 		line := 1 + strings.Count(text[:len(text)-len(r.rest)], "\n")
-		return nil, fmt.Errorf("line %d: want a table, a string or a list of strings", line)
+		return nil, fmt.Errorf("line %d: expected a table, a string or a list of strings", line)
 	}
 	return values, nil
 }

@@ -40,7 +40,7 @@ var isUUID = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit
 // ParseUUID parses the canonical, hyphenated form of a UUID.
 func ParseUUID(text string) (id UUID, err error) {
 	if !isUUID(text) {
-		return id, fmt.Errorf("%.80q is no UUID: want one such as %s", text, id)
+		return id, fmt.Errorf("%.80q is not a UUID: expected the format %s", text, id)
 	}
 	_, err = hex.Decode(id[:], []byte(strings.ReplaceAll(text, "-", "")))
 	return id, err

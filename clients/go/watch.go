@@ -74,7 +74,7 @@ func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error)
 	w.patience = cmp.Or(options.Patience, noLimit)
 	switch {
 	case options.After != "" && options.Index != nil:
-		return nil, badCall("a watch begins at one place: give After or Index")
+		return nil, badCall("a watch can have only one starting point: set either After or Index")
 	case options.After != "":
 		w.query.Set("after", options.After)
 	case options.Index != nil:
@@ -174,7 +174,7 @@ func (w *Watcher) open(deadline time.Time) *problem {
 		return p
 	}
 	if opened.StatusCode != http.StatusOK {
-		return cmp.Or(opened.finish(1).problem, noResponse("%s has sent no stream", w.endpoint))
+		return cmp.Or(opened.finish(1).problem, noResponse("%s did not send an event stream", w.endpoint))
 	}
 	// Release the stream on cancellation, because the caller may close the watcher and never call Next again.
 	detach, end := context.AfterFunc(w.ctx, opened.end), opened.end
@@ -216,7 +216,7 @@ func (w *Watcher) step(deadline time.Time) (*Event, *problem) {
 	var data []byte
 	for {
 		if !w.lines.Scan() {
-			return nil, noResponse("the stream of %s broke off", w.endpoint)
+			return nil, noResponse("the event stream from %s was interrupted", w.endpoint)
 		}
 		field, value, _ := bytes.Cut(w.lines.Bytes(), []byte(": "))
 		if len(w.lines.Bytes()) == 0 {
@@ -236,7 +236,7 @@ func (w *Watcher) step(deadline time.Time) (*Event, *problem) {
 		return nil, readProblem(data, http.StatusOK)
 	} else if name == "" && data != nil {
 		if err := json.Unmarshal(data, &event); err != nil {
-			return nil, &problem{code: "bad-reply", detail: fmt.Sprintf("%s has sent no event: %v", w.endpoint, err)}
+			return nil, &problem{code: "bad-reply", detail: fmt.Sprintf("%s sent an invalid event: %v", w.endpoint, err)}
 		}
 	}
 	if id != "" {

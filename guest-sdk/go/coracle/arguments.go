@@ -66,7 +66,7 @@ func argumentsOf(t reflect.Type) (*arguments, error) {
 	a := &arguments{called: newVariable(t), given: newVariable(t)}
 	p := a.called.plan
 	if p.kind != kindStruct || p.readsJSON || p.readsText || p.delegate != nil {
-		return nil, fmt.Errorf("a %v is one value; make it a field of a struct of arguments", t)
+		return nil, fmt.Errorf("%v is encoded as one value; make it a field of a struct of arguments", t)
 	}
 	for _, f := range p.fields {
 		if f.role == excluded {
@@ -93,20 +93,20 @@ func (a *arguments) parameterOf(f *field) (*parameter, error) {
 	}
 	switch {
 	case f.flat:
-		return nil, errors.New("it is an embedded pointer; embed the struct itself")
+		return nil, errors.New("an embedded pointer is not supported; embed the struct itself")
 	case f.role == private:
-		return nil, errors.New("the field is not exported; begin its name with a capital, or " + excludeHint)
+		return nil, errors.New("the field is not exported; capitalise its name, or " + excludeHint)
 	case f.plan.kind == kindNone:
-		return nil, fmt.Errorf("a %v is no data; %s", f.plan.typ, excludeHint)
+		return nil, fmt.Errorf("a %v cannot be encoded; %s", f.plan.typ, excludeHint)
 	case f.role == hidden || a.find([]byte(p.wireName)) != nil:
-		return nil, errors.New("another one has the same name; rename one")
+		return nil, errors.New("another argument has the same name; rename one of them")
 	}
 	if defaultJSON, found := tagOf(a.called.plan.typ, f.selector).Lookup("default"); found {
 		if p.defaultJSON = []byte(defaultJSON); readCommand(f.plan, f.plan.allocate(), p.defaultJSON) != nil {
 			p.defaultJSON = appendQuoted(nil, defaultJSON)
 		}
 		if readCommand(f.plan, f.plan.allocate(), p.defaultJSON) != nil {
-			return nil, fmt.Errorf("the default %q is no %v", defaultJSON, f.plan.typ)
+			return nil, fmt.Errorf("the default %q is not a valid %v", defaultJSON, f.plan.typ)
 		}
 	}
 	return p, checkName(p.wireName)

@@ -62,23 +62,23 @@ func (c *checker) report(path, format string, values ...any) {
 	c.faults = append(c.faults, path+": "+fmt.Sprintf(format, values...))
 }
 
-const excludeHint = "the tag `json:\"-\"` leaves it out"
+const excludeHint = "exclude the field with the tag `json:\"-\"`"
 
 func (c *checker) check(p *plan, path string, trusted bool) {
 	switch {
 	case p.paired:
 		return
 	case p.kind == kindTable:
-		c.report(path, "a table cannot be here; make it a field of the struct that coracle.Serve is given")
+		c.report(path, "a table cannot be here; make it a field of the struct passed to coracle.Serve")
 		return
 	case p.kind == kindNone:
-		c.report(path, "a %v is no data; %s", p.typ, excludeHint)
+		c.report(path, "a %v cannot be encoded; %s", p.typ, excludeHint)
 		return
 	case p.kind == kindInterface && !isImplemented(p.typ):
-		c.report(path, "no known type is a %s; name each with coracle.Register[TYPE]() before Run", p.name)
+		c.report(path, "no registered type implements %s; call coracle.Register[TYPE]() for each implementation before Serve or Run", p.name)
 		return
 	case p.kind == kindStruct && !trusted && !p.readsOnly && isForeign(p.typ) && hasPrivate(p):
-		c.report(path, "%v has fields that are not exported; say with coracle.Hook how it is saved, or %s", p.typ, excludeHint)
+		c.report(path, "%v has fields that are not exported; define its encoding with coracle.Hook, or %s", p.typ, excludeHint)
 		return
 	}
 	// Only named types can be recursive. Unnamed types are checked at every occurrence, so that each is reported.
@@ -102,7 +102,7 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 		switch path := path + "." + f.selector; {
 		case f.role == excluded || f.flat || f.isStored && served != nil && p.typ == served.owner:
 		case f.role == private && !trusted:
-			c.report(path, "the field is not exported; begin its name with a capital, or %s", excludeHint)
+			c.report(path, "the field is not exported; capitalise its name, or %s", excludeHint)
 		default:
 			c.check(f.plan, path, trusted)
 		}

@@ -80,7 +80,7 @@ func Due() time.Time {
 func Seconds(seconds float64) time.Duration {
 	switch nanoseconds := math.Round(seconds * float64(time.Second)); {
 	case math.IsNaN(seconds):
-		panic("coracle.Seconds got NaN; want a number of seconds")
+		panic("coracle.Seconds got NaN; expected a number of seconds")
 	case nanoseconds >= math.MaxInt64:
 		return math.MaxInt64
 	case nanoseconds > 0:
@@ -117,7 +117,7 @@ func checkTopic(topic string) error {
 		fits = topic[at] >= ' ' && topic[at] != 0x7f
 	}
 	if !fits {
-		return fmt.Errorf("%.*q is no topic; want printable text of 1 to %d bytes", maxShown, topic, maxTopicBytes)
+		return fmt.Errorf("%.*q is not a valid topic: expected printable text of 1 to %d bytes", maxShown, topic, maxTopicBytes)
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func mustBeTopic(topic string) {
 // beginEffect returns the command's encoded effects, followed by the kind byte of a new effect.
 func beginEffect(function string, kind byte) []byte {
 	if !running.isCommand {
-		panic("coracle." + function + " works only in a command or a timer method of a machine that coracle.Serve has made")
+		panic("coracle." + function + " works only in a command or a timer method of a machine created with coracle.Serve")
 	}
 	running.count++
 	return append(running.effects, kind)
@@ -152,7 +152,7 @@ func appendCall(list []byte, effect byte, method, arguments any) []byte {
 		m = served.byCode[function.Pointer()]
 	}
 	if m == nil || m.kind == queryMethod {
-		panic(fmt.Sprintf("a timer cannot call this %T; give a method that coracle.Timer or coracle.Command declares, which are: %s",
+		panic(fmt.Sprintf("a timer cannot call this %T; pass one of the methods declared with coracle.Timer or coracle.Command: %s",
 			method, served.known(commandMethod, timerMethod)))
 	}
 	begin := len(list)
@@ -161,9 +161,9 @@ func appendCall(list []byte, effect byte, method, arguments any) []byte {
 	case a == nil && arguments == nil:
 		list = append(list, "{}"...)
 	case a == nil:
-		panic(fmt.Sprintf("%s takes no arguments; give its timer nil, not a %T", m.name, arguments))
+		panic(fmt.Sprintf("%s takes no arguments; pass nil to its timer, not a %T", m.name, arguments))
 	case reflect.TypeOf(arguments) != a.given.plan.typ:
-		panic(fmt.Sprintf("%s takes a %v; give that to its timer, not a %T", m.name, a.given.plan.typ, arguments))
+		panic(fmt.Sprintf("%s takes a %v; pass that type to its timer, not a %T", m.name, a.given.plan.typ, arguments))
 	default:
 		a.given.value.Set(reflect.ValueOf(arguments))
 		start := len(list)

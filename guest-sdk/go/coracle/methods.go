@@ -134,7 +134,7 @@ func (s *service) err() error {
 	if s == nil || len(s.faults) == 0 {
 		return nil
 	}
-	return faultsOnOneLine("the methods cannot be served", s.faults)
+	return faultsOnOneLine("invalid declarations in coracle.Serve", s.faults)
 }
 
 type event struct {
@@ -152,7 +152,7 @@ func (e event) addTo(s *service) error {
 
 func (m Method) addTo(s *service) error {
 	if m.function.Kind() != reflect.Func || m.function.IsNil() {
-		return fmt.Errorf("%v is no method; give one such as q.Push, without calling it", m.function)
+		return fmt.Errorf("%v is not a method; pass a method value such as q.Push, without calling it", m.function)
 	}
 	name, err := nameOfMethod(m.function, s.owner)
 	if m.name = snakeCase(name); err == nil {
@@ -177,7 +177,7 @@ func nameOfMethod(function reflect.Value, owner reflect.Type) (string, error) {
 	switch {
 	// Any other receiver was copied in main, or may be replaced by a restore.
 	case isBound && !strings.HasSuffix(before, ".(*"+ownerName+")"):
-		return name, fmt.Errorf("it would not see the state change; give it the receiver *%s", ownerName)
+		return name, fmt.Errorf("the method would use a stale copy of the state; give it the receiver *%s", ownerName)
 	case !isBound && strings.Trim(strings.TrimPrefix(name, "func"), "0123456789") == "":
 		return name, fmt.Errorf("a function literal has no name; make it a method of *%s", ownerName)
 	}
@@ -193,11 +193,11 @@ func (m *Method) inspect() (err error) {
 	}
 	switch {
 	case (m.name == onStart || m.name == onMembers) && m.kind != timerMethod:
-		return errors.New("only Coracle calls it; declare it with coracle.Timer")
+		return errors.New("only Coracle may call this method; declare it with coracle.Timer")
 	case t.NumIn() > 1 || t.NumIn() == 1 && t.In(0).Kind() != reflect.Struct:
-		return fmt.Errorf("it is a %v; let it take one struct of arguments, or nothing", t)
+		return fmt.Errorf("invalid signature %v: a method must take one struct of arguments, or nothing", t)
 	case results > 1 || results == 1 && t.Out(0).Implements(reflect.TypeFor[error]()):
-		return fmt.Errorf("it is a %v; let it return a result, an error, both, or nothing", t)
+		return fmt.Errorf("invalid signature %v: a method must return a result, an error, both, or nothing", t)
 	}
 	if results == 1 {
 		m.result = newVariable(t.Out(0))
@@ -216,7 +216,7 @@ func checkName(name string) error {
 		return c > unicode.MaxASCII || c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c)
 	}
 	if name == "" || len(name) > maxNameBytes || unicode.IsDigit(rune(name[0])) || strings.ContainsFunc(name, isInvalid) {
-		return fmt.Errorf("%q is no name for clients; want 1 to %d of a-z, A-Z, 0-9 and _, and no digit first", name, maxNameBytes)
+		return fmt.Errorf("%q is not a valid name: expected 1 to %d characters from a-z, A-Z, 0-9 and _, not starting with a digit", name, maxNameBytes)
 	}
 	return nil
 }

@@ -194,13 +194,13 @@ func TestQueries(t *testing.T) {
 func TestAWrongEffectIsABugAtOnce(t *testing.T) {
 	h := serveHarbour(t)
 	for want, do := range map[string]func(){
-		"cannot call this string":  func() { At(dawn, "sweep", nil) },
-		"cannot call this func()":  func() { At(dawn, h.Shout, nil) },
-		"sweep takes no arguments": func() { Cancel(h.Sweep, 1) },
-		"takes a coracle.manifest": func() { At(dawn, h.Load, nil) },
-		"argument `weight`":        func() { At(dawn, h.Load, manifest{Weight: math.NaN()}) },
-		`"a\nb" is no topic`:       func() { Emit("a\nb", 1) },
-		`"" is no topic`:           func() { _ = Wait("") },
+		"cannot call this string":     func() { At(dawn, "sweep", nil) },
+		"cannot call this func()":     func() { At(dawn, h.Shout, nil) },
+		"sweep takes no arguments":    func() { Cancel(h.Sweep, 1) },
+		"takes a coracle.manifest":    func() { At(dawn, h.Load, nil) },
+		"argument `weight`":           func() { At(dawn, h.Load, manifest{Weight: math.NaN()}) },
+		`"a\nb" is not a valid topic`: func() { Emit("a\nb", 1) },
+		`"" is not a valid topic`:     func() { _ = Wait("") },
 	} {
 		running.isCommand = true
 		names(t, bug(do), want)
@@ -269,10 +269,10 @@ func TestWrongDeclarationsAreAllNamed(t *testing.T) {
 	h := &harbour{}
 	Serve(h, Query(h.Copied), Command(h.Bare), Command(h.Pair), Command(h.Timed), Command(h.Secret), Command(h.Preset),
 		Command(h.OnMembers), Command(h.Leave), Query(h.Leave), Command(func() {}), Command(nil), Command(3), Event[int](""))
-	names(t, served.err(), "Copied: it would not see the state change; give it the receiver *harbour", "Bare: it is a func(int)",
-		"Pair: it is a func() (int, int)", "Timed: a time.Time is one value", "nights: the field is not exported",
-		`the default "two" is no int`, "OnMembers: only Coracle", "leave is declared twice", "a function literal", "3 is no method",
-		"is no topic")
+	names(t, served.err(), "Copied: the method would use a stale copy of the state; give it the receiver *harbour", "Bare: invalid signature func(int)",
+		"Pair: invalid signature func() (int, int)", "Timed: time.Time is encoded as one value", "nights: the field is not exported",
+		`the default "two" is not a valid int`, "OnMembers: only Coracle", "leave is declared twice", "a function literal", "3 is not a method",
+		"is not a valid topic")
 }
 
 func TestNamesAreSnakeCase(t *testing.T) {

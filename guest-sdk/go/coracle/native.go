@@ -50,7 +50,7 @@ func startInstance(world native.World, main func(), saved []byte) (native.Machin
 func runMain(main func()) (*instance, error) {
 	main()
 	if dispatch == nil {
-		return nil, errors.New("main has made no machine; let it call coracle.Serve or coracle.Run of this " +
+		return nil, errors.New("main did not create a machine; call coracle.Serve or coracle.Run from this " +
 			"project's SDK, because a harness cannot run a machine that imports another copy of the SDK")
 	}
 	i, err := &instance{state: state, dispatch: dispatch, served: served}, served.err()
@@ -72,7 +72,7 @@ func (i *instance) load(saved []byte) error {
 	if own, reads := i.state.(interface{ Restore(io.Reader) error }); reads {
 		return own.Restore(bytes.NewReader(saved))
 	}
-	return errors.New("the state has a method Snapshot; give it Restore too")
+	return errors.New("the state has a Snapshot method but no Restore method; add Restore")
 }
 
 func (i *instance) Snapshot(world native.World) ([]byte, error) {

@@ -82,7 +82,7 @@ func checkFits(former, present any) *fault {
 	case kind == nil, isBytesShape(old) && isBytesShape(own):
 		return nil
 	case kind != old["type"] && (kind != "number" || old["type"] != "integer"), isNarrower(old, own):
-		return faultf("it takes fewer values than before")
+		return faultf("the new type accepts fewer values than before")
 	case kind == "array":
 		return checkItemsFit(old, own)
 	case kind == "object":
@@ -135,7 +135,7 @@ func isNarrower(old, own record) bool {
 func checkItemsFit(old, own record) *fault {
 	before, now := listIn(old, "prefixItems"), listIn(own, "prefixItems")
 	if now != nil && len(now) != len(before) {
-		return faultf("it has another number of items")
+		return faultf("the number of items has changed")
 	}
 	if before == nil {
 		return checkFits(old["items"], own["items"])
@@ -161,7 +161,7 @@ func checkFieldsFit(old, own record) *fault {
 		if !isStruct {
 			wanted = own["additionalProperties"]
 		} else if wanted == nil {
-			return faultf("the field `%s` is gone", name)
+			return faultf("the field `%s` was removed", name)
 		}
 		if failure := checkFits(before[name], wanted); failure != nil {
 			failure.inField(name)
@@ -170,7 +170,7 @@ func checkFieldsFit(old, own record) *fault {
 	}
 	if _, hadOthers := old["additionalProperties"].(record); hadOthers || !wasStruct {
 		if isStruct {
-			return faultf("it could have any fields before")
+			return faultf("the previous type allowed arbitrary fields")
 		}
 		return checkFits(old["additionalProperties"], own["additionalProperties"])
 	}

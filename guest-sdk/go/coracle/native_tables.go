@@ -97,7 +97,7 @@ func (db *database) dropOthers(layouts map[string][]uint32, entries map[string]c
 			db.clear(name)
 		default:
 			db.must(faultf("the table `%s` has rows, and is not declared; "+
-				"keep it, or give coracle.DropTable(%[1]q) to Serve, which deletes its rows", name))
+				"declare the table, or delete its rows by passing coracle.DropTable(%[1]q) to Serve", name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
@@ -136,18 +136,18 @@ func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *
 			"give this table another name", t.name)
 	case !slices.Equal(old.Key, t.keys.kinds()) && !slices.Equal(old.Key, formerKeys.kinds()):
 		return faultf("the keys of the table `%s` have the parts %v, not %v; "+
-			"keep them, and copy the rows into a new table",
+			"keep the key type, and copy the rows into a new table",
 			t.name, old.Key, t.keys.kinds())
 	case former.Version > t.version:
-		return faultf("the table `%s` has rows of version %d, and this build knows %d; use a later build",
+		return faultf("the table `%s` has rows of version %d, but this build declares version %d; use a later build",
 			t.name, former.Version, t.version)
 	case former.Version < t.version && !t.migrates():
 		return faultf("the table `%s` has rows of version %d; give %s a method Migrate",
 			t.name, former.Version, t.row.name)
 	case former.Version == t.version:
 		if failure := checkFits(former.shape(), own.shape()); failure != nil {
-			return faultf("the rows of the table `%s` have another type: %v; "+
-				"give it the tag `version:\"%d\"`, and %s a method Migrate",
+			return faultf("the rows of the table `%s` have an incompatible type: %v; "+
+				"give the table the tag `version:\"%d\"`, and give %s a method Migrate",
 				t.name, failure, t.version+1, t.row.name)
 		}
 	}

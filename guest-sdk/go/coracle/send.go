@@ -17,7 +17,7 @@ func Send(link, method string, arguments any, callback ...Callback) {
 		return
 	}
 	if link == "" || len(link) > maxNameBytes || strings.ContainsFunc(link, isInvalidInLink) {
-		panic(fmt.Sprintf("%.*q is no name of a link; want 1 to %d of a-z, A-Z, 0-9, '_', '-' and '.'", maxShown, link, maxNameBytes))
+		panic(fmt.Sprintf("%.*q is not a valid link name: expected 1 to %d characters from a-z, A-Z, 0-9, '_', '-' and '.'", maxShown, link, maxNameBytes))
 	}
 	if err := checkName(method); err != nil {
 		panic(err)
@@ -30,7 +30,7 @@ func Send(link, method string, arguments any, callback ...Callback) {
 	case 1:
 		running.effects = callback[0].appendTo(list)
 	default:
-		panic(fmt.Sprintf("a message has one callback, not %d; coracle.Then takes every answer", len(callback)))
+		panic(fmt.Sprintf("a message can have only one callback, not %d; use coracle.Then to receive every outcome", len(callback)))
 	}
 }
 
@@ -70,7 +70,7 @@ func beginMessage(list []byte, method string) []byte {
 
 func endMessage(list []byte, begin int) []byte {
 	if size := len(list) - begin - 4; size > maxMessageBytes {
-		panic(fmt.Sprintf("a message has %d bytes, and may have %d; send it in parts", size, maxMessageBytes))
+		panic(fmt.Sprintf("a message of %d bytes exceeds the limit of %d; send it in parts", size, maxMessageBytes))
 	}
 	return setSize(list, begin)
 }
@@ -89,7 +89,7 @@ func appendNamed(list []byte, given any) []byte {
 		if p := planOf(value.Type()); p.kind != kindStruct || p.writesJSON {
 			s := scanner{text: appendFor(forMessage, nil, planFor[any](), unsafe.Pointer(&given)), limit: maxDepth}
 			if s.peek() != '{' {
-				panic(fmt.Sprintf("a %T has no names for the arguments of a message; want a struct, a map or nil", given))
+				panic(fmt.Sprintf("cannot use a %T as the arguments of a message: expected a struct, a map or nil", given))
 			}
 			return appendCanonical(forMessage, list, &s)
 		}
@@ -109,18 +109,18 @@ func (c Callback) appendTo(list []byte) []byte {
 		m = served.byCode[reflect.ValueOf(c.method).Pointer()]
 	}
 	if m == nil || m.kind != timerMethod {
-		panic(fmt.Sprintf("this %T cannot take an answer; give a method that coracle.Timer declares, which are: %s", c.method, served.known(timerMethod)))
+		panic(fmt.Sprintf("this %T cannot receive an answer; pass one of the methods declared with coracle.Timer: %s", c.method, served.known(timerMethod)))
 	}
 	answer := m.arguments.find([]byte("answer"))
 	if answer == nil || answer.plan.typ != reflect.TypeFor[Answer]() {
-		panic(m.name + " cannot take an answer; give its arguments the field `Answer coracle.Answer`")
+		panic(m.name + " cannot receive an answer; give its arguments the field `Answer coracle.Answer`")
 	}
 	if m.besideAnswer == nil {
 		m.besideAnswer = m.arguments.without(answer)
 	}
 	a := m.besideAnswer
 	if a.given.value.Set(reflect.ValueOf(c.arguments)); !answer.plan.value(unsafe.Add(a.given.at, answer.offset)).IsZero() {
-		panic("the host gives " + m.name + " its Answer; leave that empty")
+		panic("the host sets the Answer argument of " + m.name + "; leave that field empty")
 	}
 	list = append(list, c.when)
 	head := beginMessage(list, m.name)

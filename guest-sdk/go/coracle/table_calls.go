@@ -40,10 +40,10 @@ type database struct {
 
 func (id tableID) forReading() *table {
 	if id == 0 {
-		panic("coracle.Serve does not know this table; it must be a field of the machine, and never be assigned")
+		panic("coracle.Serve does not know this table; it must be a field of the machine, and must not be reassigned")
 	}
 	if !served.hasTables() || databaseOf(served).access == noAccess {
-		panic("a table works only in the methods of its machine, and not in main or the Migrate of a row; for first rows, use OnStart")
+		panic("a table works only in the methods of its machine, not in main or a row's Migrate method; add initial rows in OnStart")
 	}
 	return databaseOf(served).tables[id-1]
 }

@@ -57,7 +57,7 @@ func (t *table) open() *fault {
 func (db *database) adopt(r *reader, id tableID) {
 	t := id.forWriting()
 	if !t.key.Comparable() {
-		r.fail("no map has keys of the type %v; let a method Migrate take the field, and put its entries", t.key)
+		r.fail("the type %v cannot be a map key; read the field with Old.Take in a Migrate method, and Set its entries", t.key)
 		return
 	}
 	saved := newVariable(reflect.MapOf(t.key, t.row.typ))

@@ -46,7 +46,7 @@ func (s *service) findTables(root unsafe.Pointer) {
 		if f.plan.kind != kindTable {
 			continue
 		}
-		err := errors.New("a type that is defined as a table has none of its methods; make it an alias, with =")
+		err := errors.New("a type defined from Table loses its methods; make it an alias, with =")
 		if t, can := f.plan.receiver(unsafe.Add(root, f.offset)).(interface{ attach(*service, *field) error }); can {
 			f.isStored = true
 			err = t.attach(s, f)
@@ -73,23 +73,23 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 	}
 	switch {
 	case f.role != public:
-		return errors.New("the field must be exported, and have a name of its own in JSON")
+		return errors.New("the field must be exported and have a unique JSON name")
 	case strings.Contains(t.name, ".") || len(t.name) > maxTableNameBytes:
-		return fmt.Errorf("%q is no name for it; want at most %d bytes, and no dot", t.name, maxTableNameBytes)
+		return fmt.Errorf("invalid table name %q: expected at most %d bytes, and no dot", t.name, maxTableNameBytes)
 	case slices.Contains(db.dropped, t.name):
-		return errors.New("DropTable names it too; remove one of the two")
+		return errors.New("the table is also passed to DropTable; remove the field or the DropTable call")
 	case err != nil || version < 1:
-		return fmt.Errorf("%q is no version; want a whole number from 1 on", tag.Get("version"))
+		return fmt.Errorf("invalid version %q: expected a positive integer", tag.Get("version"))
 	case t.keys.parts == nil:
-		return fmt.Errorf("a %v is no key; want a string, an integer, a bool, bytes, a time.Time, a date, a UUID, "+
+		return fmt.Errorf("invalid key type %v: expected a string, an integer, a bool, bytes, a time.Time, a date, a UUID, "+
 			"or a struct that exports such fields", key)
 	case row.kind == kindPointer:
-		return fmt.Errorf("its rows are pointers already; declare them as %s", row.elem.name)
+		return fmt.Errorf("the row type must not be a pointer; declare the rows as %s", row.elem.name)
 	case owner.readsJSON || owner.readsText:
-		return fmt.Errorf("%s unmarshals itself, which would pass over tables; give it a method Migrate instead", owner.name)
+		return fmt.Errorf("%s unmarshals itself, which would skip its tables; give it a method Migrate instead", owner.name)
 	}
 	if path, found := pointerTo(row, owner, map[*plan]bool{}); found && row.kind == kindStruct {
-		return fmt.Errorf("%s%s could keep a row, whose later changes would be lost; let it hold the key, or a %s without a pointer",
+		return fmt.Errorf("%s%s could keep a row, whose later changes would be lost; store the key, or a %s by value",
 			owner.name, path, row.name)
 	}
 	for _, word := range []string{"index", "unique"} {
@@ -102,7 +102,7 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 	t.traits = traitsOf(t.keys, row)
 	// The catalog is a table too.
 	if db.names += 1 + len(t.indexes); db.names >= maxTables {
-		return fmt.Errorf("there may be %d tables and indexes; remove some", maxTables-1)
+		return fmt.Errorf("the machine exceeds the limit of %d tables and indexes; remove some", maxTables-1)
 	}
 	db.tables = append(db.tables, t)
 	*t.field = tableID(len(db.tables))
@@ -132,25 +132,25 @@ func (t *table) declareIndex(name string, unique bool) error {
 	x := &tableIndex{name: name, table: t.name + "." + name, unique: unique, position: len(t.indexes)}
 	switch {
 	case t.row.kind != kindStruct || t.row.paired || t.row.wraps(true):
-		return fmt.Errorf("a %s is not saved by its fields; let the rows be a plain struct", t.row.name)
+		return fmt.Errorf("a %s is not saved field by field; use a plain struct as the row type", t.row.name)
 	case slices.ContainsFunc(t.indexes, func(other *tableIndex) bool { return other.name == name }):
-		return errors.New("it is declared twice")
+		return errors.New("the index is declared twice")
 	case len(x.table) > maxTableNameBytes:
-		return fmt.Errorf("with the table's, its name has more than %d bytes; shorten one", maxTableNameBytes)
+		return fmt.Errorf("the table and index names together exceed %d bytes; shorten one of them", maxTableNameBytes)
 	}
 	for name := range strings.SplitSeq(name, ",") {
 		f := t.row.byName[name]
 		if f == nil || f.role != public {
-			return fmt.Errorf("%s has no field %q; there are %s", t.row.name, name, t.row.publicNames())
+			return fmt.Errorf("%s has no field %q; its fields are %s", t.row.name, name, t.row.publicNames())
 		}
 		if f.quoted || f.parent != nil {
-			return fmt.Errorf("%s has the option `string`, or lies behind an embedded pointer; make it a plain field", f.selector)
+			return fmt.Errorf("%s has the option `string`, or is reached through an embedded pointer; make it a plain field", f.selector)
 		}
 		bare := *planOf(pointee(f.plan.typ))
 		bare.enum = nil
 		kind, _ := schemaBuilder{isRow: true}.shape(&bare)["type"].(string)
 		if kind == "number" || kind == "array" || kind == "object" {
-			return fmt.Errorf("%s is a %s; want a string, an integer, a bool, or a pointer to one", f.selector, f.plan.name)
+			return fmt.Errorf("%s is a %s; expected a string, an integer, a bool, or a pointer to one", f.selector, f.plan.name)
 		}
 		x.fields = append(x.fields, indexedFieldOf(f, kind))
 	}

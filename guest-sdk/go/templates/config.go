@@ -86,7 +86,7 @@ func main() {
 	c := &Config{Values: map[string]Entry{}}
 	coracle.Serve(c,
 		coracle.Command(c.Set).ChecksFirst().Doc("Sets a key, and returns its version. An absent key has version 0."),
-		coracle.Command(c.Remove).Doc("Removes a key, and tells whether it was there."),
+		coracle.Command(c.Remove).Doc("Removes a key, and returns whether it existed."),
 		coracle.Query(c.Get),
 		coracle.Query(c.Entries),
 		coracle.Event[Entry]("key/"),

@@ -194,10 +194,10 @@ func (s *Shop) Stats() Stats { return Stats{s.Stock.Len(), s.Orders.Len()} }
 func main() {
 	s := &Shop{Charging: []int{}}
 	coracle.Serve(s,
-		coracle.Command(s.Restock).Doc("Adds to the stock of an item, and returns it."),
-		coracle.Command(s.Reserve).ChecksFirst().Doc("Sets stock aside for some seconds, and returns the id of the order."),
-		coracle.Command(s.Checkout).ChecksFirst().Doc("Charges for an order, which does not expire until the answer."),
-		coracle.Command(s.Pay).ChecksFirst().Doc("Keeps an order from expiring."),
+		coracle.Command(s.Restock).Doc("Adds to the stock of an item, and returns the new count."),
+		coracle.Command(s.Reserve).ChecksFirst().Doc("Reserves stock for a time, and returns the order ID."),
+		coracle.Command(s.Checkout).ChecksFirst().Doc("Charges for an order. Its expiry is suspended meanwhile."),
+		coracle.Command(s.Pay).ChecksFirst().Doc("Marks an order as paid, so that it does not expire."),
 		coracle.Timer(s.Expire),
 		coracle.Timer(s.Charged),
 		coracle.Query(s.Available),

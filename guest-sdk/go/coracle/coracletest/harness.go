@@ -63,7 +63,7 @@ func Config(key, value string) Option { return func(h *Harness) { h.world.Config
 func Now(now time.Time) Option {
 	return func(h *Harness) {
 		if h.world.Time = now.UnixNano(); now.UTC().Year() < 2000 || !h.Now().Equal(now) {
-			h.t.Fatalf("a machine cannot begin at %v; want a time in the years 2000 to 2261", now)
+			h.t.Fatalf("invalid start time %v: expected a time in the years 2000 to 2261", now)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func New(t *testing.T, main func(), options ...Option) *Harness {
 		option(h)
 	}
 	if !hasClock {
-		t.Log("time.Now shows the real time, and not the machine's; that needs Go 1.25")
+		t.Log("time.Now returns the real time, because simulating the machine's clock requires Go 1.25")
 	}
 	h.must(h.load(main, nil))
 	for _, call := range startCalls {
@@ -144,7 +144,7 @@ func (h *Harness) Advance(delay time.Duration) {
 func (h *Harness) TryAdvance(delay time.Duration) (first error) {
 	// The maximum time is reserved for timers that never fire.
 	if delay < 0 || int64(delay) >= math.MaxInt64-h.world.Time {
-		return fmt.Errorf("time cannot advance by %v; want 0 or more, up to the year 2261", delay)
+		return fmt.Errorf("time cannot advance by %v: the delay must not be negative or go past the year 2261", delay)
 	}
 	end := h.world.Time + int64(delay)
 	for timer := h.timers.pop(end); timer != nil; timer = h.timers.pop(end) {
@@ -199,7 +199,7 @@ func Decode[T any](t *testing.T, json string) (value T) {
 	sdkMutex.Lock()
 	defer sdkMutex.Unlock()
 	if err := coracle.Unmarshal([]byte(json), &value); err != nil {
-		t.Fatalf("%s is no %T: %v", json, value, err)
+		t.Fatalf("cannot decode %s as %T: %v", json, value, err)
 	}
 	return value
 }

@@ -78,10 +78,10 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 	h.t.Helper()
 	at := h.oldest(link)
 	if at < 0 {
-		h.t.Fatalf("no message waits on the link %q; Sent lists those that do", link)
+		h.t.Fatalf("no message is pending on the link %q; use Sent to list the pending messages", link)
 	}
 	if answer.Unknown() && answer.Outcome != coracle.OutcomeUnknown {
-		h.t.Fatalf("%q is no outcome; want ok, refused, failed or unknown", answer.Outcome)
+		h.t.Fatalf("invalid outcome %q: expected ok, refused, failed or unknown", answer.Outcome)
 	}
 	message := h.outbox[at]
 	h.outbox = slices.Delete(h.outbox, at, at+1)
@@ -166,7 +166,7 @@ func (h *Harness) checkCallbacks(next native.Machine) error {
 	}
 	for _, method := range methods {
 		if method != "" && next.Kind(method) != "timer" {
-			return &Refused{"an answer is due to " + method + "; keep it as a coracle.Timer"}
+			return &Refused{"an outstanding answer needs the callback " + method + "; keep it as a coracle.Timer"}
 		}
 	}
 	return nil

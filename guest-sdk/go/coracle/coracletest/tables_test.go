@@ -218,8 +218,8 @@ func TestWhatCannotCountIsAnError(t *testing.T) {
 	for words, main := range map[string]func(){
 		"a table cannot be here":              serving[struct{ Inner []coracle.Table[int, int] }](),
 		"Inner.Boats: a table cannot be here": serving[struct{ Inner fleet }](),
-		"is no key":                           serving[plain[float64, int]](),
-		"pointers already":                    serving[plain[int, *boat]](),
+		"invalid key type":                    serving[plain[float64, int]](),
+		"must not be a pointer":               serving[plain[int, *boat]](),
 		"has no field":                        serving[indexed[boat]](),
 		"Best could keep a row": serving[struct {
 			fleet

@@ -64,15 +64,15 @@ func TestAnUpgradeThatWouldLoseRowsIsRefused(t *testing.T) {
 		"have the parts [integer]":                  serving[plain[string, dollars]](),
 		"256 of the table `Rows` does not fit":      serving[plain[uint8, dollars]](),
 		"give coracletest.dollars a method Migrate": serving[second[dollars]](),
-		"`N` is gone":                               serving[plain[int, struct{}]](),
+		"`N` was removed":                           serving[plain[int, struct{}]](),
 		"`M` is new":                                serving[plain[int, struct{ N, M int }]](),
-		"N: it takes fewer values":                  serving[plain[int, struct{ N int32 }]](),
+		"N: the new type accepts fewer values":      serving[plain[int, struct{ N int32 }]](),
 		"cannot be read":                            serving[second[forgetful]](),
 	} {
 		failsWith(t, h.Upgrade(main), words)
 	}
-	failsWith(t, h.Upgrade(serving[struct{}]()), "deletes its rows")
-	failsWith(t, h.Upgrade(serving[fleet]()), "deletes its rows")
+	failsWith(t, h.Upgrade(serving[struct{}]()), "delete its rows")
+	failsWith(t, h.Upgrade(serving[fleet]()), "delete its rows")
 	h.must(h.Upgrade(serving[indexed[dollars]]()))
 	h.must(h.Upgrade(serving[struct{}](coracle.DropTable("Rows"))))
 	same(t, len(h.world.Store.Tables()), 0)

@@ -64,7 +64,7 @@ func (s *Store) undoTo(count int) {
 func (s *Store) Abandon() error {
 	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
 		if !strings.HasPrefix(table, ".") {
-			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; declare it, or coracle.DropTable(%[1]q), which deletes its rows", table)
+			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; declare the table, or delete its rows with coracle.DropTable(%[1]q)", table)
 		}
 		s.Clear(table)
 	}
@@ -108,7 +108,7 @@ func (s *Store) Get(table, key string) []byte {
 // Put adds or replaces a row.
 func (s *Store) Put(table, key string, version uint32, value []byte) {
 	if len(table) > maxNameBytes || len(key) > maxKeyBytes || len(value) > maxValueBytes || s.tables[table] == nil && len(s.tables) == maxTables {
-		panic("a write to the table " + table + " is beyond the limits of the store")
+		panic("a write to the table " + table + " exceeds the limits of the store")
 	}
 	from, to := s.find(table, key)
 	s.write(table, from, to, row{key, string(value), version})
