@@ -32,3 +32,4 @@ mod templates;
 mod tutorial;
 mod values;
 mod voyage;
+mod wit;

@@ -282,6 +282,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "wit",
+        about: "the manual's plugins without an SDK, built with wit-bindgen and jco",
+        minutes: 3,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "wit::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "flaws",
         about: "the flaws of plugins that `coracle test` has to name",
         minutes: 4,
