@@ -132,6 +132,11 @@ func (w *writer) run() {
 	} else {
 		w.value(state.plan, state.root)
 	}
+	w.finish()
+}
+
+// finish moves the output to w.chunks, and prepends the header line if the output has tags.
+func (w *writer) finish() {
 	body := append(w.chunks, w.out)
 	if w.chunks = body; !w.marked || w.err != nil {
 		return

@@ -90,7 +90,7 @@ func (db *database) transact(allowed access, run func() error) (err error) {
 	defer func() {
 		db.access = noAccess
 		for _, t := range db.tables {
-			t.workingSet = workingSet{}
+			t.reset()
 		}
 		if db.refusal != nil {
 			_ = recover()

@@ -51,7 +51,21 @@ func (t *table) keeperOf(row unsafe.Pointer) *keeper {
 func (t *table) encode(key string, at unsafe.Pointer) []byte {
 	s := t.takeScratch()
 	s.keeper.root = at
-	chunks, err := s.keeper.saveWith(&s.writer)
+	var chunks [][]byte
+	var err error
+	if w := &s.writer; t.isFlat && !t.traits.hasCustomReader {
+		// Such a row needs neither a search for shared objects nor a round-trip check.
+		w.pass, w.maxRole, w.state, w.typed, w.escapes = treePass, hidden, &s.keeper, true, true
+		w.out = make([]byte, 0, usualRowBytes)
+		if w.value(t.row, at); w.err == nil && !w.marked && w.chunks == nil {
+			s.keeper.root, t.spare = nil, s
+			return w.out
+		}
+		w.finish()
+		chunks, err = w.chunks, w.err.asError()
+	} else {
+		chunks, err = s.keeper.saveWith(w)
+	}
 	s.writer = writer{}
 	if err != nil {
 		t.db.must(faultf("the row %s of the table `%s` cannot be saved: %v", showKey(key), t.name, err))

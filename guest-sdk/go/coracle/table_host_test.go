@@ -5,12 +5,16 @@ package coracle
 // What a node sees of tables: the declaration, conversions and warnings.
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log"
 	"machine/coracle/internal/native"
+	"math"
 	"strings"
 	"testing"
+	"time"
+	"unsafe"
 )
 
 type parcel struct {
@@ -78,6 +82,49 @@ func TestOnlyTheHostConvertsAndOnlyARollbackDropsFields(t *testing.T) {
 		pack("", "\x03", `{"City":"Ulm","Size":{"Width":1},"Tags":[],"Paid":false}`, "\x07Ulm\x00\x01\x03"))
 	for length := range len(row) {
 		expect("\x01"+row[:length], statusBadCall, "malformed")
+	}
+}
+
+func TestAFlatRowHasTheBytesOfTheGeneralEncoder(t *testing.T) {
+	type sample struct {
+		Text   string
+		Weight float64 `json:",omitzero"`
+		At     time.Time
+	}
+	samples := table{rowCodec: newRowCodec(planFor[sample](), nil)}
+	if !samples.isFlat {
+		t.Fatal("the row type must be flat")
+	}
+	for _, special := range []sample{
+		{Text: "é\n"}, {Text: "\xff"}, {Text: strings.Repeat("x", chunkBytes)}, {Weight: math.Inf(1)},
+		{Weight: 1e20}, {At: time.Unix(1, 0).In(time.FixedZone("CET", 3600))},
+	} {
+		for _, row := range []sample{special, {}} {
+			at := unsafe.Pointer(&row)
+			chunks, err := samples.keeperOf(at).save()
+			if got := samples.encode("", at); err != nil || !bytes.Equal(got, bytes.Join(chunks, nil)) {
+				t.Errorf("got %.200s, want %.200s (%v)", got, chunks, err)
+			}
+		}
+	}
+}
+
+func TestAReusedHeldRowKeepsNothingFromTheEarlierCall(t *testing.T) {
+	d := enterDepot(t)
+	for _, key := range []bool{false, true} {
+		err := served.open(func() error {
+			if row := d.Parcels.Get(key); row != nil {
+				t.Errorf("the new key %v has the row %v", key, row)
+			}
+			d.Parcels.Set(key, parcel{City: fmt.Sprint(key)})
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if rows, entries := hostStore.Count("Parcels"), hostStore.Count("Parcels.City"); rows != 2 || entries != 2 {
+		t.Errorf("got %d rows and %d index entries, want 2 of each", rows, entries)
 	}
 }
 

@@ -90,7 +90,7 @@ func (t *table) reindex(row *heldRow, value unsafe.Pointer) {
 			}
 		}
 	}
-	t.watch(row)
+	row.probes = nil
 }
 
 func (x *tableIndex) has(entry string) bool {
@@ -113,7 +113,8 @@ type probe struct {
 	pinned unsafe.Pointer
 }
 
-func (t *table) reindexAll() {
+// reindexAll updates the entries of all changed rows. renewProbes makes a later reindexAll in the same call cheaper.
+func (t *table) reindexAll(renewProbes bool) {
 	if len(t.indexes) == 0 {
 		return
 	}
@@ -126,6 +127,9 @@ func (t *table) reindexAll() {
 		}
 		if mayDiffer {
 			t.reindex(row, row.at)
+			if renewProbes {
+				t.watch(row)
+			}
 		}
 	}
 }

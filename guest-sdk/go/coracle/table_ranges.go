@@ -175,7 +175,7 @@ func (s *selection) page(t *table, span keySpan, maximum int) ([]storedRow, bool
 		t.db.must(faultf("the index `%s` is still filling; read the index in OnStart, not in Migrate", s.index.table))
 	}
 	if t.db.access == writeAccess {
-		t.reindexAll()
+		t.reindexAll(true)
 	}
 	return span.indexPage(t.name, s.index, maximum)
 }
@@ -227,7 +227,7 @@ func (s *selection) copyRow(t *table, stored *storedRow, into unsafe.Pointer) {
 func (s *selection) each(t *table, yield func(*heldRow) bool) {
 	span, clears := s.span(t), t.clears
 	// Without this set, a loop that moves its rows forward in the index would never end.
-	yielded := map[*heldRow]bool{}
+	yielded := map[string]bool{}
 	var page []storedRow
 	left, size, more := s.limit, s.firstPageRows(), true
 	for left > 0 && t.clears == clears && (more || len(page) > 0) {
@@ -250,7 +250,7 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 			} else {
 				row = t.holdStored(storedRow{key, next.layout, next.value})
 			}
-			if yielded[row] {
+			if yielded[key] {
 				continue
 			}
 			if entry, _ := s.index.entry(key, row.at); entry != next.key {
@@ -264,7 +264,7 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 				}
 				continue
 			}
-			yielded[row] = true
+			yielded[key] = true
 		}
 		if row.at != nil {
 			if left--; !yield(row) {

@@ -69,10 +69,31 @@ type heldRow struct {
 	probes []probe
 }
 
-func (t *table) hold(row *heldRow) *heldRow {
-	if len(t.indexes) > 0 {
-		row.entries = make([]string, len(t.indexes))
+// reset releases all rows. A small set keeps its emptied heldRows for the next call, because allocation is expensive.
+func (w *workingSet) reset() {
+	if max(len(w.held), len(w.added)) > maxListedRows {
+		*w = workingSet{}
+		return
 	}
+	for _, row := range w.held {
+		clear(row.entries)
+		*row = heldRow{entries: row.entries}
+	}
+	*w = workingSet{held: w.held[:0], added: w.added[:0]}
+}
+
+// hold adds a key without a row to the working set, reusing a heldRow that reset has left if possible.
+func (t *table) hold(key string) (row *heldRow) {
+	if count := len(t.held); count < cap(t.held) {
+		row = t.held[:count+1][count]
+	}
+	if row == nil {
+		row = new(heldRow)
+		if len(t.indexes) > 0 {
+			row.entries = make([]string, len(t.indexes))
+		}
+	}
+	row.key = key
 	if t.held = append(t.held, row); len(t.held) > maxListedRows {
 		if t.byKey == nil {
 			t.byKey = make(map[string]*heldRow, 4*maxListedRows)
@@ -104,7 +125,7 @@ func (t *table) fetch(key string) *heldRow {
 	if stored, found := getStored(t.name, key); found {
 		return t.holdStored(stored)
 	}
-	return t.hold(&heldRow{key: key})
+	return t.hold(key)
 }
 
 // holdStored decodes a row into the working set. If the key is already held, it returns that row, which may be newer.
@@ -113,7 +134,8 @@ func (t *table) holdStored(stored storedRow) *heldRow {
 		return row
 	}
 	at, parts := t.decode(stored)
-	row := t.hold(&heldRow{key: stored.key, at: at, saved: stored.value, parts: parts})
+	row := t.hold(stored.key)
+	row.at, row.saved, row.parts = at, stored.value, parts
 	if t.isFlat {
 		row.original = t.clone(at)
 	}
@@ -140,7 +162,7 @@ func (t *table) holdForWrite(key string) *heldRow {
 	if t.find(key) != nil || len(t.indexes) > 0 {
 		return t.fetch(key)
 	}
-	return t.hold(&heldRow{key: key})
+	return t.hold(key)
 }
 
 // A replacedValue is a former row to which the command may still have a pointer.
@@ -243,7 +265,7 @@ func (t *table) commit() {
 	for _, row := range t.held {
 		t.save(row)
 	}
-	t.reindexAll()
+	t.reindexAll(false)
 	for _, row := range t.held {
 		// A custom unmarshal method may reject or alter the stored value. Decode the row now, or it might be impossible
 		// to read or delete later.
