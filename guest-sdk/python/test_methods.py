@@ -236,7 +236,7 @@ class Calls(unittest.TestCase):
         self.assertEqual(self.host.apply("total", due=1)[0][0], 3)
 
     def test_wrong_effects_are_bugs(self):
-        reasons = "not of type int", "by position", "twice", "no parameter", "needs the argument", "no query", "NaN", "no topic", "no topic"
+        reasons = "not of type int", "by position", "twice", "no parameter", "needs the argument", "not a query", "NaN", "not a valid topic", "not a valid topic"
         for case, reason in enumerate(reasons):
             with self.subTest(case), self.assertRaisesRegex((TypeError, ValueError), reason):
                 self.host.apply(f'wrong {{"case":{case}}}')
@@ -338,20 +338,20 @@ class Building(unittest.TestCase):
         self.assertEqual(Probe().add(2), 2)
 
     def test_a_build_that_has_missed_the_methods_says_so(self):
-        with self.assertRaisesRegex(TypeError, "the build has not seen them"):
+        with self.assertRaisesRegex(TypeError, "the build did not detect"):
             PROBE()
 
     def test_mistakes_are_found_when_a_machine_is_defined(self):
         async def lazy(self): ...
 
         for members, reason in [
-            ({"a": command(lambda self, job: None)}, "it needs a type"),
-            ({"a": command(lambda self, *jobs: None)}, "arguments come by name"),
+            ({"a": command(lambda self, job: None)}, "the parameter needs a type"),
+            ({"a": command(lambda self, *jobs: None)}, "arguments are passed by name"),
             ({"a": command(lazy)}, "without `async`"),
             ({"a": staticmethod(command(lambda: None))}, "an ordinary method"),
             ({"é": query(lambda self: None)}, "all ASCII"),
-            ({"on_start": command(lambda self: None)}, "only the host calls it"),
-            ({"on_start": timer(lambda self, now: None)}, "no such argument"),
+            ({"on_start": command(lambda self: None)}, "only the host calls this method"),
+            ({"on_start": timer(lambda self, now: None)}, "does not pass this argument"),
             ({"a": timer(lambda self: None)}, "needs methods with `@command`"),
         ]:
             with self.subTest(reason), self.assertRaisesRegex(TypeError, reason):

@@ -31,17 +31,17 @@ from coracle.testing import (
 
 # By the words of their errors.
 MISTAKES = {
-    "forged' cannot take an answer": lambda it: send("a", "b", then=it.forged),
-    "deaf' cannot take an answer": lambda it: send("a", "b", then=it.deaf),
-    "unmarked' cannot take an answer": lambda it: send("a", "b", then=it.unmarked),
-    "leave that out": lambda it: send("a", "b", then=partial(it.note, answer=Answer("ok"))),
-    "beside `answer`": lambda it: send("a", "b", then=(it.note, Answer("ok"))),
-    "needs the argument `amount`": lambda it: send("a", "b", then=it.refund),
-    "not of type int": lambda it: send("a", "b", then=(it.refund, "5")),
-    "one callback": lambda it: send("a", "b", then=it.note, bounced=it.note),
-    "no name of a link": lambda _: send("a b", "b"),
+    "forged' cannot take an answer": lambda state: send("a", "b", then=state.forged),
+    "deaf' cannot take an answer": lambda state: send("a", "b", then=state.deaf),
+    "unmarked' cannot take an answer": lambda state: send("a", "b", then=state.unmarked),
+    "omit that argument": lambda state: send("a", "b", then=partial(state.note, answer=Answer("ok"))),
+    "beside `answer`": lambda state: send("a", "b", then=(state.note, Answer("ok"))),
+    "needs the argument `amount`": lambda state: send("a", "b", then=state.refund),
+    "not of type int": lambda state: send("a", "b", then=(state.refund, "5")),
+    "one callback": lambda state: send("a", "b", then=state.note, bounced=state.note),
+    "not a valid link name": lambda _: send("a b", "b"),
     "cannot call": lambda _: send("a", "b {}"),
-    "want a dictionary": lambda _: send("a", "b", [1]),
+    "expected a dictionary": lambda _: send("a", "b", [1]),
     "in parts": lambda _: send("a", "b", {"text": "x" * (256 << 10)}),
 }
 

@@ -267,7 +267,7 @@ class Queries(unittest.TestCase):
             (RuntimeError, "only a command", lambda: users.pop(1)),
             (RuntimeError, "only a command", lambda: users.update({3: User("b")})),
             (Refused, "want 0 or more", lambda: users.scan(limit=-1)),
-            (TypeError, "no key of users", lambda: users.get(True)),
+            (TypeError, "not a valid key of users", lambda: users.get(True)),
             (KeyError, "3", lambda: users[3]),
         ]:
             self.assertRaisesRegex(error, reason, self.query, step)

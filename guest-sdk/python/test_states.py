@@ -177,9 +177,9 @@ class Saving(unittest.TestCase):
             (Any, MARK + '{"~#class":["NeverDefined",{}]}', "no class NeverDefined"),
             (Job, MARK + '{"~#class":["NeverDefined",{}]}', "saved as a NeverDefined"),
             (Any, MARK + '{"~#ref":0}', "no shared object 0"),
-            (Any, '{"~#state":1,"shared":[{"~#ref":0}]}\n{"~#ref":0}', "holds itself"),
+            (Any, '{"~#state":1,"shared":[{"~#ref":0}]}\n{"~#ref":0}', "contains itself"),
             (Any, '{"~#state":2}\n1', "version 2"),
-            (Any, "1 2", "something follows"),
+            (Any, "1 2", "unexpected data after"),
             (Any, MARK + '{"~#map":[[1,0],[true,0]]}', "would lose"),
             (set[int], "[1,1]", "would lose"),
             (dict[int, int], '{"007":1}', "007"),
@@ -275,7 +275,7 @@ class Saving(unittest.TestCase):
 
     def test_what_cannot_be_saved_is_refused_with_its_field(self):
         register(IPv4Network, save=lambda net: str(net.network_address), load=IPv4Network)
-        for value, reason in (iter([]), "list_iterator"), (IPv4Network("10.0.0.0/8"), "would come back as"):
+        for value, reason in (iter([]), "list_iterator"), (IPv4Network("10.0.0.0/8"), "would be restored as"):
             with self.subTest(reason), self.assertRaisesRegex(ValueError, rf"Queue.by_id\['a'\].status: .*{reason}"):
                 saved(Queue({"a": Job(value)}))
 
@@ -301,13 +301,13 @@ class Building(unittest.TestCase):
                 def query(self, question): ...
 
         for fault in [
-            r"test_states.py, line \d+: Host.address: nothing says how",
-            "Host.seen: all instances share it",
-            "Faulty.total: it needs a value",
+            r"test_states.py, line \d+: Host.address: cannot save the unregistered class",
+            "Host.seen: this class attribute is shared",
+            "Faulty.total: the field needs an initial value",
             r"Faulty.watchers: .*\n    from coracle import register\n    register\(WeakSet, save=list, load=WeakSet\)",
             "Faulty.source: the type list_iterator cannot be saved",
             "Faulty.apply.command: the type Callable cannot be saved",
-            "Faulty.query: it needs one parameter",
+            "Faulty.query: the method needs one parameter",
         ]:
             self.assertRegex(str(found.exception), fault)
 

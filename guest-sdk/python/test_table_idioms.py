@@ -32,7 +32,7 @@ class Idioms(unittest.TestCase):
         selection = put(club_of(2), {2: User("b")}).state.users.by("town", "a")
         self.assertEqual([key in selection for key in range(4)], [True, True, False, False])
         self.assertEqual([(1, User("a", age)) in selection for age in (0, 1)], [False, True])
-        self.assertRaisesRegex(TypeError, "no key of users", lambda: User("a") in selection)
+        self.assertRaisesRegex(TypeError, "not a valid key of users", lambda: User("a") in selection)
 
 
 def import_users(state):

@@ -117,7 +117,7 @@ class TypedKeys(unittest.TestCase):
     def test_a_value_of_another_type_is_an_error(self):
         now = datetime.now(UTC)
         for kind, wrong in (date, now), (datetime, now.date()), (UUID, "1"), (Status, Priority.LOW), (Priority, True):
-            self.assertRaisesRegex(TypeError, "no key of users", with_keys(kind, []).state.users.get, wrong)
+            self.assertRaisesRegex(TypeError, "not a valid key of users", with_keys(kind, []).state.users.get, wrong)
         for wrong in now.date(), 5, "soon":
             selection = with_index(datetime, []).state.users.by("value", wrong)
             self.assertRaisesRegex(TypeError, "want datetime", selection.first)

@@ -83,7 +83,7 @@ class Restores(unittest.TestCase):
             old._store.put(b".catalog", b"users", 0, json.dumps({"key": ["integer"], "layouts": {7: {"version": 1, "type": kind}}}).encode())
             old._store.put(b"users", b"\5" + bytes(8), 7, b'{ "n": 4 }')
             club = upgraded(old, new)
-            self.assertEqual((run(club, lambda it: it.users[0].n), club._store.journal), (4, []))
+            self.assertEqual((run(club, lambda state: state.users[0].n), club._store.journal), (4, []))
 
     def test_the_same_plugin_writes_nothing(self) -> None:
         new = build(version=2, migrate=in_months, indexes=["age"])

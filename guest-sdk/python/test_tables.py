@@ -63,7 +63,7 @@ def run(harness: Harness[Any], step: Callable[[Any], Any], method: str = "change
 
 
 def put(harness: Harness[Any], rows: dict[Any, Any]) -> Harness[Any]:
-    run(harness, lambda it: it.users.update(rows))
+    run(harness, lambda state: state.users.update(rows))
     return harness
 
 
@@ -99,7 +99,7 @@ class Keys(unittest.TestCase):
         self.assertEqual(keys_of(users.scan(after="a")), [*rows][2:])
         self.assertEqual(keys_of(users.scan(after=("a", -(2**70)), end=("a", 2**70))), [*rows][:2])
         for wrong in "a", ("a", "1"), ("a", True):
-            self.assertRaisesRegex(TypeError, "no key of users", users.get, wrong)
+            self.assertRaisesRegex(TypeError, "not a valid key of users", users.get, wrong)
 
     def test_what_does_not_fit_is_refused_and_not_found(self) -> None:
         club = Harness(machine_of(users=(Table[tuple[str, int], User], table(indexes=["town"]))))
@@ -206,7 +206,7 @@ class Commands(unittest.TestCase):
 
         for by_index in False, True:
             self.assertEqual(run(club_of(60), partial(loop, by_index)), [*range(0, 60, 2)])
-        self.assertEqual(run(club_of(5), lambda it: [it.users.clear() for _ in it.users]), [None])
+        self.assertEqual(run(club_of(5), lambda state: [state.users.clear() for _ in state.users]), [None])
 
     def test_scans_in_a_loop_do_not_go_through_all_rows_again(self) -> None:
         def loop(it: Club) -> None:
@@ -235,7 +235,7 @@ class Commands(unittest.TestCase):
         old = put(Harness(machine_of(users=(Table[int, Any], table()))), dict(enumerate(odd)))
         new = upgraded(old, machine_of(users=(Table[int, Any], table(version=2, migrate=lambda row, _: row))))
         for club in old, new:
-            self.assertEqual(run(club, lambda it: repr([*it.users.values()]), "look"), repr(odd))
+            self.assertEqual(run(club, lambda state: repr([*state.users.values()]), "look"), repr(odd))
 
     def test_other_records_have_indexes_too(self) -> None:
         class Keyed(TypedDict):
@@ -271,16 +271,16 @@ class Commands(unittest.TestCase):
 
     def test_no_change_is_lost_in_silence(self) -> None:
         club, scans = club_of(2), []
-        run(club, lambda it: scans.append(it.users.scan()))
+        run(club, lambda state: scans.append(state.users.scan()))
         for method, reason, step in [
-            ("change", r"state keeps users\[1\]", lambda it: setattr(it, "other", {"a": [it.users[1]]})),
-            ("change", "cannot be replaced", lambda it: setattr(it, "users", {})),
+            ("change", r"state keeps users\[1\]", lambda state: setattr(state, "other", {"a": [state.users[1]]})),
+            ("change", "cannot be replaced", lambda state: setattr(state, "users", {})),
             ("change", "outlived", lambda _: next(scans[0])),
-            ("change", "want a User", lambda it: it.users.update({1: "ann"})),
-            ("change", "part of another value", lambda it: it.users[1].notes.append(it.users)),
-            ("look", "only a command", lambda it: it.users[1].notes.append("")),
-            ("look", "only a command", lambda it: it.users.pop(1)),
-            ("look", "only a command", lambda it: it.users.clear()),
+            ("change", "want a User", lambda state: state.users.update({1: "ann"})),
+            ("change", "part of another value", lambda state: state.users[1].notes.append(state.users)),
+            ("look", "only a command", lambda state: state.users[1].notes.append("")),
+            ("look", "only a command", lambda state: state.users.pop(1)),
+            ("look", "only a command", lambda state: state.users.clear()),
         ]:
             self.assertRaisesRegex(Trap, reason, run, club, step, method)
 
@@ -292,11 +292,11 @@ class Commands(unittest.TestCase):
         self.enterContext(patch.object(host, "store", Harness(Club)._store))
         node = test_methods.Host(self, definitions[Club].plugin)
         steps[:] = [
-            lambda it: it.users.update({1: User("a")}),
-            partial(refusing, lambda it: setattr(it.users[1], "age", 9)),
-            lambda it: it.users[1].age,
-            partial(refusing, lambda it: it.users.pop(1)),
-            lambda it: it.users.update({2**64: User("a")}),
+            lambda state: state.users.update({1: User("a")}),
+            partial(refusing, lambda state: setattr(state.users[1], "age", 9)),
+            lambda state: state.users[1].age,
+            partial(refusing, lambda state: state.users.pop(1)),
+            lambda state: state.users.update({2**64: User("a")}),
         ]
         self.assertEqual([each[:2] for each in node.apply(*["change"] * 5)], [(0, "null"), (1, "no"), (0, "0"), (129, "no")])
         self.assertEqual(node.apply("change")[0][0], 129)
@@ -332,36 +332,36 @@ def basket() -> Basket:
 
 def market_of(count: int) -> Harness[Any]:
     market = Harness(Market)
-    run(market, lambda it: it.users.update({key + 1: basket() for key in range(count)}))
+    run(market, lambda state: state.users.update({key + 1: basket() for key in range(count)}))
     return market
 
 
 def keep(part: Callable[[Any], Any], market: Harness[Any] | None = None) -> Harness[Any]:
     market = market or market_of(1)
-    run(market, lambda it: setattr(it, "other", part(it)))
+    run(market, lambda state: setattr(state, "other", part(state)))
     return market
 
 
 class KeptParts(unittest.TestCase):
     def test_a_later_change_is_a_bug(self) -> None:
         for part, change in [
-            (lambda it: it.users[1].lines, lambda kept: kept.append(Line())),
-            (lambda it: it.users[1].lines, lambda kept: setattr(kept[0], "count", 1)),
-            (lambda it: [*it.users[1].lines], lambda kept: setattr(kept[0], "count", 1)),
-            (lambda it: it.users[1].by_name, lambda kept: kept.update(b=kept.pop("a"))),
-            (lambda it: it.users[1].slotted, lambda kept: setattr(kept, "count", 1)),
-            (lambda it: it.users[1], lambda kept: kept.tags.add("x")),
-            (lambda it: it.users.setdefault(2, basket()).tags, lambda kept: kept.add("x")),
+            (lambda state: state.users[1].lines, lambda kept: kept.append(Line())),
+            (lambda state: state.users[1].lines, lambda kept: setattr(kept[0], "count", 1)),
+            (lambda state: [*state.users[1].lines], lambda kept: setattr(kept[0], "count", 1)),
+            (lambda state: state.users[1].by_name, lambda kept: kept.update(b=kept.pop("a"))),
+            (lambda state: state.users[1].slotted, lambda kept: setattr(kept, "count", 1)),
+            (lambda state: state.users[1], lambda kept: kept.tags.add("x")),
+            (lambda state: state.users.setdefault(2, basket()).tags, lambda kept: kept.add("x")),
         ]:
             market = keep(part)
-            run(market, lambda it: it.other)
+            run(market, lambda state: state.other)
             upgraded(market, Market)
-            self.assertRaisesRegex(Trap, r"kept of users\[.\].*fetch the row again", run, market, lambda it, change=change: change(it.other))
-            self.assertEqual(run(market, lambda it: it.users[1] == basket()), True)
+            self.assertRaisesRegex(Trap, r"kept of users\[.\].*fetch the row again", run, market, lambda state, change=change: change(state.other))
+            self.assertEqual(run(market, lambda state: state.users[1] == basket()), True)
 
     def test_a_row_deep_in_a_large_state_is_watched(self) -> None:
-        club = keep(lambda it: [*range(20_000), it.users[0]], club_of(1))
-        self.assertRaisesRegex(Trap, r"kept of users\[0\]", run, club, lambda it: setattr(it.other[-1], "age", 1))
+        club = keep(lambda state: [*range(20_000), state.users[0]], club_of(1))
+        self.assertRaisesRegex(Trap, r"kept of users\[0\]", run, club, lambda state: setattr(state.other[-1], "age", 1))
 
     def test_a_migrated_row_is_watched_and_a_refusal_does_not_hide_the_change(self) -> None:
         def change(it: Any) -> None:
@@ -369,14 +369,14 @@ class KeptParts(unittest.TestCase):
             raise Refused("no")
 
         new = machine_of(users=(Table[int, User], table(version=2, migrate=lambda row, _: row)), other=(Any, None))
-        club = keep(lambda it: it.users[0].notes, upgraded(club_of(1), new))
+        club = keep(lambda state: state.users[0].notes, upgraded(club_of(1), new))
         self.assertRaisesRegex(Trap, r"kept of users\[0\]", run, club, change)
-        self.assertEqual(run(club, lambda it: it.other), [])
+        self.assertEqual(run(club, lambda state: state.other), [])
 
     def test_a_part_that_its_row_has_twice_is_watched(self) -> None:
         club = Harness(machine_of(users=(Table[int, Any], table()), other=(Any, None)))
-        run(club, lambda it: it.users.update({1: [notes := [], {"notes": notes}]}))
-        self.assertRaisesRegex(Trap, "kept of users", run, keep(lambda it: it.users[1][0], club), lambda it: it.other.append(1))
+        run(club, lambda state: state.users.update({1: [notes := [], {"notes": notes}]}))
+        self.assertRaisesRegex(Trap, "kept of users", run, keep(lambda state: state.users[1][0], club), lambda state: state.other.append(1))
 
     def test_what_no_row_has_given_away_may_change(self) -> None:
         def taken_out(it: Market) -> Any:
@@ -388,8 +388,8 @@ class KeptParts(unittest.TestCase):
             it.others[1] = basket()._replace(lines=[line])
             return line
 
-        for part in taken_out, lent, lambda it: it.users.pop(1).lines[0], lambda it: deepcopy(it.users[1].lines[0]):
-            self.assertEqual(run(keep(part), lambda it: setattr(it.other, "count", 5) or it.other.count), 5)
+        for part in taken_out, lent, lambda state: state.users.pop(1).lines[0], lambda state: deepcopy(state.users[1].lines[0]):
+            self.assertEqual(run(keep(part), lambda state: setattr(state.other, "count", 5) or state.other.count), 5)
 
     def test_what_only_rows_share_is_not_watched(self) -> None:
         def share(it: Market) -> None:
@@ -411,13 +411,13 @@ class KeptParts(unittest.TestCase):
         market = keep(lambda state: state.users[1].lines, market_of(100))
         with self.assertNoLogs():
             for _ in range(70):
-                keep(lambda it: it.users[1].lines, market)
+                keep(lambda state: state.users[1].lines, market)
         with self.assertLogs() as logs:
             for _ in range(2):
-                keep(lambda it: [row.lines for row in it.users.values()], market)
+                keep(lambda state: [row.lines for row in state.users.values()], market)
         self.assertEqual(len(logs.output), 1)
         self.assertLess(len(market._database.kept.parts), 100)
-        self.assertRaisesRegex(Trap, r"kept of users\[100\]", run, market, lambda it: it.other[-1].clear())
+        self.assertRaisesRegex(Trap, r"kept of users\[100\]", run, market, lambda state: state.other[-1].clear())
 
 
 class Declarations(unittest.TestCase):
@@ -425,10 +425,10 @@ class Declarations(unittest.TestCase):
         for reason, declared in {
             "cannot be the key": (Table[float, int], table()),
             "needs the types": (Table, table()),
-            "no field of User": (Table[int, User], table(indexes=["name"])),
+            "not a field of User": (Table[int, User], table(indexes=["name"])),
             "cannot be on notes": (Table[int, User], table(indexes=["notes"])),
             "must be a list": (Table[int, User], table(unique="town")),
-            "version is 0": (Table[int, User], table(version=0)),
+            "invalid version 0": (Table[int, User], table(version=0)),
             "part of another value": (list[Table[int, int]], []),
         }.items():
             self.assertRaisesRegex(TypeError, reason, machine_of, users=declared)

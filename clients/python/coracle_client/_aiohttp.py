@@ -58,9 +58,9 @@ class Stream:
                 while piece := await self._piece():
                     pieces.append(piece)
                     if (remaining := remaining - len(piece)) < 0:
-                        raise aiohttp.ClientPayloadError("it does not end")
+                        raise aiohttp.ClientPayloadError("the response exceeds the size limit")
         except _BROKEN as error:
-            response.failure = Problem.lost(f"the answer of {request.endpoint} broke off: {error!r}")
+            response.failure = Problem.lost(f"the response from {request.endpoint} was truncated: {error!r}")
         finally:
             head.release()
         response.body = b"".join(pieces)
@@ -164,7 +164,7 @@ class Connections:
             if keep_alive and not request.disconnects_early:
                 # The peer or firewall that dropped this connection has probably dropped the other idle connections too.
                 self._suspect_until = time.monotonic() + IDLE_TIMEOUT
-            return Problem.lost(f"{request.endpoint} gave no answer: {type(error).__name__} {error}")
+            return Problem.lost(f"{request.endpoint} did not respond: {type(error).__name__} {error}")
 
     async def _new_session(self, keep_alive: bool) -> aiohttp.ClientSession:
         if not self._sessions:

@@ -53,7 +53,7 @@ class Result(NamedTuple):
 def _command_prefix(method: str) -> bytes:
     """Validates a method name, and returns the prefix of its commands."""
     if not re.fullmatch(r"\w+", method, re.ASCII):
-        raise BadCall(f"{method!r} is no name of a method", "bad-call")
+        raise BadCall(f"{method!r} is not a valid method name", "bad-call")
     return method.encode() + b" "
 
 
@@ -65,7 +65,7 @@ def command(method: str, arguments: Any) -> bytes:
             arguments = dict(arguments or {}) if fields is None else fields
         return named + to_json(arguments)
     except (TypeError, ValueError, RecursionError) as error:
-        raise BadCall(f"the arguments of {method}: want JSON values by name: {error}", "bad-call") from None
+        raise BadCall(f"invalid arguments for {method}: expected named JSON values: {error}", "bad-call") from None
 
 
 def value(reply: bytes, index: int) -> Any:
@@ -104,8 +104,8 @@ def query(
 def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> Flow[tuple[bytes, int]]:
     """Sends a command with an idempotency key. The node does the waiting, since "not yet" would consume the key."""
     if not (isinstance(key, str) and len(key) <= MAX_KEY_LENGTH and re.fullmatch(r"[!-~]+", key)):
-        want = f"want a text of 1 to {MAX_KEY_LENGTH} visible ASCII characters"
-        raise BadCall(f"{key!r:.200} is no idempotency key; {want}", "bad-call")
+        want = f"expected a string of 1 to {MAX_KEY_LENGTH} visible ASCII characters"
+        raise BadCall(f"{key!r:.200} is not a valid idempotency key; {want}", "bad-call")
     path, until = fsm_path(fsm) + "/apply", time.monotonic() + max(0.0, wait)
     deadline = until + cluster.timeout
 

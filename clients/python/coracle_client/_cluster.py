@@ -115,7 +115,7 @@ def escaped(text: str) -> str:
     try:
         return quote(text, safe="")
     except (UnicodeError, TypeError):
-        raise BadCall(f"{text!r} is no text, or has half a surrogate pair", "bad-call") from None
+        raise BadCall(f"{text!r} is not a string, or contains a lone surrogate", "bad-call") from None
 
 
 def fsm_path(name: str) -> str:
@@ -134,7 +134,7 @@ class Cluster:
 
     def __init__(self, settings: Settings, timeout: float, send_alone: SendAlone) -> None:
         if not timeout > 0:
-            raise CoracleError(f"the timeout is {timeout}; want a number of seconds above 0", "settings")
+            raise CoracleError(f"the timeout is {timeout}; expected a positive number of seconds", "settings")
         self.settings = settings
         self.timeout = timeout
         self.current = settings.endpoints[0]

@@ -117,7 +117,7 @@ class Connections:
             if reused and not request.disconnects_early:
                 # The peer or firewall that dropped this connection has probably dropped the other idle connections too.
                 self._drop_idle()
-            return Problem.lost(f"{request.endpoint} gave no answer: {error}")
+            return Problem.lost(f"{request.endpoint} did not respond: {error}")
 
     def _finish(self, stream: Stream) -> Response:
         """Reads the rest of the body, and releases the connection."""
@@ -127,7 +127,7 @@ class Connections:
             while piece := head.read1(PIECE_BYTES):
                 pieces.append(piece)
                 if (remaining := remaining - len(piece)) < 0:
-                    raise HTTPException("it does not end")
+                    raise HTTPException("the response exceeds the size limit")
             if head.length:
                 raise IncompleteRead(b"", head.length)
             # A response without a length looks complete when the client closes the connection.
@@ -135,7 +135,7 @@ class Connections:
                 raise HTTPException(CLOSED.detail)
             is_whole = True
         except (OSError, HTTPException, ValueError) as error:
-            response.failure = Problem.lost(f"the answer of {stream.request.endpoint} broke off: {error}")
+            response.failure = Problem.lost(f"the response from {stream.request.endpoint} was truncated: {error}")
         finally:
             self.release(stream, is_whole and not head.will_close)
         response.body = b"".join(pieces)

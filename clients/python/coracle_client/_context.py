@@ -51,13 +51,13 @@ def find(
     urls = list(dict.fromkeys(url.strip().removesuffix("/") for url in urls))
     token = PADDING.sub("", token or _variable("CORACLE_TOKEN") or context.get("token", ""))
     if not re.fullmatch(r"[!-~]*", token):
-        raise _settings_error("the token has characters that no token has; copy it again")
+        raise _settings_error("the token contains invalid characters; copy it again")
     authority = _authority(ca or _variable("CORACLE_CA") or context.get("authority"))
     for url in urls:
         if not is_endpoint(url):
             # The text before an @ may contain a password.
             shown = re.sub(r"(?s).*@", "...@", url, count=1)
-            raise _settings_error(f"{shown!r} is not an endpoint; want http://HOST:PORT or https://HOST:PORT")
+            raise _settings_error(f"{shown!r} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT")
         if url.startswith("https:") and authority is None:
             raise _settings_error(f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt")
     return Settings(urls, token or None, authority)
@@ -124,7 +124,7 @@ def _authority(ca: str | os.PathLike[str] | None) -> str | None:
         text = pem or _read(Path(ca))
         _tls(text)
     except (OSError, ValueError, TypeError) as error:
-        raise _settings_error(f"cannot read {'the certificate' if pem else ca}: {error}; want ca.crt of the cluster") from None
+        raise _settings_error(f"cannot read {'the certificate' if pem else ca}: {error}; expected the cluster's ca.crt") from None
     return text
 
 

@@ -80,9 +80,9 @@ class Problem:
             return Problem(code, detail, unknown, document["retryable"], reply, document.get("index"))
         except (ValueError, KeyError, TypeError, AttributeError):
             if status == 413:
-                return Problem("too-large", "a proxy in front of the node takes no body of this size")
+                return Problem("too-large", "a proxy in front of the node rejected the request body as too large")
             # The body may be a proxy's error page, which does not show whether a node received the request.
-            return Problem.lost(f"the answer is not that of a Coracle node: {body[:80]!r}")
+            return Problem.lost(f"the response is not from a Coracle node: {body[:80]!r}")
 
     @staticmethod
     def lost(detail: str) -> "Problem":

@@ -48,9 +48,9 @@ class Events:
         self, cluster: Cluster, fsm: str, topics: Sequence[str], after: str | None, index: int | None, patience: float
     ) -> None:
         if after is not None and index is not None:
-            raise BadCall("a watch begins at one place: give `after` or `index`", "bad-call")
+            raise BadCall("a watch accepts `after` or `index`, but not both", "bad-call")
         if not patience > 0:
-            raise BadCall(f"the patience is {patience}; want a number of seconds above 0", "bad-call")
+            raise BadCall(f"the patience is {patience}; expected a positive number of seconds", "bad-call")
         self.ready: deque[Event] = deque()
         self.has_begun = False
         # True once the current stream has delivered its first frame.
@@ -121,7 +121,7 @@ class Events:
         self._buffer += piece
         end = self._buffer.rfind(b"\n\n", searched)
         if not piece or (end < 0 and len(self._buffer) > MAX_REPLY_BYTES):
-            self.fail(Problem.lost(f"the stream of {self._endpoint} broke off"))
+            self.fail(Problem.lost(f"the event stream from {self._endpoint} was interrupted"))
         elif end >= 0:
             frames = bytes(self._buffer[:end]).split(b"\n\n")
             del self._buffer[: end + 2]
@@ -129,7 +129,7 @@ class Events:
                 for frame in frames:
                     self._take(frame)
             except (ValueError, KeyError, TypeError) as error:
-                self.fail(Problem("bad-reply", f"{self._endpoint} has sent no event: {error!r}"))
+                self.fail(Problem("bad-reply", f"{self._endpoint} sent an invalid event: {error!r}"))
 
     def _take(self, frame: bytes) -> None:
         fields = dict(line.partition(b": ")[::2] for line in frame.split(b"\n"))

@@ -46,7 +46,7 @@ def create(
         spec = {"plugin": digest, "config": dict(config or {}), "limits": dict(limits or {})}
         body = json.dumps(spec if replicas is None else {**spec, "replicas": replicas}).encode()
     except (TypeError, ValueError) as error:
-        raise BadCall(f"want texts in config, and integers in limits and replicas: {error}", "bad-call") from None
+        raise BadCall(f"expected strings in config, and integers in limits and replicas: {error}", "bad-call") from None
 
     def put(path: str, body: bytes, kind: str, writes: bool) -> Flow[Response]:
         headers = {"Content-Type": "application/" + kind}
@@ -91,7 +91,7 @@ def _read(plugin: Plugin) -> tuple[str, bytes | None]:
     try:
         file = Path(plugin).read_bytes() if isinstance(plugin, (str, os.PathLike)) else bytes(memoryview(plugin))
     except (OSError, TypeError, ValueError) as error:
-        raise BadCall(f"cannot read the plugin: {error}; want its file, bytes or SHA-256", "bad-call") from None
+        raise BadCall(f"cannot read the plugin: {error}; expected a path, bytes or a SHA-256 digest", "bad-call") from None
     return hashlib.sha256(file).hexdigest(), file
 
 
@@ -101,4 +101,4 @@ def _infos(response: Response, member: str | None = None) -> list[FsmInfo]:
         fsms = document[member] if member else [document]
         return [FsmInfo(fsm["name"], fsm["plugin"], fsm["config"], fsm["limits"], fsm["state"]) for fsm in fsms]
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise CoracleError(f"the answer is not that of a Coracle node: {response.body[:80]!r}", "bad-reply") from None
+        raise CoracleError(f"the response is not from a Coracle node: {response.body[:80]!r}", "bad-reply") from None

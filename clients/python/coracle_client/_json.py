@@ -60,7 +60,7 @@ def _plain(value: Any) -> Any:
         case AbstractSet():
             return _sorted([_plain(item) for item in value])
         case Decimal() if not value.is_finite():
-            raise ValueError(f"{value!r} is no number")
+            raise ValueError(f"{value!r} is not a finite number")
         case Decimal() | UUID():
             return str(value)
         case date() | time():
@@ -73,7 +73,7 @@ def _plain(value: Any) -> Any:
         # A `RootModel` may wrap a list or a string.
         return _plain(value.model_dump())
     if (fields := fields_of(value)) is None:
-        raise TypeError(f"{type(value).__name__} has no form in JSON; convert it to a text, a list or a dictionary")
+        raise TypeError(f"{type(value).__name__} cannot be encoded as JSON; convert it to a str, list or dict")
     return _plain(fields)
 
 

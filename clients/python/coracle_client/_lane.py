@@ -77,7 +77,7 @@ class Lane:
         if self._cluster.closed:
             raise CLOSED.error()
         if len(self.queue) >= MAX_QUEUED:
-            raise NotApplied(f"{MAX_QUEUED} commands wait in this client; make fewer calls at once", "busy")
+            raise NotApplied(f"{MAX_QUEUED} commands are already queued; make fewer concurrent calls", "busy")
         self.queue.append((command, deadline, caller))
 
     def fail_queued(self, problem: Problem) -> None:
@@ -110,7 +110,7 @@ class Lane:
     def _send_with_retries(self, jobs: list[Job]) -> Flow[Problem]:
         """Sends the jobs, and removes those that are answered. Returns the problem that applies to the rest."""
         cluster, pause, is_renewed = self._cluster, FIRST_PAUSE, False
-        problem = Problem("busy", "earlier commands of this client took all of its time")
+        problem = Problem("busy", "timed out waiting for earlier commands of this client")
         while not cluster.closed:
             now = time.monotonic()
             _fail_jobs([job for job in jobs if job[1] <= now], problem, self._in_doubt)
@@ -156,7 +156,7 @@ class Lane:
             problem = response.problem()
             if problem is None:
                 self._session, self._answered = response.headers.get("coracle-session"), 0
-                problem = None if self._session else Problem.lost(f"{request.endpoint} has opened no session")
+                problem = None if self._session else Problem.lost(f"{request.endpoint} did not open a session")
         else:
             headers |= {"Coracle-Session": self._session, "Coracle-Omitted": str(self._answered)}
             if not self._in_doubt:
@@ -178,7 +178,7 @@ class Lane:
     def _deliver(self, jobs: list[Job], request: Request, response: Response) -> Problem | None:
         """Delivers the replies that were received, even if the response is truncated."""
         body, at, count = response.body, 0, 0
-        problem = response.failure or Problem.lost("the answer broke off")
+        problem = response.failure or Problem.lost("the response was truncated")
         try:
             while count < len(jobs):
                 length, _, kind = _FRAME.unpack_from(body, at)
@@ -232,5 +232,5 @@ def _outcome(status: int, index: int, reply: bytes) -> Outcome:
         problem = Problem.read(reply)
         return problem.error(problem.unknown)
     if status == _FORGOTTEN:
-        return Unknown("the command had its turn, and its answer is no longer kept", "forgotten")
-    return Unknown(f"the answer has the status {status}; use the library of the cluster's release", "no-answer")
+        return Unknown("the command was processed, but its reply is no longer stored", "forgotten")
+    return Unknown(f"unknown reply status {status}; use the client library of the cluster's release", "no-answer")

@@ -35,7 +35,7 @@ def _addresses(host: str, port: int, lookups: Lookups, deadline: float) -> list[
 
 
 def _connect(addresses: list[Address], deadline: float) -> socket.socket:
-    failure = OSError("it has no address")
+    failure = OSError("the host name has no address")
     for tried, (family, address) in enumerate(addresses):
         # An unresponsive address must leave time for the other addresses.
         timeout = min(CONNECT_TIMEOUT, _left(deadline) / (len(addresses) - tried))
@@ -63,7 +63,7 @@ class Link:
         self._socket = _connect(_addresses(host, url.port or (443 if is_tls else 80), lookups, deadline), deadline)
         try:
             if is_tls:
-                assert tls, "an endpoint with TLS is only taken with an authority"
+                assert tls, "an HTTPS endpoint requires a certificate authority"
                 self._socket.settimeout(min(CONNECT_TIMEOUT, _left(deadline)))
                 self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         except BaseException:

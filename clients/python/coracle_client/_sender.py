@@ -54,7 +54,7 @@ class Caller:
         left = max(0.0, deadline - time.monotonic()) + SENDER_GRACE
         if self._ready.acquire(timeout=left if left < threading.TIMEOUT_MAX else -1):
             return self._outcome
-        return Problem.lost("the thread that sends commands does not get on").error(in_doubt=True)
+        return Problem.lost("timed out waiting for the thread that sends commands").error(in_doubt=True)
 
 
 class Sender:

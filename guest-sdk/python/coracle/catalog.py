@@ -225,7 +225,7 @@ class Catalog:
             return self.fault(no_form(cls))
         for name in layouts.shared_containers(cls):
             with self.at(cls, name):
-                self.fault("all instances share it, and it is not saved: make it a field, or write `ClassVar` if that is meant")
+                self.fault("this class attribute is shared and is not saved: make it a field, or annotate it as `ClassVar`")
         return self.link(known(Record(cls, title(kind))), layouts.fields_of(cls), inner)
 
     def link(self, form: Fields, fields: list[layouts.Field], inner: tuple[Any, ...]) -> Fields:

@@ -169,10 +169,10 @@ class Converted(Nominal, Compound):
         except Exception as error:
             raise Unfit(f"the `save` of {self.name} has failed: {error!r}") from error
         if type(saved) is self.cls:
-            raise Unfit(f"the `save` of {self.name} must give a value of another type")
+            raise Unfit(f"the `save` of {self.name} must return a value of another type")
         back = self.loaded(saved)
         if type(back) is not self.cls or differ(value, back):
-            raise Unfit(f"{short(value)} would come back as {short(back)}: mend the `save` and `load` of {self.name}")
+            raise Unfit(f"{short(value)} would be restored as {short(back)}: fix the `save` and `load` of {self.name}")
         return saved
 
     def loaded(self, saved: Any) -> Any:

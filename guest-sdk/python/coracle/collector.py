@@ -24,7 +24,7 @@ PAID_COMMANDS = 4
 # The maximum number of attempts at a collection, and the maximum number of log entries that one attempt spans.
 MAX_TRIES = 3
 MAX_ENTRIES = 64
-NO_FUEL = "garbage with cycles may be piling up: if commands have just run out of fuel, raise the limit `command_fuel`"
+NO_FUEL = "cyclic garbage may be accumulating: if commands have just run out of fuel, raise the limit `command_fuel`"
 
 
 def counts_the_heap() -> bool:

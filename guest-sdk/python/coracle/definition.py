@@ -38,14 +38,14 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Migrate = Callable[[dict[str, Any]], dict[str, Any] | None]
 
-NO_FIRST_VALUE = "it needs a value to begin with"
+NO_FIRST_VALUE = "the field needs an initial value"
 NO_INTERFACE = (
-    "it has methods, but the build has not seen them: write `@command` and `@query` under these very names, in a module of the "
-    "project, and build with a `coracle` that knows methods"
+    "the build did not detect the methods: write `@command` and `@query` without aliases, in a module of the "
+    "project, and build with a `coracle` that supports methods"
 )
 NO_STORE = (
-    "it has tables, but the build has not seen them: write `Table[...] = table(...)` or `dropped_tables=` under these very names, "
-    "in a module of the project, and build with a `coracle` that knows tables"
+    "the build did not detect the tables: write `Table[...] = table(...)` or `dropped_tables=` without aliases, "
+    "in a module of the project, and build with a `coracle` that supports tables"
 )
 
 # The machines that a `Harness` can run. Filled only outside a WebAssembly component.
@@ -96,9 +96,9 @@ class Definition:
         self.events = events
         self.methods: Methods | None = None
         if cls.__name__ == "Machine":
-            stop([Fault(cls, "", "it needs another name, for the host looks for something else under `Machine`")])
+            stop([Fault(cls, "", "the class needs another name, because `Machine` is reserved")])
         if "__init__" in vars(cls):
-            stop([Fault(cls, "", "it must not have an __init__, and needs no @dataclass: write fields, such as `total: int = 0`")])
+            stop([Fault(cls, "", "a machine must not have an __init__ or @dataclass: declare fields, such as `total: int = 0`")])
         self.dropped = dropped
         self.tables = {name: member for name, member in members_of(cls).items() if isinstance(member, Declaration)}
         self.has_store = bool(self.tables or dropped)
@@ -115,7 +115,7 @@ class Definition:
         if not hasattr(cls, "restore"):
             self.cls.restore = classmethod(lambda cls, file: restore(cls, file, migrate))
         elif migrate:
-            self.flaws.append(Fault(cls, "", "it has a `restore` of its own, so `migrate` would never be called"))
+            self.flaws.append(Fault(cls, "", "the class defines `restore`, so `migrate` would never be called"))
         else:
             self.cls.restore = staticmethod(partial(own_restore, self.cls.restore))
 
@@ -151,7 +151,7 @@ class Definition:
                     setattr(cls, name, field(default_factory=partial(deepcopy, first)))
         for name, value in [*vars(cls).items()]:
             if name not in annotations and not name.startswith("__") and (type(value).__hash__ is None or isinstance(value, Field)):
-                self.flaws.append(Fault(cls, name, "it needs a type to be part of the state, or `ClassVar` to stay out of it"))
+                self.flaws.append(Fault(cls, name, "the field needs a type to be part of the state, or `ClassVar` to be excluded"))
                 delattr(cls, name)
 
     def examine(self) -> list[Fault]:
@@ -177,11 +177,11 @@ class Definition:
         for name in () if self.methods else ("apply", "query"):
             method = getattr(self.cls, name, None)
             if method is None:
-                faults.append(Fault(self.cls, "", f"it needs a method `{name}`, or methods with `@command` and `@query`"))
+                faults.append(Fault(self.cls, "", f"the class needs a method `{name}`, or methods with `@command` and `@query`"))
                 continue
             parameters = [*layouts.parameters_of(method).values()][1:]
             if len(parameters) > 1 or parameters and parameters[0].annotation is inspect.Parameter.empty:
-                faults.append(Fault(method, "", "it needs one parameter with a type, such as `command: str`"))
+                faults.append(Fault(method, "", "the method needs one parameter with a type, such as `command: str`"))
             elif parameters:
                 self.messages.append(form_of(parameters[0].annotation, inspect.unwrap(method), parameters[0].name))
             else:

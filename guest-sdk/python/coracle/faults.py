@@ -19,10 +19,10 @@ def no_form(kind: Any) -> str:
     if getattr(kind, "__module__", None) in (f"{__package__}.tables", f"{__package__}.table_fields"):
         return "a table cannot be part of another value: make it a field of the machine, such as `stock: Table[str, int] = table()`"
     if not isinstance(kind, type) or kind.__module__ in ("builtins", "collections.abc", "typing", "functools"):
-        return f"the type {name} cannot be saved: keep the data that it is made of"
+        return f"the type {name} cannot be saved: store its underlying data instead"
     save = "dict" if issubclass(kind, abc.Mapping) else "list" if issubclass(kind, abc.Collection) else "..."
     return (
-        f"nothing says how to save the class {name}. Add these lines above the class of the machine:\n"
+        f"cannot save the unregistered class {name}. Add these lines above the class of the machine:\n"
         f"    from coracle import register\n"
         f"    register({name}, save={save}, load={'...' if save == '...' else name})"
     )

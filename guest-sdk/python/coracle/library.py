@@ -95,9 +95,9 @@ def why_missing(error: BaseException) -> str | None:
     if isinstance(error, ModuleNotFoundError) and error.name:
         if error.name.partition(".")[0] in sys.stdlib_module_names:
             return f"Python for WebAssembly lacks the module `{error.name}`."
-        return f"A plugin has no files: import `{error.name}` at the top of a module, so that the build takes it along."
+        return f"A plugin has no files: import `{error.name}` at the top of a module, so that the build includes it."
     if type(error).__name__ == "ZoneInfoNotFoundError" and isinstance(error.__context__, (ImportError, OSError)):
         return "A plugin has time zones only if a module imports `zoneinfo` at its top, and .venv has Python's `tzdata`."
     if isinstance(error, FileNotFoundError):
-        return "A plugin has no files: read the project's at the top of a module, so that the build takes their content along."
+        return "A plugin has no files: read project files at the top of a module, so that the build includes the data."
     return None

@@ -108,7 +108,7 @@ def due() -> float | None:
 def outside_of_commands(name: str) -> None:
     """Rejects an effect outside a command. If a unit test calls the method directly, the effect is ignored."""
     if host.environment is not None:
-        raise RuntimeError(f"`{name}` works only in a `@command` or a timer: not in a query, in `apply`, or while the state is made")
+        raise RuntimeError(f"`{name}` works only in a `@command` or a timer: not in a query, in `apply`, or during initialisation")
 
 
 def nanoseconds(length: float | timedelta) -> int:
@@ -118,7 +118,7 @@ def nanoseconds(length: float | timedelta) -> int:
     if isinstance(length, int):
         return max(length * 10**9, 0)
     if isnan(length):
-        raise ValueError("the time of a timer is NaN: want a number of seconds")
+        raise ValueError("the time of a timer is NaN: expected a number of seconds")
     # A float near today's time has no digits beyond microseconds.
     return round(min(max(length, 0), LAST_SECONDS) * 10**6) * 1000
 
@@ -140,7 +140,7 @@ def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwarg
     found: Method | None = running.targets.get(getattr(method, "__func__", None))
     if found is None:
         name = getattr(method, "__qualname__", method)
-        raise TypeError(f"a timer cannot call {name!r}: give it a method of the machine that is no query, such as `self.expire`")
+        raise TypeError(f"a timer cannot call {name!r}: pass a method of the machine that is not a query, such as `self.expire`")
     if not kwargs and (call := found.plain_timer(args)):
         return [HEAD(CANCEL, len(call)) + call if time is None else setting(time, call)]
     running.writing = "timer"

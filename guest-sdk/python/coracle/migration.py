@@ -28,7 +28,7 @@ from .state import (
 from .text import lenient, parse
 from .walks import MAX_DEPTH, MAX_OPEN, ROOT, SHORT, Reader, Writer
 
-NEEDS_MIGRATE = "this state holds more than JSON can, so `restore` cannot change it: use `@machine(migrate=...)` in its place"
+NEEDS_MIGRATE = "this state is not plain JSON, so `restore` cannot change it: use `@machine(migrate=...)` instead"
 # Tags add a few levels of nesting beyond the depth of the containers.
 MAX_PACKED_DEPTH = MAX_DEPTH + 50
 
@@ -120,7 +120,7 @@ class Opener:
         if type(value) not in CONTAINERS or tag_of(payload) == "ref":
             value = Tagged(value, [])
         if name and name.startswith(f"defaultdict {ESCAPE}") and '"~#ref"' in name:
-            raise Unfit("a migration cannot keep the factory of a defaultdict that has caught a shared object")
+            raise Unfit("a migration cannot keep the factory of a defaultdict that captures a shared object")
         value.tags.append((word, name))
         return value
 

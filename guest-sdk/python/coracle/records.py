@@ -47,7 +47,7 @@ class Nominal(Form):
                 return self.read(json, source)
             case 1:
                 return source.any.read_class(name, json, source)
-        raise Unfit(f"it was saved as a {name}, which is no {self.name} in this build: {MIGRATE}")
+        raise Unfit(f"the value was saved as a {name}, which is not a {self.name} in this build: {MIGRATE}")
 
 
 class Fields(Nominal, Compound):
@@ -107,7 +107,7 @@ class Fields(Nominal, Compound):
         """Raises an error for unknown or missing fields, because a restore must neither lose nor invent data."""
         reasons = [f"{short(name)} is unknown" for name in unknown] + [f"{name} is missing" for name in missing]
         if reasons:
-            remedy = "to rename or drop a field of" if unknown else "give a new field a first value; or, to compute it for"
+            remedy = "to rename or drop a field of" if unknown else "give a new field a default value; or, to compute it for"
             reason = f"{', '.join(reasons)}; {remedy} {self.name}, {MIGRATE}"
             raise Unknown(reason, unknown[0]) if unknown else Unfit(reason)
 

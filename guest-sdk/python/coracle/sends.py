@@ -29,14 +29,14 @@ def send(link: str, method: str, arguments: object = None, *, then: Callback | N
     if running.effects is None:
         return outside_of_commands("send")
     if not LINK.fullmatch(link):
-        raise ValueError(f"{short(link)} is no name of a link: want 1 to 64 of a-z, A-Z, 0-9, `_`, `-` and `.`")
+        raise ValueError(f"{short(link)} is not a valid link name: expected 1 to 64 of a-z, A-Z, 0-9, `_`, `-` and `.`")
     if not isinstance(method, str) or not NAME.fullmatch(method):
         raise ValueError(f"a message cannot call {short(method)}: {WRONG_NAME}")
     if then is not None and bounced is not None:
         raise TypeError("a message has one callback: leave out `bounced`, since `then` takes every answer")
     json = {} if arguments is None else canonical(bare_message(arguments))
     if type(json) is not dict:
-        raise TypeError(f"the arguments of {method} are {short(arguments)}: want a dictionary or a dataclass")
+        raise TypeError(f"the arguments of {method} are {short(arguments)}: expected a dictionary or a dataclass")
     when, callback = (ALWAYS, then) if then is not None else (NEVER, None) if bounced is None else (BOUNCED, bounced)
     effect = b"%b%b%b%c" % (HEAD(SEND, len(link)), link.encode(), sized(b"%b %b" % (method.encode(), to_json(json))), when)
     running.effects.append(effect if callback is None else effect + sized(call_of(callback)))
@@ -44,7 +44,7 @@ def send(link: str, method: str, arguments: object = None, *, then: Callback | N
 
 def sized(call: bytes) -> bytes:
     if len(call) > MAX_MESSAGE_BYTES:
-        raise ValueError(f"a message has {len(call)} bytes, and may have {MAX_MESSAGE_BYTES}: send it in parts")
+        raise ValueError(f"a message has {len(call)} bytes, which exceeds the limit of {MAX_MESSAGE_BYTES}: send it in parts")
     return LENGTH(len(call)) + call
 
 
@@ -59,7 +59,7 @@ def call_of(callback: Callback) -> bytes:
         name = getattr(function, "__qualname__", function)
         raise TypeError(f"{name!r} cannot take an answer: give a method of the machine with `@timer` and a parameter `answer: Answer`")
     if "answer" in named:
-        raise TypeError(f"the host gives {method.name} its `answer`: leave that out")
+        raise TypeError(f"the host passes `answer` to {method.name}: omit that argument")
     running.writing = "timer"
     try:
         return method.command(method.bind(tuple(positional), named, is_callback=True), is_callback=True)

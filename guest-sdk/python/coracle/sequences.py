@@ -184,7 +184,7 @@ class Sets(Items):
         try:
             value = frozenset(items)
         except (TypeError, AttributeError) as error:
-            raise Unfit(f"no frozenset can be made of its members: {error}") from None
+            raise Unfit(f"cannot create a frozenset from the saved members: {error}") from None
         source.when_filled(lambda: self.check(value, items, source))
         return value
 
@@ -195,7 +195,7 @@ class Sets(Items):
             try:
                 value.update(items)
             except TypeError as error:
-                raise Unfit(f"no {self.name} can be made of its members: {error}") from None
+                raise Unfit(f"cannot create a {self.name} from the saved members: {error}") from None
             self.check(value, items, source)
 
         if SCALARS.issuperset(map(type, items)):
@@ -208,7 +208,7 @@ class Sets(Items):
             raise Unfit(f"a {self.name} would lose some of these, which are equal: {short(items)}")
         if source.shared is not None and not SCALARS.issuperset(map(type, items)):
             if not value.issuperset(items):
-                raise Unfit(f"a {self.name} is part of a cycle with what its members' hashes depend on: use a set")
+                raise Unfit(f"a {self.name} is part of a cycle on which the hashes of its members depend: use a set")
             ranks[id(value)] = {id(item): rank for rank, item in enumerate(items)}
 
     def take(self, json: Any) -> Any:

@@ -27,7 +27,7 @@ COMMAND, QUERY, TIMER = "command", "query", "timer"
 # The attribute in which a decorator stores its `Mark`. `functools.wraps` copies the attribute.
 MARK = "__coracle__"
 NAME = re.compile("[A-Za-z_][A-Za-z0-9_]{0,63}")
-WRONG_NAME = "it needs a name of at most 64 letters, digits and underscores, all ASCII"
+WRONG_NAME = "expected a name of at most 64 letters, digits and underscores, all ASCII"
 # The lifecycle methods that the host calls, with their arguments.
 HOOKS = {"on_start": (), "on_members": ("index", "voters", "learners", "witnesses")}
 # The position of the method argument in each timer function.
@@ -92,22 +92,22 @@ class Method:
         if not NAME.fullmatch(self.name):
             fault("", WRONG_NAME)
         if self.name in HOOKS and self.kind != TIMER:
-            fault("", f"only the host calls it: remove `@{self.kind}`, or give it another name")
+            fault("", f"only the host calls this method: remove `@{self.kind}`, or rename the method")
         if any(is_lazy(self.function) for is_lazy in (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)):
-            fault("", "it must run to its end at once: write it without `async` and `yield`")
+            fault("", "the method must be synchronous: write it without `async` and `yield`")
         parameters = [*layouts.parameters_of(function).values()]
         if not parameters:
-            fault("", "it needs the parameter `self`")
+            fault("", "the method needs the parameter `self`")
         for parameter in parameters[1:]:
             name, is_typed = parameter.name, parameter.annotation is not parameter.empty
             if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
-                fault(name, "arguments come by name: write each parameter out, without `*`, `**` or `/`")
+                fault(name, "arguments are passed by name: declare each parameter without `*`, `**` or `/`")
             elif not NAME.fullmatch(name):
                 fault(name, WRONG_NAME)
             elif self.name in HOOKS and name not in HOOKS[self.name]:
-                fault(name, f"the host gives no such argument; it gives {', '.join(HOOKS[self.name]) or 'none'}")
+                fault(name, f"the host does not pass this argument; it passes {', '.join(HOOKS[self.name]) or 'none'}")
             elif not is_typed and self.kind != TIMER:
-                fault(name, f"it needs a type, such as `{name}: str`")
+                fault(name, f"the parameter needs a type, such as `{name}: str`")
             self.parameters[name] = form_of(name, parameter.annotation if is_typed else Any)
             if parameter.default is parameter.empty:
                 self.required.append(name)
@@ -281,7 +281,7 @@ class Methods:
             if type(member) is FunctionType and (is_marked(member) or not name.startswith("__") and name != "snapshot"):
                 self.all.append(Method(name, member))
             elif is_marked(member):
-                self.faults.append(Fault(cls, name, "it must be an ordinary method, with `self`"))
+                self.faults.append(Fault(cls, name, "expected an ordinary method, with `self`"))
         targets = {*timer_targets(), *HOOKS}
         self.declared = [method for method in self.all if is_marked(method.function) or method.name in targets]
         self.faults += [fault for method in self.declared for fault in method.faults]
@@ -303,4 +303,4 @@ def topic_of(topic: str) -> bytes:
         data = (topic if topic.isascii() else SURROGATE.sub("\ufffd", topic)).encode()
         if 0 < len(data) <= MAX_TOPIC_BYTES and (topic.isprintable() or not CONTROL.search(data)):
             return data
-    raise ValueError(f"{short(topic)} is no topic: want a text of 1 to {MAX_TOPIC_BYTES} bytes without control characters")
+    raise ValueError(f"{short(topic)} is not a valid topic: expected a string of 1 to {MAX_TOPIC_BYTES} bytes without control characters")

@@ -121,10 +121,10 @@ def saved_in(splitter: Splitter) -> Saved:
         second = splitter.value(is_outermost=True)
         mark, json = (first, second) if is_mark(first) else (second, first)
         if splitter.peek() or not is_mark(mark):
-            raise Unfit("something follows its JSON")
+            raise Unfit("unexpected data after the JSON")
         shared = mark.get("shared", [])
         if mark[MARK] != VERSION or type(mark[MARK]) is not int or shape_of(shared) is not list:
-            raise Unfit(f"its form has the version {short(mark[MARK])}, and this SDK reads {VERSION}")
+            raise Unfit(f"the format has version {short(mark[MARK])}, but this SDK reads {VERSION}")
         return Saved(json, shared, splitter.has_split)
 
 

@@ -145,7 +145,7 @@ fn a_build_names_all_faults_with_their_lines_and_no_traceback() {
     let told = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success());
     for part in [
-        "main.py, line 7: Counter.total: it needs a value",
+        "main.py, line 7: Counter.total: the field needs an initial value",
         "main.py, line 8: Counter.seen",
         "register(WeakSet, save=list, load=WeakSet)",
         // And not the compiler.

@@ -130,7 +130,7 @@ class Database(Transaction):
             with unlimited(name):
                 entries = reader_of(saved).whole(rows.shape.as_map, json)
             if not isinstance(entries, dict):
-                refuse(name, f"the state has {short(entries)} under this name: make a map of it in `@machine(migrate=...)`")
+                refuse(name, f"the state has {short(entries)} under this name: convert it to a map in `@machine(migrate=...)`")
             for count, (key, row) in enumerate(entries.items(), 1):
                 try:
                     if key in self.tables[name]:
@@ -141,5 +141,5 @@ class Database(Transaction):
                         rows.forget()
                         self.parts.clear()
                 except TypeError as error:
-                    refuse(name, f"{error}; mend the state's map in `@machine(migrate=...)`")
+                    refuse(name, f"{error}; fix the state's map in `@machine(migrate=...)`")
         return saved._replace(json=fields)

@@ -39,7 +39,7 @@ KEEPS_PART = (
     "the machine keeps a part of %s after its command. Changing that part never changes the table, "
     "and is not detected after an upgrade or a restore: keep the key or a `deepcopy`"
 )
-TOO_MANY = "the state keeps more parts of rows than can be watched, and a change to one does not reach its table: keep keys or copies"
+TOO_MANY = "the state keeps more parts of rows than can be watched, and changing a part does not update its table: keep keys or copies"
 # The result of `map(getrefcount, ...)` for an object that only the mapped list refers to. A variable would be
 # unreliable, because Python may not count it.
 LISTED = max(map(getrefcount, [object()]))

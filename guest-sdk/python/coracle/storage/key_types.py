@@ -105,7 +105,7 @@ class KeyType:
         return values if self.is_primitive else tuple(part.to_stored(value) for part, value in zip(self.parts, values))
 
     def mismatch(self, values: tuple[Any, ...]) -> TypeError:
-        return TypeError(f"{', '.join(map(short, values))} is no key of {self.table}: want {self.name}")
+        return TypeError(f"{', '.join(map(short, values))} is not a valid key of {self.table}: expected {self.name}")
 
     def loaded(self, stored: tuple[Any, ...]) -> tuple[Any, ...] | None:
         """Converts stored parts to their values. Returns None if they are not a valid key of this type."""

@@ -208,7 +208,7 @@ class Rows:
             raise TableRefused(f"{self.shape.name}: the limit is {limit}: want 0 or more")
 
     def outlived(self) -> RuntimeError:
-        remedy = "keep the last key, and go on with `after`"
+        remedy = "keep the last key, and continue with `after`"
         return RuntimeError(f"a scan of {self.shape.name} has outlived its call: {remedy}")
 
     def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:

@@ -75,7 +75,7 @@ class Harness(Generic[M]):
         self._config = {key.encode(): value.encode() for key, value in (config or {}).items()}
         self._time = nanoseconds(now.astimezone(UTC) - EPOCH if isinstance(now, datetime) else now)
         if not 0 < self._time <= LAST:
-            raise ValueError(f"a machine cannot begin at {now!r}: want a time after 1970, or its seconds")
+            raise ValueError(f"a machine cannot begin at {now!r}: expected a datetime or a Unix time after 1970")
         self._index = 0
         self._timers = Timers()
         self._outbox = Outbox()
@@ -127,7 +127,7 @@ class Harness(Generic[M]):
         answers = [*filter(is_answer, self._timers.by_command)]
         for name in map(method_of, answers + [each.callback for each in messages if each.callback]):
             if name not in self._methods or self._methods[name].kind != TIMER:
-                raise Refused(f"an answer is due to {name}: keep that `@timer` in {machine}")
+                raise Refused(f"an answer is pending for {name}: keep that `@timer` in {machine}")
         if self._methods:
             return
         if messages:
@@ -164,7 +164,7 @@ class Harness(Generic[M]):
     def advance(self, delay: float | timedelta) -> None:
         """Advances time by `delay` seconds, firing each timer when it is due. Raises the first `Trap` at the end."""
         if not (delay.total_seconds() if isinstance(delay, timedelta) else delay) >= 0:
-            raise ValueError(f"time cannot advance by {delay!r}: want 0 or more seconds")
+            raise ValueError(f"time cannot advance by {delay!r}: expected 0 or more seconds")
         end = min(self._time + nanoseconds(delay), LAST)
         while timer := self._timers.pop(end):
             self._time = max(self._time, timer.ready)
@@ -360,7 +360,7 @@ checked: set[type] = set()
 
 def examined(machine: type) -> Definition:
     if not isinstance(machine, type) or machine not in definitions:
-        raise TypeError(f"{machine!r} is no machine: give the class that has `@machine`, without calling it")
+        raise TypeError(f"{machine!r} is not a machine: pass the class that has `@machine`, without calling it")
     if machine not in checked:
         # Validate again, because forward references can be resolved by now.
         if faults := definitions[machine].examine():

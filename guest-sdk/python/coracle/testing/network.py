@@ -43,7 +43,7 @@ def answer(harness: Harness[Any], link: str, outcome: Outcome = "ok", *, result:
     An exception from the callback is propagated, and the answer then remains as a dormant timer.
     """
     if outcome not in get_args(Outcome):
-        raise ValueError(f"{outcome!r} is no outcome: want one of {', '.join(get_args(Outcome))}")
+        raise ValueError(f"{outcome!r} is not a valid outcome: expected one of {', '.join(get_args(Outcome))}")
     settle(harness, link, Answer(outcome, reason=reason), to_json(result))
 
 
@@ -82,7 +82,7 @@ class Network:
                 sender = self._machines[name]
                 if queue := sender._outbox.queues.get(link):
                     if count >= limit:
-                        raise RuntimeError(f"{name} still sends on {link} after {limit} messages: end the circle, or raise `limit`")
+                        raise RuntimeError(f"{name} still sends on {link} after {limit} messages: break the message loop, or raise `limit`")
                     count += 1
                     settle(sender, link, *receive(self._machines[receiver], queue[0].command, f"fsm:{name}"))
         return count

@@ -74,7 +74,7 @@ class Outbox:
 
     def pop(self, link: str) -> Queued:
         if not self.queues.get(link):
-            raise LookupError(f"no message waits on the link {link!r}: `sent` lists those that do")
+            raise LookupError(f"no message is pending on the link {link!r}: use `sent` to list pending messages")
         return self.queues[link].popleft()
 
     def listed(self) -> list[Queued]:

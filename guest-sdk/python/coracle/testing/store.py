@@ -54,14 +54,14 @@ class MemoryStore:
 
     def copy(self) -> "MemoryStore":
         other = MemoryStore()
-        other.contents = {name: Contents(it.rows.copy(), it.order.copy(), it.versions.copy()) for name, it in self.contents.items()}
+        other.contents = {name: Contents(table.rows.copy(), table.order.copy(), table.versions.copy()) for name, table in self.contents.items()}
         other.replaced = self.replaced.copy()
         return other
 
     def of(self, table: bytes) -> Contents:
         if table not in self.contents:
             if not 0 < len(table) <= store.MAX_NAME_BYTES or CONTROL.search(table):
-                raise RuntimeError(f"{table!r} is no name of a table: want 1 to {store.MAX_NAME_BYTES} bytes without control characters")
+                raise RuntimeError(f"{table!r} is not a valid table name: expected 1 to {store.MAX_NAME_BYTES} bytes without control characters")
             self.contents[table] = Contents()
         return self.contents[table]
 
@@ -118,4 +118,4 @@ class MemoryStore:
 
 def within(table: bytes, what: str, count: int, most: int) -> None:
     if count > most:
-        raise RuntimeError(f"a write to {table!r} makes {count} {what}: want at most {most}")
+        raise RuntimeError(f"a write to {table!r} results in {count} {what}, which exceeds the limit of {most}")

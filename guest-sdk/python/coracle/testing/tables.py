@@ -71,7 +71,7 @@ def convert_table(database: Database, rows: Rows, target: MemoryStore) -> None:
         try:
             value, *entries = database.run(call, may_write=False)
         except Refused as error:
-            remedy = f"mend the type or the migration, or {MIGRATE}"
+            remedy = f"fix the type or the migration, or {MIGRATE}"
             refuse(shape.name, f"{rows.title(key)} cannot be read ({error}): {remedy}")
         if len(value) > MAX_VALUE_BYTES:
             refuse(shape.name, f"{rows.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
