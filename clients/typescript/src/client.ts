@@ -1,4 +1,4 @@
-// The client, and the calls of an fsm's methods.
+// The public API for connecting to a cluster and calling the methods of an fsm (replicated state machine).
 
 import { Cluster, fsmPath } from "./cluster.js";
 import { findSettings, type Options } from "./context.js";
@@ -11,42 +11,42 @@ import { Queries } from "./queries.js";
 import { Waiter } from "./waiter.js";
 import { Watch, type WatchOptions } from "./watch.js";
 
-/** Whose sessions a client keeps. A program may have an fsm for each of its users. */
+/** The maximum number of fsms whose sessions are cached. A program may have one fsm per user. */
 const MAX_FSMS = 1024;
 const MAX_KEY_LENGTH = 128;
 
 export type Consistency = "linearizable" | "leader" | "lease" | "stale";
 
 export interface CommandOptions {
-  /** The time for which the call waits if the method says "not yet". */
+  /** How long to wait and retry if the method responds with "not yet", in milliseconds. */
   waitMs?: number;
-  /** All calls with one key are one command, and get its outcome. */
+  /** Calls with the same key apply the command only once, and all return its outcome. */
   idempotencyKey?: string;
-  /** Ends the call, which then throws the signal's reason. The command may still be applied, at most once. */
+  /** Aborts the call, which then throws the signal's reason. The command may still be applied, at most once. */
   signal?: AbortSignal;
 }
 
 export interface QueryOptions {
   consistency?: Consistency;
-  /** Answers only once this log index is applied. */
+  /** Delays the query until the node has applied this log index. */
   minIndex?: number;
   /** The time for which the call waits if the method says "not yet". */
   waitMs?: number;
   signal?: AbortSignal;
 }
 
-/** What a method has returned, and the log index from which a watch can go on. */
+/** A method's return value, and the log index from which a watch can continue. */
 export interface Result<T> {
   value: T;
   index: number;
 }
 
-/** A client of the cluster that the options, the variables or the context name. */
+/** Creates a client for the cluster named by the options, the environment variables or the CLI context. */
 export async function connect(options: Options = {}): Promise<Client> {
   return new Client(options);
 }
 
-/** A cluster. Share one client: concurrent commands and queries are batched. */
+/** A client for one cluster. Share one instance, so that concurrent commands and queries are batched. */
 export class Client {
   readonly #cluster: Cluster;
   readonly #fsms = new Map<string, Fsm>();
@@ -58,17 +58,17 @@ export class Client {
   fsm(name: string): Fsm {
     let fsm = this.#fsms.get(name);
     if (!fsm) this.#fsms.set(name, (fsm = new Fsm(this.#cluster, name)));
-    // Whoever has the oldest can still use it.
+    // Evict the oldest entry. Existing references to the evicted `Fsm` remain usable.
     if (this.#fsms.size > MAX_FSMS) this.#fsms.delete(this.#fsms.keys().next().value ?? "");
     return fsm;
   }
 
-  /** Creates an fsm, and ends when it serves. The same call may be repeated. */
+  /** Creates an fsm, and resolves when the fsm serves requests. The call is safe to retry. */
   createFsm(name: string, options: CreateFsmOptions): Promise<FsmInfo> {
     return createFsm(this.#cluster, name, options);
   }
 
-  /** The fsms that the token may read, by name. */
+  /** Lists the fsms that the token may read, sorted by name. */
   listFsms(options: { signal?: AbortSignal } = {}): Promise<FsmInfo[]> {
     return listFsms(this.#cluster, options.signal);
   }
@@ -78,7 +78,7 @@ export class Client {
     return removeFsm(this.#cluster, name, options.signal);
   }
 
-  /** Ends the calls and watches that are on their way. */
+  /** Aborts all calls and watches in progress. */
   close(): void {
     this.#cluster.close();
   }
@@ -103,13 +103,13 @@ export class Fsm {
 
   /** Calls a command exactly once. */
   async command<T = unknown>(method: string, args?: object, options?: CommandOptions): Promise<T> {
-    return this.#value(await this.#call(method, args, options));
+    return this.#decodeReply(await this.#call(method, args, options));
   }
 
-  /** Like `command`, with the log index. */
+  /** Calls a command exactly once, and returns the result with the command's log index. */
   async commandAt<T = unknown>(method: string, args?: object, options: CommandOptions = {}): Promise<Result<T>> {
     const answer = await this.#call(method, args, options);
-    return { value: this.#value(answer), index: answer.index };
+    return { value: this.#decodeReply(answer), index: answer.index };
   }
 
   /** Calls a query. */
@@ -117,45 +117,57 @@ export class Fsm {
     return (await this.queryAt<T>(method, args, options)).value;
   }
 
-  /** Like `query`, with the log index that it has seen. */
+  /** Calls a query, and returns the result with the log index of the state that was read. */
   async queryAt<T = unknown>(method: string, args?: object, options: QueryOptions = {}): Promise<Result<T>> {
     const { consistency = "linearizable", minIndex, waitMs, signal } = options;
-    const query = { method, args: encoded(method, args), consistency, minIndex, signal };
-    const read = (deadline: number) => this.#queries.ask({ ...query, deadline });
-    const answer = await new Waiter(this.#cluster, this.name, waitMs || 0).tries(read, signal);
-    return { value: this.#value(answer), index: answer.index };
+    const query = { method, args: encodeArguments(method, args), consistency, minIndex, signal };
+    const read = (deadline: number) => this.#queries.execute({ ...query, deadline });
+    const answer = await new Waiter(this.#cluster, this.name, waitMs || 0).run(read, signal);
+    return { value: this.#decodeReply(answer), index: answer.index };
   }
 
   /** Sends a command to a machine without methods, exactly once. */
   async apply(command: Uint8Array | string, options: Omit<CommandOptions, "waitMs"> = {}): Promise<Uint8Array> {
-    // A copy, since every attempt has to send the same bytes.
+    // Copy the bytes, because every attempt must send the same command even if the caller reuses its buffer.
     const own = typeof command === "string" ? command : new Uint8Array(command);
     return (await this.#send(own, options)).reply.slice();
   }
 
-  /** The events from now, behind a cursor, or behind an index. */
+  /** Watches the fsm's events, starting now, after a cursor, or after a log index. */
   watch<T = unknown>(options: WatchOptions = {}): Watch<T> {
     return new Watch<T>(this.#cluster, this.name, options);
   }
 
   #call(method: string, args: object | undefined, options: CommandOptions | undefined): Promise<Applied> {
-    return this.#send(`${method} ${encoded(method, args)}`, options ?? {});
+    return this.#send(`${method} ${encodeArguments(method, args)}`, options ?? {});
   }
 
   #send(command: Uint8Array<ArrayBuffer> | string, options: CommandOptions): Promise<Applied> {
     const { waitMs, idempotencyKey, signal } = options;
-    // A header that a web request lacks is `null`.
-    if (idempotencyKey !== undefined && idempotencyKey !== null) return this.#keyed(command, idempotencyKey, options);
+    // Accept `null` as no key, because `Headers.get` returns `null` for a missing header.
+    if (idempotencyKey !== undefined && idempotencyKey !== null) {
+      return this.#sendWithKey(command, idempotencyKey, options);
+    }
     if (!waitMs) return this.#lane.apply(command, this.#cluster.deadline(), signal);
     const waiter = new Waiter(this.#cluster, this.name, waitMs);
-    return waiter.tries((deadline) => this.#waitingLane.apply(command, deadline, signal), signal);
+    return waiter.run((deadline) => this.#waitingLane.apply(command, deadline, signal), signal);
   }
 
-  /** The node tries it again, since a "not yet" that it answers uses the key up. To hang up does not. */
-  async #keyed(command: Uint8Array<ArrayBuffer> | string, key: string, options: CommandOptions): Promise<Applied> {
+  /**
+   * Sends a command with an idempotency key. The node does the waiting and retrying, because a "not yet" response
+   * becomes the key's final outcome. Disconnecting does not consume the key.
+   */
+  async #sendWithKey(
+    command: Uint8Array<ArrayBuffer> | string,
+    key: string,
+    options: CommandOptions,
+  ): Promise<Applied> {
     if (typeof key !== "string" || key.length > MAX_KEY_LENGTH || !/^[!-~]+$/.test(key)) {
-      const want = `expected a string of 1 to ${MAX_KEY_LENGTH} visible ASCII characters`;
-      throw new BadCall(`${JSON.stringify(String(key).slice(0, 200))} is not a valid idempotency key; ${want}`, "bad-call");
+      const expected = `expected a string of 1 to ${MAX_KEY_LENGTH} visible ASCII characters`;
+      throw new BadCall(
+        `${JSON.stringify(String(key).slice(0, 200))} is not a valid idempotency key; ${expected}`,
+        "bad-call",
+      );
     }
     const until = performance.now() + Math.max(0, options.waitMs || 0);
     const attempt = {
@@ -165,13 +177,13 @@ export class Fsm {
       headers: { "content-type": "application/octet-stream", "idempotency-key": key },
       deadline: until + this.#cluster.settings.timeoutMs,
       until,
-      hangsUp: true,
+      disconnectsEarly: true,
       signal: options.signal,
     };
-    return applied(await this.#cluster.repeat(attempt, true));
+    return applied(await this.#cluster.sendWithRetries(attempt, true));
   }
 
-  #value<T>({ reply, index }: Applied): T {
+  #decodeReply<T>({ reply, index }: Applied): T {
     try {
       return fromJson(text(reply), this.#cluster.settings.bigInts);
     } catch {
@@ -182,7 +194,7 @@ export class Fsm {
   }
 }
 
-function encoded(method: string, args: object | undefined): string {
+function encodeArguments(method: string, args: object | undefined): string {
   if (!/^\w+$/.test(method)) throw new BadCall(`${JSON.stringify(method)} is not a valid method name`, "bad-call");
   let why = "";
   try {

@@ -1,4 +1,4 @@
-// Finds the cluster as the command line does: options, then variables, then the context.
+// Resolves the connection settings as the CLI does: options first, then environment variables, then the context.
 
 import { CoracleError } from "./errors.js";
 import { readToml } from "./toml.js";
@@ -7,22 +7,25 @@ const DEFAULT_ENDPOINT = "http://127.0.0.1:7401";
 const DEFAULT_TIMEOUT_MS = 10_000;
 const ENDPOINT = /^https?:\/\/(\[[\da-fA-F:.]+\]|[\w.-]+)(?::(\d{1,5}))?$/;
 
-/** In Node.js, what is not given comes from CORACLE_ENDPOINTS, CORACLE_TOKEN and CORACLE_CA, or from the context. */
+/**
+ * Connection options. In Node.js, omitted values come from CORACLE_ENDPOINTS, CORACLE_TOKEN and CORACLE_CA, or from the
+ * CLI context.
+ */
 export interface Options {
   endpoints?: string | readonly string[];
   token?: string;
-  /** The file ca.crt, or its text. A browser trusts what its user has installed instead. */
+  /** The path or contents of the cluster's ca.crt. Browsers use their own trust store instead. */
   ca?: string;
-  /** The name of another context than the selected one. */
+  /** The CLI context to use instead of the selected context. */
   context?: string;
-  /** The time for a call with all its attempts, without its waits. 10 seconds by default. */
+  /** The timeout of a call, including retries but excluding `waitMs`. The default is 10 seconds. */
   timeoutMs?: number;
   /**
-   * Results and events have a bigint for each integer that a number would alter. With `true` they have one for each
-   * integer beyond 2^53, and with `false` they are rounded.
+   * How large integers in results and events are decoded. By default, an integer becomes a bigint if a number would
+   * alter it. With `true`, every integer beyond 2^53 becomes a bigint. With `false`, such integers are rounded.
    */
   bigInts?: boolean;
-  /** Makes the requests, and then has to trust the cluster's certificate itself. */
+  /** A custom `fetch` for all requests. It must be configured to trust the cluster's certificate. */
   fetch?: typeof fetch;
 }
 
@@ -32,9 +35,9 @@ export interface Settings {
   ca: string | undefined;
   timeoutMs: number;
   bigInts: boolean | undefined;
-  /** A browser has few connections for a host. */
+  /** True in a browser, which limits the number of connections per host. */
   isBrowser: boolean;
-  /** Without this, the modules of Node.js are used, whose `fetch` cannot be given a certificate. */
+  /** If undefined, `node:http` and `node:https` are used, because Node.js's `fetch` accepts no CA certificate. */
   fetch: typeof fetch | undefined;
 }
 
@@ -48,19 +51,21 @@ export function isEndpoint(text: string): boolean {
   return ENDPOINT.test(text) && URL.canParse(text);
 }
 
-function wrong(message: string): CoracleError {
+function settingsError(message: string): CoracleError {
   return new CoracleError(message, "settings");
 }
 
 export function findSettings(options: Options): Settings {
-  // Modules are asked for by this function, so that a bundler for browsers sees no import.
+  // Modules are loaded with `getBuiltinModule`, so that browser bundlers see no Node.js imports.
   const isNode = typeof globalThis.process?.getBuiltinModule === "function";
   const variable = (name: string) => (isNode ? trimmed(process.env[name]) : "");
   const context = isNode ? findContext(options.context || variable("CORACLE_CONTEXT")) : {};
   const given = options.endpoints?.length ? options.endpoints : variable("CORACLE_ENDPOINTS");
   const urls = given || context.endpoints || (isNode ? DEFAULT_ENDPOINT : undefined);
-  if (!urls) throw wrong("no CLI context is available outside Node.js; set the options `endpoints` and `token`");
-  const endpoints = (typeof urls === "string" ? urls.split(",") : urls).map((it) => it.trim().replace(/\/$/, ""));
+  if (!urls) {
+    throw settingsError("no CLI context is available outside Node.js; set the options `endpoints` and `token`");
+  }
+  const endpoints = (typeof urls === "string" ? urls.split(",") : urls).map((url) => url.trim().replace(/\/$/, ""));
   const ca = options.ca || variable("CORACLE_CA") || context.authority;
   const settings = {
     endpoints: [...new Set(endpoints)],
@@ -71,28 +76,28 @@ export function findSettings(options: Options): Settings {
     isBrowser: !isNode && "location" in globalThis,
     fetch: options.fetch ?? (isNode ? undefined : fetch),
   };
-  if (!(settings.timeoutMs > 0)) throw wrong(`timeoutMs is ${settings.timeoutMs}; expected a number above 0`);
-  if (!/^[!-~]*$/.test(settings.token)) throw wrong("the token contains invalid characters; copy it again");
+  if (!(settings.timeoutMs > 0)) throw settingsError(`timeoutMs is ${settings.timeoutMs}; expected a number above 0`);
+  if (!/^[!-~]*$/.test(settings.token)) throw settingsError("the token contains invalid characters; copy it again");
   for (const url of settings.endpoints) {
     if (!isEndpoint(url)) {
-      // A password may stand before an @.
+      // Redact the text before an @, which may contain a password.
       const shown = JSON.stringify(url.replace(/^.*@/s, "...@"));
-      throw wrong(`${shown} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT`);
+      throw settingsError(`${shown} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT`);
     }
     if (url.startsWith("https:") && !settings.ca && !settings.fetch) {
-      throw wrong(`${url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt`);
+      throw settingsError(`${url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt`);
     }
   }
   return settings;
 }
 
-/** Without what a value brings along from the file that it was in. */
+/** Removes surrounding whitespace and zero-width spaces, which values copied from files often have. */
 function trimmed(value = ""): string {
   return value.replace(/^[\s\u200b]+|[\s\u200b]+$/g, "");
 }
 
-/** Text as people save it (docs/reference/configuration.md). */
-function read(file: string): string {
+/** Reads a UTF-8, UTF-16 or UTF-32 file, and normalizes line endings (docs/reference/configuration.md). */
+function readTextFile(file: string): string {
   const bytes = process.getBuiltinModule("node:fs").readFileSync(file);
   const isBigEndian = bytes[0] === 0 || bytes[0] === 0xfe;
   let text = "";
@@ -110,39 +115,45 @@ function read(file: string): string {
 function certificate(ca: string): string {
   const isText = ca.includes("-----BEGIN");
   try {
-    const text = isText ? ca : read(ca);
+    const text = isText ? ca : readTextFile(ca);
     new (process.getBuiltinModule("node:crypto").X509Certificate)(text);
     return text;
   } catch (error) {
-    throw wrong(`cannot read ${isText ? "the certificate" : ca}: ${error}; expected the cluster's ca.crt`);
+    throw settingsError(`cannot read ${isText ? "the certificate" : ca}: ${error}; expected the cluster's ca.crt`);
   }
 }
 
 function findContext(wanted: string | undefined): Context {
   const { CORACLE_CONTEXTS, XDG_CONFIG_HOME, HOME } = process.env;
-  const folder = XDG_CONFIG_HOME || (HOME && `${HOME}/.config`);
-  const file = trimmed(CORACLE_CONTEXTS) || (folder && `${folder}/coracle/contexts.toml`) || "";
+  const directory = XDG_CONFIG_HOME || (HOME && `${HOME}/.config`);
+  const file = trimmed(CORACLE_CONTEXTS) || (directory && `${directory}/coracle/contexts.toml`) || "";
   let known = new Map<string, string[]>();
   try {
-    if (file) known = readToml(read(file));
+    if (file) known = readToml(readTextFile(file));
   } catch (error) {
-    if ((error as { code?: string }).code !== "ENOENT") throw wrong(`cannot read ${file}: ${error}`);
+    if ((error as { code?: string }).code !== "ENOENT") throw settingsError(`cannot read ${file}: ${error}`);
   }
   const name = wanted || known.get("selected")?.[0];
   if (!name) return {};
   const field = (key: string) => known.get(`contexts\n${name}\n${key}`) ?? [];
   const [endpoints, [token], [authority]] = [field("endpoints"), field("token"), field("authority")];
-  if (endpoints.length === 0) throw wrong(`there is no context ${name} with endpoints; see \`coracle context list\``);
-  return { endpoints: [...endpoints, ...members(file, `${endpoints.join(",")} ${token ?? ""}`)], token, authority };
+  if (endpoints.length === 0) {
+    throw settingsError(`there is no context ${name} with endpoints; see \`coracle context list\``);
+  }
+  return {
+    endpoints: [...endpoints, ...cachedMembers(file, `${endpoints.join(",")} ${token ?? ""}`)],
+    token,
+    authority,
+  };
 }
 
-/** The members that the command line has found through a context. */
-function members(file: string, cluster: string): string[] {
+/** Returns the member endpoints that the CLI has cached for a context. */
+function cachedMembers(file: string, cluster: string): string[] {
   const path = process.getBuiltinModule("node:path");
   const digest = process.getBuiltinModule("node:crypto").createHash("sha256").update(cluster).digest("hex");
   const { dir, name } = path.parse(file);
   try {
-    return read(path.join(dir, `${name}.members`, digest))
+    return readTextFile(path.join(dir, `${name}.members`, digest))
       .split(/\s+/)
       .filter(isEndpoint);
   } catch {

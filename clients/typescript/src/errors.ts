@@ -1,6 +1,6 @@
-// What a call can end with, and how a node's problem document becomes that.
+// The error classes, and the conversion of a node's problem document into an error.
 
-/** Any error of this package. `code` is one of docs/reference/http.md, or of docs/authors/clients.md. */
+/** The base class of all errors. docs/reference/http.md and docs/authors/clients.md list the values of `code`. */
 export class CoracleError extends Error {
   override name = "CoracleError";
   readonly code: string;
@@ -13,7 +13,7 @@ export class CoracleError extends Error {
   }
 }
 
-/** The machine said no. */
+/** The state machine refused the call. */
 export class Refused extends CoracleError {
   override name = "Refused";
   readonly reason: string;
@@ -24,7 +24,7 @@ export class Refused extends CoracleError {
   }
 }
 
-/** The machine said "not yet", and the time to wait is over. */
+/** The state machine responded with "not yet", and the wait time has expired. */
 export class NotYet extends Refused {
   override name = "NotYet";
   readonly topic: string;
@@ -41,7 +41,7 @@ export class NotApplied extends CoracleError {
   override name = "NotApplied";
 }
 
-/** There is no such method, or the arguments do not fit it. */
+/** The method does not exist, or the arguments are invalid. */
 export class BadCall extends NotApplied {
   override name = "BadCall";
 }
@@ -54,12 +54,12 @@ export class Unknown extends CoracleError {
   override name = "Unknown";
 }
 
-/** Events are missing: query again, and watch from the index of that. */
+/** A watch has missed events. Query the state again, and watch from the index of that query. */
 export class Gap extends CoracleError {
   override name = "Gap";
 }
 
-/** Why a request has failed, in a node's words or in ours. */
+/** The reason why a request failed, reported by a node or detected by the client. */
 export interface Problem {
   code: string;
   detail: string;
@@ -71,16 +71,16 @@ export interface Problem {
 
 export const CLOSED: Problem = { code: "closed", detail: "the client is closed" };
 
-/** What to do about an unknown outcome. */
-export const REPEAT = "the same call may be repeated";
-const TAKE_A_KEY = "only a command with an idempotency key may be repeated";
+/** The hint for an unknown outcome of an idempotent request. */
+export const RETRY_HINT = "the same call may be repeated";
+const IDEMPOTENCY_KEY_HINT = "only a command with an idempotency key may be repeated";
 
-/** Whether the log has decided about the command, so that no earlier attempt can still be applied. */
-export function isVerdict({ code, index, unknown, retryable }: Problem): boolean {
+/** Returns whether the command's outcome is final, so that no earlier attempt can still be applied. */
+export function isFinalOutcome({ code, index, unknown, retryable }: Problem): boolean {
   return code === "key-reused" || (typeof index === "number" && !unknown && !retryable);
 }
 
-export function lost(detail: string): Problem {
+export function noResponse(detail: string): Problem {
   return { code: "no-answer", detail, unknown: true, retryable: true };
 }
 
@@ -89,30 +89,32 @@ export function unreachable(detail: string): Problem {
 }
 
 export function fromBase64(text: string): Uint8Array {
-  return Uint8Array.from(atob(text), (it) => it.charCodeAt(0));
+  return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
 }
 
 export function readProblem(text: string, status = 0): Problem {
   try {
-    const said = JSON.parse(text);
-    if (typeof said.outcome !== "string") throw new TypeError("no outcome");
+    const document = JSON.parse(text);
+    if (typeof document.outcome !== "string") throw new TypeError("no outcome");
     return {
-      code: said.type.split(":").pop(),
-      detail: [said.detail, ...(said.details ?? []), said.hint].filter(Boolean).join("; "),
-      unknown: said.outcome !== "applied" && said.outcome !== "not_applied",
-      retryable: said.retryable,
-      reply: said.reply_base64 ? new TextDecoder().decode(fromBase64(said.reply_base64)) : said.reply,
-      index: said.index,
+      code: document.type.split(":").pop(),
+      detail: [document.detail, ...(document.details ?? []), document.hint].filter(Boolean).join("; "),
+      unknown: document.outcome !== "applied" && document.outcome !== "not_applied",
+      retryable: document.retryable,
+      reply: document.reply_base64 ? new TextDecoder().decode(fromBase64(document.reply_base64)) : document.reply,
+      index: document.index,
     };
   } catch {
-    if (status === 413) return { code: "too-large", detail: "a proxy in front of the node rejected the request as too large" };
-    // A proxy's page, say, which does not tell how far the request got.
-    return lost(`the response is not from a Coracle node: ${JSON.stringify(text.slice(0, 80))}`);
+    if (status === 413) {
+      return { code: "too-large", detail: "a proxy in front of the node rejected the request as too large" };
+    }
+    // The body may be a proxy's error page, which does not show whether the request reached a node.
+    return noResponse(`the response is not from a Coracle node: ${JSON.stringify(text.slice(0, 80))}`);
   }
 }
 
-/** `inDoubt`: a command may have been applied, whatever the problem says of the last attempt. */
-export function errorOf(problem: Problem, inDoubt = false, remedy = TAKE_A_KEY): CoracleError {
+/** Converts a problem into an error. `inDoubt` means that this or an earlier attempt may have been applied. */
+export function errorOf(problem: Problem, inDoubt = false, remedy = IDEMPOTENCY_KEY_HINT): CoracleError {
   const { code, detail, reply = "", index } = problem;
   if (inDoubt) return new Unknown(`the outcome is unknown: ${detail}; ${remedy}`, code);
   if (code === "not-yet") return new NotYet(reply, index);

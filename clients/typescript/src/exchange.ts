@@ -1,50 +1,50 @@
-// One request to one node. Times are in milliseconds, by `performance.now`.
+// A single HTTP request to one node. Times are in milliseconds, measured by `performance.now`.
 
 import type { Cluster } from "./cluster.js";
-import { CLOSED, lost, type Problem, readProblem, unreachable } from "./errors.js";
+import { CLOSED, noResponse, type Problem, readProblem, unreachable } from "./errors.js";
 import { onAbort } from "./signals.js";
 import { NotSent, type Stream } from "./transport.js";
 import { LONG_TURN, Turns } from "./turns.js";
 
-/** An attempt gets a share of the time, so that a node that hangs does not use it all up. */
+/** Each attempt gets the timeout divided by this number, so that a hung node cannot consume the whole timeout. */
 const ATTEMPT_SHARE = 3;
 const MIN_ATTEMPT = 1000;
-const LONGEST_ATTEMPT = 300_000;
-/** The node gives up so much before the client does, so that its answer arrives. */
+const MAX_ATTEMPT = 300_000;
+/** How much longer than the node's timeout the client waits, so that the node's timeout response can arrive. */
 const GRACE = 500;
-/** The longest time for which one node is relied on to wake a waiter. */
+/** The maximum duration of one wait request. A longer wait uses several requests, in case the node has failed. */
 const WAIT_SLICE = 20_000;
-/** A node takes no longer `Coracle-Wait`. */
-const LONGEST_WAIT = 600_000;
-/** More than any reply has, also in base64. */
+/** The maximum `Coracle-Wait` that a node accepts. */
+const MAX_WAIT = 600_000;
+/** An upper bound for the size of one reply, even in base64. */
 export const MAX_REPLY_BYTES = 32 << 20;
 
 export interface Attempt {
   path: string;
   deadline: number;
-  /** The longest time that the attempt may take, grace included. */
-  atMost?: number;
+  /** The maximum duration of the attempt, including the grace period. */
+  maxDuration?: number;
   method?: "PUT" | "DELETE";
   body?: Uint8Array<ArrayBuffer>;
   headers?: Record<string, string>;
-  /** The timeout of the call, if that is not the client's. */
+  /** Overrides the client's timeout. */
   timeoutMs?: number;
-  /** The end of the wait for which the node is to hold it. */
+  /** The time until which the node should hold the request while the call waits. */
   until?: number;
-  /** The node is told of the whole wait, and the client hangs up after a slice of it. */
-  hangsUp?: boolean;
+  /** If true, the node receives the full wait time, and the client disconnects after `WAIT_SLICE`. */
+  disconnectsEarly?: boolean;
   isWatch?: boolean;
-  /** In a browser it goes before those that have had a turn. */
+  /** If true, the request goes to the front of a browser's queue for connections. */
   isUrgent?: boolean;
-  /** How many the response may have. */
+  /** The maximum number of replies in the response. */
   replies?: number;
-  /** The fsm whose leader is to be asked. */
+  /** The fsm whose leader should receive the request. */
   fsm?: string;
   endpoint?: string;
   signal?: AbortSignal;
 }
 
-/** A node's response. With a problem, the other fields have what came before that. */
+/** A node's response. If `problem` is set, the other fields contain the data received before the failure. */
 export interface Response {
   status: number;
   header(name: string): string | undefined;
@@ -57,13 +57,13 @@ const decoder = new TextDecoder();
 export const text = (bytes: Uint8Array): string => decoder.decode(bytes);
 const duration = (ms: number): string => `${Math.max(1, Math.round(ms))}ms`;
 
-/** One request, which ends when its time is up, its caller gives up or the client is closed. */
+/** A request in progress. It is aborted when it times out, its signal is aborted or the client is closed. */
 export class Exchange {
   readonly endpoint: string;
   /** The time for which the node was asked to hold the request. */
   held = 0;
-  /** The client has hung up on a node that did nothing wrong. */
-  isCut = false;
+  /** True if the client disconnected on purpose, so the failure does not count against the node. */
+  isPreempted = false;
   readonly #cluster: Cluster;
   readonly #attempt: Attempt;
   readonly #turns: Turns | undefined;
@@ -74,8 +74,8 @@ export class Exchange {
     this.#controller.abort();
     this.end();
   };
-  readonly cut = (): void => {
-    this.isCut = true;
+  readonly preempt = (): void => {
+    this.isPreempted = true;
     this.abort();
   };
 
@@ -93,7 +93,7 @@ export class Exchange {
     this.#cluster.begin(this, isHeld);
     this.#stopListening = signal && onAbort(signal, this.abort);
     if (isHeld && this.#turns) {
-      this.allow(Math.min((isWatch ? deadline : until) - performance.now(), LONGEST_WAIT), this.cut);
+      this.setTimer(Math.min((isWatch ? deadline : until) - performance.now(), MAX_WAIT), this.preempt);
       await this.#turns.take(this, isUrgent);
       if (this.#controller.signal.aborted) return unreachable("the browser has no free connection");
     }
@@ -102,11 +102,11 @@ export class Exchange {
     } catch (error) {
       this.end();
       if (error instanceof NotSent) return unreachable(`${this.endpoint} cannot be reached: ${error.message}`);
-      return lost(`${this.endpoint} did not respond: ${error}`);
+      return noResponse(`${this.endpoint} did not respond: ${error}`);
     }
   }
 
-  /** Reads the rest. */
+  /** Reads the whole response body and releases the exchange. */
   async finish({ status, header, body: stream }: Stream): Promise<Response> {
     const pieces: Uint8Array[] = [];
     let problem;
@@ -115,12 +115,14 @@ export class Exchange {
       for await (const piece of stream) {
         pieces.push(piece);
         size += piece.length;
-        if (size > MAX_REPLY_BYTES * (this.#attempt.replies ?? 1)) throw new RangeError("the response exceeds the size limit");
+        if (size > MAX_REPLY_BYTES * (this.#attempt.replies ?? 1)) {
+          throw new RangeError("the response exceeds the size limit");
+        }
       }
-      // An answer without a length ends as if it were whole when the client hangs up.
+      // When the client aborts a response that has no length, the stream ends without an error.
       if (this.#controller.signal.aborted) throw new Error("timed out");
     } catch (error) {
-      problem = lost(`the response from ${this.endpoint} was interrupted: ${error}`);
+      problem = noResponse(`the response from ${this.endpoint} was interrupted: ${error}`);
       this.abort();
     }
     this.end();
@@ -134,49 +136,57 @@ export class Exchange {
     return { status, header, body, problem };
   }
 
-  /** Gives it so much time from now, or any. */
-  allow(ms?: number, then = this.abort): void {
+  /** Schedules `then` to run in `ms` milliseconds, replacing the previous timer. Without `ms`, clears the timer. */
+  setTimer(ms?: number, then = this.abort): void {
     clearTimeout(this.#timer);
     if (ms !== undefined) this.#timer = setTimeout(then, ms);
   }
 
-  /** In a browser its turn begins anew, and lasts at least so long. */
+  /** In a browser, restarts this request's turn on a connection, for at least `ms` milliseconds. */
   renewTurn(ms = 0): void {
     this.#turns?.grant(this, Math.max(ms, this.#turns.length()));
   }
 
   end(): void {
-    this.allow();
+    this.setTimer();
     this.#cluster.end(this);
     this.#turns?.leave(this);
     this.#stopListening?.();
   }
 
   async #send(isHeld: boolean): Promise<Stream> {
-    const { path, body, method = body ? "POST" : "GET", deadline, until = 0, hangsUp, isWatch } = this.#attempt;
+    const {
+      path,
+      body,
+      method = body ? "POST" : "GET",
+      deadline,
+      until = 0,
+      disconnectsEarly,
+      isWatch,
+    } = this.#attempt;
     const [{ token, timeoutMs }, now, turns] = [this.#cluster.settings, performance.now(), this.#turns];
     const headers = { ...this.#attempt.headers };
     const rest = Math.max(0, until - now);
     this.held = Math.min(rest, WAIT_SLICE);
     if (isHeld && !isWatch) {
-      // A wait that the node ends keeps its connection, and is sure to have been heard.
-      if (!hangsUp && turns?.isScarce()) this.held = Math.min(rest, turns.length());
+      // Prefer a short wait to disconnecting: the connection stays reusable, and the response confirms the wait.
+      if (!disconnectsEarly && turns?.isScarce()) this.held = Math.min(rest, turns.length());
       else this.renewTurn(LONG_TURN);
-      headers["coracle-wait"] = duration(hangsUp ? Math.min(rest, LONGEST_WAIT) : this.held);
+      headers["coracle-wait"] = duration(disconnectsEarly ? Math.min(rest, MAX_WAIT) : this.held);
     }
     const whole = this.#attempt.timeoutMs ?? timeoutMs;
-    const share = Math.min(Math.max(whole / ATTEMPT_SHARE, MIN_ATTEMPT), LONGEST_ATTEMPT);
+    const share = Math.min(Math.max(whole / ATTEMPT_SHARE, MIN_ATTEMPT), MAX_ATTEMPT);
     const limit = Math.max(0, Math.min(share, deadline - now - this.held));
     headers["coracle-timeout"] = duration(limit);
     if (token) headers.authorization = `Bearer ${token}`;
-    this.allow(Math.min(this.held + limit + GRACE, this.#attempt.atMost ?? Infinity), () => {
-      if (hangsUp && rest > this.held) return this.cut();
+    this.setTimer(Math.min(this.held + limit + GRACE, this.#attempt.maxDuration ?? Infinity), () => {
+      if (disconnectsEarly && rest > this.held) return this.preempt();
       this.abort();
-      turns?.stalled();
+      turns?.recordStall();
     });
     const [url, { signal }] = [this.endpoint + path, this.#controller];
     const stream = await this.#cluster.transport.open({ method, url, headers, body, isHeld, signal });
-    if (isHeld) turns?.answered(performance.now() - now - this.held);
+    if (isHeld) turns?.recordLatency(performance.now() - now - this.held);
     return stream;
   }
 }

@@ -1,99 +1,99 @@
-// Reads the server-sent events of an fsm from whichever node answers, and knows where to go on.
+// Reads an fsm's server-sent events from any available node, and resumes from the last cursor after a failure.
 
-import { type Cluster, escaped, FIRST_PAUSE, fsmPath, LONGEST_PAUSE, sleep } from "./cluster.js";
-import { BadCall, errorOf, fromBase64, lost, type Problem, readProblem } from "./errors.js";
+import { type Cluster, encodeUrlPart, INITIAL_BACKOFF, fsmPath, MAX_BACKOFF, sleep } from "./cluster.js";
+import { BadCall, errorOf, fromBase64, noResponse, type Problem, readProblem } from "./errors.js";
 import { Exchange, MAX_REPLY_BYTES } from "./exchange.js";
 import { fromJson } from "./json.js";
 import { LONG_TURN } from "./turns.js";
 import type { Event, WatchOptions } from "./watch.js";
 
-/** A node that says nothing for so many milliseconds is gone. It sends a heartbeat every five seconds. */
+/** Milliseconds of silence after which a node is considered down. Nodes send a heartbeat every five seconds. */
 const HEARTBEAT_TIMEOUT = 12_000;
 /** Milliseconds of an outage before the first warning. An ordinary failover is shorter, and logs nothing. */
 const FIRST_WARNING = 5000;
 /** Milliseconds between two warnings about the same outage. */
 const WARNING_INTERVAL = 60_000;
 
-/** One stream. */
+/** The state of one open event stream. */
 interface Source {
   exchange: Exchange;
-  pieces: AsyncIterator<Uint8Array>;
+  chunks: AsyncIterator<Uint8Array>;
   decoder: InstanceType<typeof TextDecoder>;
-  /** A frame that is not whole yet, and its last letter. */
+  /** The incomplete frame received so far. `last` is the last character received. */
   rest: string;
   last: string;
   frames: number;
 }
 
 export class Follower<T> {
-  /** The events that have come, the next one last. */
+  /** The buffered events in reverse order, so that `pop` returns the next event. */
   ready: Event<T>[] = [];
-  hasBegun = false;
+  hasStarted = false;
   readonly #cluster: Cluster;
   readonly #fsm: string;
   readonly #path: string;
   readonly #topics: string[];
   readonly #signal: AbortSignal | undefined;
-  readonly #patience: number;
+  readonly #maxOutage: number;
   #from: string[];
   #isClosed = false;
-  #pause = FIRST_PAUSE;
+  #pause = INITIAL_BACKOFF;
   #exchange: Exchange | undefined;
   #source: Source | undefined;
-  /** Why the stream has ended. It counts when the events before it are taken. */
+  /** The reason why the stream ended. It is handled only after the buffered events have been consumed. */
   #problem: Problem | undefined;
   #step: Promise<void> | undefined;
-  /** The time for which attempts have failed. The time that the consumer takes does not count. */
+  /** The total duration of the failed attempts in this outage, excluding time spent in the consumer. */
   #outage = 0;
   #warnAfter = FIRST_WARNING;
-  /** When the present attempt began, unless all is well. */
-  #asked: number | undefined;
+  /** The start time of the current connection attempt. Undefined while the stream is healthy. */
+  #attemptStart: number | undefined;
 
   constructor(cluster: Cluster, fsm: string, { topics = [], after, index, patienceMs, signal }: WatchOptions) {
     if (after !== undefined && index !== undefined) {
       throw new BadCall("a watch accepts `after` or `index`, but not both", "bad-call");
     }
-    this.#patience = patienceMs ?? Infinity;
-    if (!(this.#patience > 0)) throw new BadCall(`patienceMs is ${patienceMs}; expected a number above 0`, "bad-call");
+    this.#maxOutage = patienceMs ?? Infinity;
+    if (!(this.#maxOutage > 0)) throw new BadCall(`patienceMs is ${patienceMs}; expected a number above 0`, "bad-call");
     this.#cluster = cluster;
     this.#fsm = fsm;
     this.#path = `${fsmPath(fsm)}/watch?`;
-    this.#topics = topics.map((it) => `topic=${escaped(it)}`);
+    this.#topics = topics.map((topic) => `topic=${encodeUrlPart(topic)}`);
     this.#signal = signal;
     this.#from = index === undefined ? [] : [`index=${index}`];
-    if (after !== undefined) this.#from = [`after=${escaped(after)}`];
+    if (after !== undefined) this.#from = [`after=${encodeUrlPart(after)}`];
   }
 
-  goesOn(): boolean {
+  isActive(): boolean {
     this.#signal?.throwIfAborted();
     return !this.#isClosed && !this.#cluster.isClosed;
   }
 
   close(): void {
     [this.#isClosed, this.ready] = [true, []];
-    this.#hangUp();
+    this.#disconnect();
   }
 
-  /** Opens a stream, or reads a piece of it. Only while no event is ready. */
+  /** Opens a stream, or reads its next chunk. Must be called only while `ready` is empty. */
   step(): Promise<void> {
     this.#step ??= (this.#source ? this.#read(this.#source) : this.#open()).finally(() => (this.#step = undefined));
     return this.#step;
   }
 
-  #hangUp(): void {
+  #disconnect(): void {
     this.#exchange?.abort();
     this.#source = undefined;
   }
 
   #fail(problem: Problem): void {
-    this.#hangUp();
-    // Its turn was over, and it goes on at the same node.
-    if (this.#exchange?.isCut && this.hasBegun && problem.retryable) return this.#setServed();
+    this.#disconnect();
+    // The watch only gave up its browser connection, so it reconnects to the same node.
+    if (this.#exchange?.isPreempted && this.hasStarted && problem.retryable) return this.#setServed();
     this.#problem = problem;
-    if (this.#asked !== undefined) this.#outage += performance.now() - this.#asked;
+    if (this.#attemptStart !== undefined) this.#outage += performance.now() - this.#attemptStart;
   }
 
-  /** Throws what no other node would say otherwise, or if none has served it for too long. */
+  /** Throws if the problem is not retryable or the outage exceeds its limit. Logs a warning about a long outage. */
   #check(problem: Problem): void {
     if (!problem.retryable) throw errorOf(problem);
     if (this.#outage >= this.#limit()) {
@@ -101,7 +101,7 @@ export class Follower<T> {
       const detail = `no node has served the watch for ${this.#limit() / 1000} s: ${problem.detail}`;
       throw errorOf({ ...problem, detail });
     }
-    if (this.hasBegun && this.#outage >= this.#warnAfter) {
+    if (this.hasStarted && this.#outage >= this.#warnAfter) {
       this.#warnAfter = this.#outage + WARNING_INTERVAL;
       const seconds = Math.floor(this.#outage / 1000);
       console.warn(`no node has served the watch of ${this.#fsm} for ${seconds} s, still trying: ${problem.detail}`);
@@ -109,7 +109,7 @@ export class Follower<T> {
   }
 
   #limit(): number {
-    return this.hasBegun ? this.#patience : this.#cluster.settings.timeoutMs;
+    return this.hasStarted ? this.#maxOutage : this.#cluster.settings.timeoutMs;
   }
 
   #resetOutage(): void {
@@ -119,54 +119,56 @@ export class Follower<T> {
   async #open(): Promise<void> {
     const [cluster, signal] = [this.#cluster, this.#signal];
     if (this.#problem) this.#check(this.#problem);
-    this.#asked = performance.now();
+    this.#attemptStart = performance.now();
     const left = this.#limit() - this.#outage;
-    const deadline = this.#asked + left;
+    const deadline = this.#attemptStart + left;
     if (this.#problem && this.#exchange) {
-      [this.#problem, this.#pause] = [undefined, Math.min(2 * this.#pause, LONGEST_PAUSE)];
-      cluster.moveOn(this.#exchange.endpoint);
+      [this.#problem, this.#pause] = [undefined, Math.min(2 * this.#pause, MAX_BACKOFF)];
+      cluster.failOver(this.#exchange.endpoint);
       await sleep(Math.min(this.#pause, left));
     }
     await cluster.discover(deadline, signal);
-    if (!this.goesOn()) return;
+    if (!this.isActive()) return;
     const path = this.#path + [...this.#topics, ...this.#from].join("&");
-    const attempt = { path, fsm: this.#fsm, deadline, signal, isWatch: true, isUrgent: !this.hasBegun };
+    const attempt = { path, fsm: this.#fsm, deadline, signal, isWatch: true, isUrgent: !this.hasStarted };
     const exchange = new Exchange(cluster, attempt);
     this.#exchange = exchange;
     const opened = await exchange.open();
     if ("code" in opened) return this.#fail(opened);
-    if (opened.status !== 200) return this.#fail((await exchange.finish(opened)).problem ?? broken(exchange));
-    // While somebody waits for an event, the timer of the silence keeps the process alive.
+    if (opened.status !== 200) {
+      return this.#fail((await exchange.finish(opened)).problem ?? interruptedStream(exchange));
+    }
+    // An idle watch must not keep the process alive. During a read, the heartbeat timer does so.
     opened.unref?.();
-    const pieces = opened.body[Symbol.asyncIterator]();
-    this.#source = { exchange, pieces, decoder: new TextDecoder(), rest: "", last: "", frames: 0 };
+    const chunks = opened.body[Symbol.asyncIterator]();
+    this.#source = { exchange, chunks, decoder: new TextDecoder(), rest: "", last: "", frames: 0 };
   }
 
   async #read(source: Source): Promise<void> {
     const { exchange } = source;
-    // Until the first frame it has the time of an attempt.
-    if (source.frames > 0) exchange.allow(HEARTBEAT_TIMEOUT);
-    // However it broke, it goes on from the last cursor.
-    const read = await source.pieces.next().catch(() => undefined);
-    if (read?.done !== false) return this.#fail(broken(exchange));
+    // Until the first frame arrives, the attempt's timeout applies.
+    if (source.frames > 0) exchange.setTimer(HEARTBEAT_TIMEOUT);
+    // The kind of error does not matter, because the watch always resumes from the last cursor.
+    const read = await source.chunks.next().catch(() => undefined);
+    if (read?.done !== false) return this.#fail(interruptedStream(exchange));
     const [more, before] = [source.decoder.decode(read.value, { stream: true }), source.frames];
-    // A long frame is not searched again with each of its pieces.
+    // Search only the new chunk for a frame boundary, to avoid rescanning a long frame.
     const frames = (source.last + more).includes("\n\n") ? (source.rest + more).split("\n\n") : [source.rest + more];
     [source.rest, source.last] = [frames.pop() ?? "", more.at(-1) ?? source.last];
-    let problem = source.rest.length > MAX_REPLY_BYTES ? broken(exchange) : undefined;
-    for (const frame of frames) problem ??= this.#take(source, frame);
+    let problem = source.rest.length > MAX_REPLY_BYTES ? interruptedStream(exchange) : undefined;
+    for (const frame of frames) problem ??= this.#handleFrame(source, frame);
     this.ready.reverse();
     if (problem) return this.#fail(problem);
     if (source.frames === 0) return;
-    // The time that the consumer takes is not the node's silence.
-    exchange.allow();
-    // A turn has to be enough for one event, however large.
+    // Stop the heartbeat timer, so that a slow consumer is not mistaken for a silent node.
+    exchange.setTimer();
+    // Extend the turn on a browser connection until at least one event has arrived, however large.
     if (before <= 1) exchange.renewTurn(source.frames === 1 && source.rest ? LONG_TURN : 0);
   }
 
-  #take(source: Source, frame: string): Problem | undefined {
+  #handleFrame(source: Source, frame: string): Problem | undefined {
     const lines = frame.split("\n");
-    const field = (name: string) => lines.find((it) => it.startsWith(name))?.slice(name.length);
+    const field = (name: string) => lines.find((line) => line.startsWith(name))?.slice(name.length);
     const [id, name, data = ""] = [field("id: "), field("event: "), field("data: ")];
     if (name === "problem") return readProblem(data);
     if (id === undefined) return undefined;
@@ -175,20 +177,20 @@ export class Follower<T> {
       if (!event) return { code: "bad-reply", detail: `${source.exchange.endpoint} sent an invalid event` };
       this.ready.push(event);
     }
-    // Every stream has a first frame, also one that always breaks off behind it.
-    if (source.frames++ > 0 || !this.hasBegun) this.#setServed();
-    [this.#from, this.hasBegun] = [[`after=${escaped(id)}`], true];
+    // After a reconnect, only a second frame ends the outage, because a stream may always fail after its first.
+    if (source.frames++ > 0 || !this.hasStarted) this.#setServed();
+    [this.#from, this.hasStarted] = [[`after=${encodeUrlPart(id)}`], true];
     return undefined;
   }
 
   #setServed(): void {
-    [this.#pause, this.#asked] = [FIRST_PAUSE, undefined];
+    [this.#pause, this.#attemptStart] = [INITIAL_BACKOFF, undefined];
     this.#resetOutage();
   }
 }
 
-function broken({ endpoint }: Exchange): Problem {
-  return lost(`the event stream from ${endpoint} was interrupted`);
+function interruptedStream({ endpoint }: Exchange): Problem {
+  return noResponse(`the event stream from ${endpoint} was interrupted`);
 }
 
 function readEvent<T>(text: string, bigInts: boolean | undefined): Event<T> | undefined {

@@ -5,31 +5,31 @@ import { BadCall, CoracleError, NotApplied, Unknown } from "./errors.js";
 import { type Response, text } from "./exchange.js";
 import { toJson } from "./json.js";
 
-/** Milliseconds for storing a plugin and creating an fsm: the nodes compile it. */
+/** The default timeout for creating an fsm, in milliseconds. It is long because the nodes compile the plugin. */
 const CREATE_TIMEOUT = 300_000;
 
 export interface CreateFsmOptions {
-  /** The plugin's bytes, the SHA-256 of one that the cluster has, or in Node.js its file. */
+  /** The plugin's bytes, the SHA-256 digest of a plugin stored in the cluster, or a file path (Node.js only). */
   plugin: Uint8Array | ArrayBuffer | string;
   /** The plugin's settings. */
   config?: Record<string, string>;
   /** The limits that differ from the defaults, by name. */
   limits?: Record<string, number>;
-  /** On how many nodes it runs. By default the rule of its tenant or cluster says. */
+  /** The number of nodes that run the fsm. The default comes from the tenant's or the cluster's placement rule. */
   replicas?: number;
-  /** The time that a cluster gets once it answers, since it may have to compile. Five minutes by default. */
+  /** The timeout that applies once the cluster has responded, including compilation. The default is five minutes. */
   timeoutMs?: number;
   signal?: AbortSignal;
 }
 
-/** An fsm. */
+/** The description of an fsm. */
 export interface FsmInfo {
   name: string;
   /** The SHA-256 of its plugin. */
   plugin: string;
   config: Record<string, string>;
   limits: Record<string, number>;
-  /** On the node that was asked. */
+  /** The fsm's state on the node that responded. */
   state: string;
 }
 
@@ -40,15 +40,15 @@ function isAbsent(error: unknown): boolean {
 export async function createFsm(cluster: Cluster, name: string, options: CreateFsmOptions): Promise<FsmInfo> {
   const { config = {}, limits = {}, replicas, timeoutMs = CREATE_TIMEOUT, signal } = options;
   const [path, deadline] = [fsmPath(name), performance.now() + timeoutMs];
-  const { digest, file } = await read(options.plugin);
+  const { digest, file } = await readPlugin(options.plugin);
   const body = new TextEncoder().encode(toJson({ plugin: digest, config, limits, replicas }));
   const put = (path: string, body: Uint8Array<ArrayBuffer>, kind: string, writes: boolean) => {
     const headers = { "content-type": `application/${kind}` };
-    return cluster.repeat({ method: "PUT", path, body, headers, deadline, timeoutMs, signal }, writes);
+    return cluster.sendWithRetries({ method: "PUT", path, body, headers, deadline, timeoutMs, signal }, writes);
   };
   try {
-    // Only a cluster that answers gets the time for compiling.
-    await cluster.repeat({ path, deadline: Math.min(deadline, cluster.deadline()), signal });
+    // Probe with the normal timeout first, so that an unreachable cluster fails quickly.
+    await cluster.sendWithRetries({ path, deadline: Math.min(deadline, cluster.deadline()), signal });
   } catch (error) {
     if (!(error instanceof NotApplied && isAbsent(error))) throw error;
   }
@@ -57,23 +57,31 @@ export async function createFsm(cluster: Cluster, name: string, options: CreateF
     await put(`/v1/plugins/${digest}`, file, "wasm", false);
     return put(path, body, "json", true);
   });
-  return infos(response)[0];
+  return parseFsmInfos(response)[0];
 }
 
 export async function listFsms(cluster: Cluster, signal?: AbortSignal): Promise<FsmInfo[]> {
-  return infos(await cluster.repeat({ path: "/v1/fsms", deadline: cluster.deadline(), signal }), "fsms");
+  return parseFsmInfos(
+    await cluster.sendWithRetries({ path: "/v1/fsms", deadline: cluster.deadline(), signal }),
+    "fsms",
+  );
 }
 
 export async function removeFsm(cluster: Cluster, name: string, signal?: AbortSignal): Promise<void> {
   try {
-    await cluster.repeat({ method: "DELETE", path: fsmPath(name), deadline: cluster.deadline(), signal }, true);
+    await cluster.sendWithRetries(
+      { method: "DELETE", path: fsmPath(name), deadline: cluster.deadline(), signal },
+      true,
+    );
   } catch (error) {
-    // An attempt whose answer was lost has removed it.
+    // "Not found" after a lost response means that the earlier attempt removed the fsm.
     if (!(error instanceof Unknown && isAbsent(error))) throw error;
   }
 }
 
-async function read(plugin: CreateFsmOptions["plugin"]): Promise<{ digest: string; file?: Uint8Array<ArrayBuffer> }> {
+async function readPlugin(
+  plugin: CreateFsmOptions["plugin"],
+): Promise<{ digest: string; file?: Uint8Array<ArrayBuffer> }> {
   if (typeof plugin === "string" && /^[\da-f]{64}$/.test(plugin)) return { digest: plugin };
   try {
     const isFile = typeof plugin === "string";
@@ -81,16 +89,16 @@ async function read(plugin: CreateFsmOptions["plugin"]): Promise<{ digest: strin
     if (!(bytes.byteLength > 0)) throw new RangeError("the plugin is empty");
     const file = new Uint8Array(bytes);
     const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", file));
-    return { digest: Array.from(digest, (it) => it.toString(16).padStart(2, "0")).join(""), file };
+    return { digest: Array.from(digest, (byte) => byte.toString(16).padStart(2, "0")).join(""), file };
   } catch (error) {
     throw new BadCall(`cannot read the plugin: ${error}; expected bytes, a SHA-256 digest or a file path`, "bad-call");
   }
 }
 
-function infos({ body }: Response, member?: string): FsmInfo[] {
+function parseFsmInfos({ body }: Response, member?: string): FsmInfo[] {
   try {
-    const said = JSON.parse(text(body));
-    const fsms: FsmInfo[] = member ? said[member] : [said];
+    const document = JSON.parse(text(body));
+    const fsms: FsmInfo[] = member ? document[member] : [document];
     return fsms.map(({ name, plugin, config, limits, state }) => ({ name, plugin, config, limits, state }));
   } catch {
     const shown = JSON.stringify(text(body.subarray(0, 80)));

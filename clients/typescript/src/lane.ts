@@ -1,16 +1,20 @@
-// The commands for one fsm: gathered into batches, numbered in a session, and repeated until they are answered.
-// One batch is on its way at a time, and the calls that come meanwhile make the next one.
+// Batches the commands for one fsm, numbers them within a session, and retries them until they are answered.
+//
+// One batch is in flight at a time. Calls that arrive in the meantime form the next batch.
 
-import { type Cluster, FIRST_PAUSE, fsmPath, LONGEST_PAUSE, sleep } from "./cluster.js";
-import { CLOSED, errorOf, lost, NotApplied, type Problem, readProblem, Refused, Unknown } from "./errors.js";
+import { type Cluster, INITIAL_BACKOFF, fsmPath, MAX_BACKOFF, sleep } from "./cluster.js";
+import { CLOSED, errorOf, noResponse, NotApplied, type Problem, readProblem, Refused, Unknown } from "./errors.js";
 import { type Response, text } from "./exchange.js";
 import { onAbort } from "./signals.js";
 
-/** What a node applies in one step. It would forget the first answers of a larger batch before they have arrived. */
+/**
+ * The maximum number of commands per batch, which a node applies in one step. With more, the node could discard the
+ * first replies before the client has received them.
+ */
 const MAX_BATCH = 256;
 export const MAX_BATCH_BYTES = 250 << 10;
 const MAX_QUEUED = 1 << 20;
-/** Milliseconds after which an unused session is given up, since the fsm may have ended it. */
+/** Milliseconds after which an idle session is abandoned, because it may have expired on the fsm. */
 const SESSION_IDLE = 60_000;
 const PACKED = "application/x-coracle-packed";
 
@@ -37,14 +41,14 @@ interface Job {
   deadline: number;
   resolve(applied: Applied): void;
   reject(error: unknown): void;
-  /** The caller has its outcome, or has gone. */
+  /** True once the call has failed or been aborted. */
   isOver: boolean;
 }
 
 const encoder = new TextEncoder();
 
-/** At least the bytes that it takes in a batch. */
-function room({ command }: Job): number {
+/** Returns an upper bound for the number of bytes that a job takes in a batch. */
+function maxEncodedBytes({ command }: Job): number {
   return LENGTH_BYTES + command.length * (typeof command === "string" ? 3 : 1);
 }
 
@@ -57,16 +61,16 @@ export class Lane {
   readonly #cluster: Cluster;
   readonly #fsm: string;
   readonly #path: string;
-  /** Calls that wait have a lane of their own, since they hold it for as long as an outage lasts. */
+  /** True for the lane of calls with `waitMs`. They are kept apart because they can block a lane for a whole outage. */
   readonly #waits: boolean;
-  /** The batches that wait, of which the last takes further jobs. */
+  /** The queued batches. New jobs are added to the last batch. */
   #batches: Job[][] = [];
   #lastBytes = 0;
   #queued = 0;
   #isRunning = false;
   #session: string | undefined;
   #answered = 0;
-  #used = 0;
+  #lastUsed = 0;
   /** Whether the commands without an answer may have been applied. */
   #inDoubt = false;
 
@@ -93,12 +97,12 @@ export class Lane {
 
   #add(job: Job): void {
     const last = this.#batches.at(-1);
-    this.#lastBytes += room(job);
+    this.#lastBytes += maxEncodedBytes(job);
     if (last && last.length < MAX_BATCH && this.#lastBytes <= MAX_BATCH_BYTES) {
       last.push(job);
     } else {
       this.#batches.push([job]);
-      this.#lastBytes = room(job);
+      this.#lastBytes = maxEncodedBytes(job);
     }
     this.#queued++;
     if (!this.#isRunning) void this.#drain();
@@ -107,40 +111,40 @@ export class Lane {
   async #drain(): Promise<void> {
     this.#isRunning = true;
     while (this.#queued > 0) {
-      // Callers of this turn, and those that were just answered, can join the batch.
+      // Yield to the event loop, so that concurrent callers and those just answered can join the batch.
       await nextTurn();
       const jobs = this.#batches.shift() ?? [];
       this.#queued -= jobs.length;
-      if (performance.now() - this.#used > SESSION_IDLE) this.#session = undefined;
+      if (performance.now() - this.#lastUsed > SESSION_IDLE) this.#session = undefined;
       this.#inDoubt = false;
-      const problem = await this.#conclude(jobs).catch((error) => lost(`internal client error: ${error}`));
-      this.#used = performance.now();
-      // Nobody knows which numbers are used up.
+      const problem = await this.#sendWithRetries(jobs).catch((error) => noResponse(`internal client error: ${error}`));
+      this.#lastUsed = performance.now();
+      // With unanswered commands, the session's next sequence number is unknown, so a new session is needed.
       if (jobs.length > 0) this.#session = undefined;
       for (const job of jobs) fail(job, errorOf(problem, this.#inDoubt));
     }
     this.#isRunning = false;
   }
 
-  /** Takes the jobs from the list as they are answered, and says what is wrong with the rest. */
-  async #conclude(jobs: Job[]): Promise<Problem> {
+  /** Sends a batch with retries, and removes answered jobs from `jobs`. Returns the problem of the remaining jobs. */
+  async #sendWithRetries(jobs: Job[]): Promise<Problem> {
     let problem: Problem = { code: "busy", detail: "timed out waiting for earlier commands of this client" };
-    let [pause, isRenewed] = [FIRST_PAUSE, false];
+    let [pause, isRenewed] = [INITIAL_BACKOFF, false];
     while (!this.#cluster.isClosed) {
       const now = performance.now();
       for (const job of jobs) if (job.deadline <= now && !job.isOver) fail(job, errorOf(problem, this.#inDoubt));
-      const wanted = jobs.filter((it) => !it.isOver);
-      // Otherwise each has to keep its number.
-      if (!this.#inDoubt && wanted.length < jobs.length) jobs.splice(0, jobs.length, ...wanted);
-      if (wanted.length === 0) return problem;
-      const deadline = this.#waits ? this.#soonest(wanted, problem) : wanted[0].deadline;
+      const pending = jobs.filter((job) => !job.isOver);
+      // If the batch may have been applied, abandoned jobs must stay so that all sequence numbers are unchanged.
+      if (!this.#inDoubt && pending.length < jobs.length) jobs.splice(0, jobs.length, ...pending);
+      if (pending.length === 0) return problem;
+      const deadline = this.#waits ? this.#earliestDeadline(pending, problem) : pending[0].deadline;
       await this.#cluster.discover(deadline);
       const before = jobs.length;
-      const failed = await (this.#session ? this.#send(this.#session, jobs, deadline) : this.#open(deadline));
+      const failed = await (this.#session ? this.#send(this.#session, jobs, deadline) : this.#openSession(deadline));
       if (!failed) continue;
       problem = failed;
       if (problem.code === "too-large" && !this.#inDoubt) {
-        // The batch has ended before this command, which has used no number.
+        // The node stopped before the oversized command, which therefore consumed no sequence number.
         for (const job of jobs.splice(0, 1)) fail(job, errorOf(problem));
       } else if (problem.code === "session-ended" && !this.#inDoubt && !isRenewed) {
         [this.#session, isRenewed] = [undefined, true];
@@ -148,28 +152,28 @@ export class Lane {
         return problem;
       } else if (jobs.length === before) {
         await sleep(Math.max(0, Math.min(pause, deadline - performance.now())));
-        pause = Math.min(2 * pause, LONGEST_PAUSE);
+        pause = Math.min(2 * pause, MAX_BACKOFF);
       }
     }
     return CLOSED;
   }
 
-  /** The first deadline of all calls that wait, which do not come in that order. Ends those that are over. */
-  #soonest(wanted: Job[], problem: Problem): number {
+  /** Fails the expired queued jobs, and returns the earliest deadline. Waiting calls are not ordered by deadline. */
+  #earliestDeadline(pending: Job[], problem: Problem): number {
     const [queued, now] = [this.#batches.flat(), performance.now()];
     for (const job of queued) if (job.deadline <= now && !job.isOver) fail(job, errorOf(problem));
-    const left = queued.filter((it) => !it.isOver);
+    const left = queued.filter((job) => !job.isOver);
     [this.#batches, this.#queued] = [[], 0];
     for (const job of left) this.#add(job);
-    return [...wanted, ...left].reduce((soonest, it) => Math.min(soonest, it.deadline), this.#cluster.deadline());
+    return [...pending, ...left].reduce((soonest, job) => Math.min(soonest, job.deadline), this.#cluster.deadline());
   }
 
-  async #open(deadline: number): Promise<Problem | undefined> {
+  async #openSession(deadline: number): Promise<Problem | undefined> {
     const [headers, body] = [{ "content-type": PACKED }, new Uint8Array()];
     const response = await this.#cluster.send({ path: this.#path, fsm: this.#fsm, deadline, headers, body });
     if (response.problem) return response.problem;
     [this.#session, this.#answered] = [response.header("coracle-session"), 0];
-    return this.#session ? undefined : lost("the node did not open a session");
+    return this.#session ? undefined : noResponse("the node did not open a session");
   }
 
   async #send(session: string, jobs: Job[], deadline: number): Promise<Problem | undefined> {
@@ -181,17 +185,17 @@ export class Lane {
     // A browser may send a request twice without saying so.
     const isBrowser = this.#cluster.settings.fetch !== undefined;
     if (!this.#inDoubt && !isBrowser) headers["coracle-first-attempt"] = "true";
-    const [endpoint, body, earlier] = [this.#cluster.route(this.#fsm, true), packed(jobs), this.#inDoubt];
+    const [endpoint, body, earlier] = [this.#cluster.route(this.#fsm, true), encodeBatch(jobs), this.#inDoubt];
     const replies = jobs.length;
     this.#inDoubt = true;
     const response = await this.#cluster.send({ path: this.#path, deadline, headers, endpoint, body, replies });
     const problem = response.status === 200 ? this.#deliver(jobs, endpoint, response) : response.problem;
-    this.#inDoubt = earlier || this.#cluster.leavesOpen(response, problem);
-    if (problem?.retryable) this.#cluster.moveOn(endpoint);
+    this.#inDoubt = earlier || this.#cluster.mayHaveApplied(response, problem);
+    if (problem?.retryable) this.#cluster.failOver(endpoint);
     return problem;
   }
 
-  /** Hands out the answers that have come, also if the response broke off behind them. */
+  /** Settles the jobs whose answers were received, even if the response was truncated after them. */
   #deliver(jobs: Job[], endpoint: string, { body, problem }: Response): Problem | undefined {
     const view = new DataView(body.buffer, body.byteOffset, body.length);
     const u64 = (at: number) => view.getUint32(at, true) + view.getUint32(at + 4, true) * 2 ** 32;
@@ -203,23 +207,23 @@ export class Lane {
       if (end > body.length) break;
       if (kind === KIND_PROBLEM) problem = readProblem(text(body.subarray(at + LENGTH_BYTES, end)));
       if (kind !== KIND_ANSWERS || at + ANSWERS_BYTES > end) continue;
-      this.#cluster.learn(this.#fsm, u64(at), endpoint);
+      this.#cluster.recordLeader(this.#fsm, u64(at), endpoint);
       at += ANSWERS_BYTES;
       const last = Math.min(jobs.length, count + view.getUint32(at - LENGTH_BYTES, true));
       while (count < last && at + ANSWER_BYTES <= end) {
         const [status, index, start] = [body[at], u64(at + 1), at + ANSWER_BYTES];
         at = start + view.getUint32(start - LENGTH_BYTES, true);
-        tell(jobs[count++], status, { reply: body.subarray(start, at), index });
+        settleJob(jobs[count++], status, { reply: body.subarray(start, at), index });
       }
     }
     jobs.splice(0, count);
     this.#answered += count;
-    return jobs.length > 0 ? (problem ?? lost("the response was interrupted")) : undefined;
+    return jobs.length > 0 ? (problem ?? noResponse("the response was interrupted")) : undefined;
   }
 }
 
-function packed(jobs: Job[]): Uint8Array<ArrayBuffer> {
-  const bytes = new Uint8Array(jobs.reduce((sum, it) => sum + room(it), LENGTH_BYTES));
+function encodeBatch(jobs: Job[]): Uint8Array<ArrayBuffer> {
+  const bytes = new Uint8Array(jobs.reduce((sum, job) => sum + maxEncodedBytes(job), LENGTH_BYTES));
   const view = new DataView(bytes.buffer);
   view.setUint32(0, jobs.length, true);
   let at = LENGTH_BYTES;
@@ -234,7 +238,7 @@ function packed(jobs: Job[]): Uint8Array<ArrayBuffer> {
   return bytes.subarray(0, at);
 }
 
-function tell(job: Job, status: number, applied: Applied): void {
+function settleJob(job: Job, status: number, applied: Applied): void {
   if (status === OK || status === REPLAYED) return job.resolve(applied);
   if (status === REFUSED) return fail(job, new Refused(text(applied.reply), applied.index));
   if (status === FAILED) {

@@ -11,11 +11,14 @@ import { onAbort } from "./signals.js";
 const MAX_LONE_QUERIES = 2;
 /** One thread of a node answers a batch, so several small batches finish sooner than a large one. */
 const MAX_BATCH_QUERIES = 16;
-/** Further queries use requests of their own. */
+/** The maximum number of queued queries. Further queries are sent individually. */
 const MAX_QUEUED = 4096;
 /** The next batch waits at most this long for the previous one, so that a slow query delays only its own batch. */
 const MAX_DELAY_MS = 5;
-/** A batch with fewer answers has met slow queries or a forwarding node. The rest is faster in separate requests. */
+/**
+ * If a node answers fewer queries of a batch than this, the queries are slow or being forwarded, and the remainder is
+ * faster in separate requests.
+ */
 const MIN_BATCH_ANSWERS = 5;
 /** Batching pauses this long after a batch has failed. A node of an earlier release accepts no batches. */
 const PAUSE_MS = 1000;
@@ -40,7 +43,7 @@ interface Job {
 
 const encoder = new TextEncoder();
 
-/** An upper bound for the bytes of a query's line. */
+/** Returns an upper bound for the bytes of a query's line. */
 const lineBytes = ({ method, args }: Query): number => method.length + 3 * args.length + " \n".length;
 
 export class Queries {
@@ -56,11 +59,11 @@ export class Queries {
     this.#fsm = fsm;
   }
 
-  async ask(query: Query): Promise<Applied> {
-    if (this.#shouldBatch(query)) return (await this.#askInBatch(query)) ?? this.#askAlone(query);
+  async execute(query: Query): Promise<Applied> {
+    if (this.#shouldBatch(query)) return (await this.#sendInBatch(query)) ?? this.#sendAlone(query);
     this.#loneQueries++;
     try {
-      return await this.#askAlone(query);
+      return await this.#sendAlone(query);
     } finally {
       this.#loneQueries--;
     }
@@ -74,7 +77,7 @@ export class Queries {
   }
 
   #attempt({ consistency, minIndex, deadline, signal }: Query, route: string, type: string, body: string): Attempt {
-    // The route of calls takes commands too, but none with a consistency.
+    // The `/call` route also accepts commands, but rejects them if a consistency is set.
     const headers: Record<string, string> = { "content-type": type, "coracle-consistency": consistency };
     if (minIndex !== undefined) headers["coracle-min-index"] = `${minIndex}`;
     // A stale query must not depend on a leader.
@@ -82,12 +85,12 @@ export class Queries {
     return { path: fsmPath(this.#fsm) + route, fsm, body: encoder.encode(body), headers, signal, deadline };
   }
 
-  async #askAlone(query: Query): Promise<Applied> {
+  async #sendAlone(query: Query): Promise<Applied> {
     const attempt = this.#attempt(query, `/call/${query.method}`, "application/json", query.args);
-    return applied(await this.#cluster.repeat(attempt));
+    return applied(await this.#cluster.sendWithRetries(attempt));
   }
 
-  #askInBatch(query: Query): Promise<Applied | undefined> {
+  #sendInBatch(query: Query): Promise<Applied | undefined> {
     const { signal } = query;
     let stopListening: (() => void) | undefined;
     const answer = new Promise<Applied | undefined>((resolve, reject) => {
@@ -107,9 +110,9 @@ export class Queries {
   async #drain(): Promise<void> {
     if (this.#isDraining) return;
     this.#isDraining = true;
-    // Callers of this turn, and those that were just answered, can join the batch.
+    // Yield to the event loop, so that concurrent callers and those just answered can join the batch.
     for (await nextTurn(); this.#queue.length > 0; await nextTurn()) {
-      const sent = batchesOf(this.#queue.splice(0)).map((batch) => this.#conclude(batch));
+      const sent = batchesOf(this.#queue.splice(0)).map((batch) => this.#runBatch(batch));
       let timer: ReturnType<typeof setTimeout> | undefined;
       await Promise.race([...sent, new Promise((resolve) => (timer = setTimeout(resolve, MAX_DELAY_MS)))]);
       clearTimeout(timer);
@@ -117,12 +120,12 @@ export class Queries {
     this.#isDraining = false;
   }
 
-  async #conclude(batch: Job[]): Promise<void> {
-    // Otherwise callers with less time than an attempt would stay with a node that hangs.
+  async #runBatch(batch: Job[]): Promise<void> {
+    // Abort the request once all callers have aborted, so that callers with short timeouts leave a hung node.
     const controller = new AbortController();
     let waiting = batch.length;
     for (const job of batch) job.leave = () => void (--waiting === 0 && controller.abort());
-    // The request that repeats a query reports any error.
+    // Errors can be ignored here, because each query is then retried individually.
     const answered = await this.#send(batch, controller.signal).catch(() => 0);
     if (answered === 0 && waiting > 0) this.#pausedUntil = performance.now() + PAUSE_MS;
     const rest = batch.slice(answered);
@@ -142,7 +145,7 @@ export class Queries {
     await this.#cluster.discover(deadline, signal);
     const { problem, header, body, exchange } = await this.#cluster.send({ ...attempt, replies: batch.length });
     if (problem) return 0;
-    this.#cluster.learn(attempt.fsm, Number(header("coracle-leader")), exchange.endpoint);
+    this.#cluster.recordLeader(attempt.fsm, Number(header("coracle-leader")), exchange.endpoint);
     return deliver(batch, text(body).split("\n"));
   }
 }
@@ -165,7 +168,7 @@ function batchesOf(jobs: Job[]): Job[][] {
   return batches;
 }
 
-/** Hands out the answers in a response, and returns their number. Throws if a line is not JSON. */
+/** Settles the jobs that a response answers, and returns their number. Throws if a line is not JSON. */
 function deliver(batch: Job[], lines: string[]): number {
   for (const [at, job] of batch.entries()) {
     const { line, index = 0, reply = "", reply_base64: bytes, problem: document } = JSON.parse(lines[at]);

@@ -1,4 +1,4 @@
-// As much of TOML as a file of contexts has: tables, strings and lists of strings.
+// Parses the subset of TOML used in contexts.toml: tables, strings and arrays of strings.
 
 const TOKEN =
   /[ \t\r\n]+|#.*|"""\r?\n?((?:[^\\]|\\[^])*?)"""|'''\r?\n?([^]*?)'''|"((?:[^"\\\n]|\\.)*)"|'([^'\n]*)'|([\w-]+)|([[\].=,])/y;
@@ -18,16 +18,16 @@ function unescaped(text: string): string {
   });
 }
 
-/** The values by their paths, whose parts are joined by line breaks. A string is a list of one. */
+/** Returns the values keyed by path, with path segments joined by newlines. A string becomes a one-item array. */
 export function readToml(text: string): Map<string, string[]> {
-  // The text itself is not shown, since it has tokens.
-  const wrong = (at: number) =>
+  // The error omits the line's text, because the file contains access tokens.
+  const syntaxError = (at: number) =>
     new SyntaxError(`line ${text.slice(0, at).split("\n").length}: expected a table, a string or a list of strings`);
   const tokens: Token[] = [];
   for (let at = 0; at < text.length; at = TOKEN.lastIndex) {
     TOKEN.lastIndex = at;
     const found = TOKEN.exec(text);
-    if (!found) throw wrong(at);
+    if (!found) throw syntaxError(at);
     const [basic, literal] = [found[1] ?? found[3], found[2] ?? found[4]];
     if (basic !== undefined) tokens.push({ kind: "string", text: unescaped(basic), at });
     else if (literal !== undefined) tokens.push({ kind: "string", text: literal, at });
@@ -36,14 +36,14 @@ export function readToml(text: string): Map<string, string[]> {
   }
   let next = 0;
   const take = (kind: string) => (tokens[next]?.kind === kind ? tokens[next++] : undefined);
-  const want = (kind: string) => {
+  const expect = (kind: string) => {
     const token = take(kind);
-    if (!token) throw wrong(tokens[next]?.at ?? text.length);
+    if (!token) throw syntaxError(tokens[next]?.at ?? text.length);
     return token.text;
   };
   const path = () => {
     const parts = [];
-    do parts.push(take("word")?.text ?? want("string"));
+    do parts.push(take("word")?.text ?? expect("string"));
     while (take("."));
     return parts;
   };
@@ -52,16 +52,16 @@ export function readToml(text: string): Map<string, string[]> {
   while (next < tokens.length) {
     if (take("[")) {
       table = path();
-      want("]");
+      expect("]");
       continue;
     }
     const value: string[] = [];
     values.set([...table, ...path()].join("\n"), value);
-    want("=");
-    if (!take("[")) value.push(want("string"));
+    expect("=");
+    if (!take("[")) value.push(expect("string"));
     else {
       while (!take("]")) {
-        value.push(want("string"));
+        value.push(expect("string"));
         take(",");
       }
     }

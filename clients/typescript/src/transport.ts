@@ -1,9 +1,9 @@
-// One HTTP request: by `fetch`, or by the modules of Node.js.
+// HTTP transports based on `fetch` and on the Node.js `http` and `https` modules.
 
 import type { Settings } from "./context.js";
 
 const CONNECT_TIMEOUT_MS = 2000;
-/** An unused connection is kept so briefly that no firewall has a reason to forget it. */
+/** How long an idle connection is kept. It is short, so that a firewall does not silently drop the connection. */
 const IDLE_TIMEOUT_MS = 4000;
 
 export interface Request {
@@ -16,7 +16,7 @@ export interface Request {
   signal: AbortSignal;
 }
 
-/** A response whose head has come. */
+/** A response whose headers have been received. */
 export interface Stream {
   status: number;
   header(name: string): string | undefined;
@@ -30,39 +30,39 @@ export interface Transport {
   close(): void;
 }
 
-/** No byte of the request has left. */
+/** A failure that occurred before any byte of the request was sent. */
 export class NotSent extends Error {}
 
 export function transportFor(settings: Settings): Transport {
-  return settings.fetch ? byFetch(settings.fetch, settings.isBrowser) : byNode(settings.ca);
+  return settings.fetch ? fetchTransport(settings.fetch, settings.isBrowser) : nodeTransport(settings.ca);
 }
 
-function byFetch(send: typeof fetch, isBrowser: boolean): Transport {
-  async function* pieces(body: ReadableStream<Uint8Array> | null): AsyncGenerator<Uint8Array> {
+function fetchTransport(send: typeof fetch, isBrowser: boolean): Transport {
+  async function* chunks(body: ReadableStream<Uint8Array> | null): AsyncGenerator<Uint8Array> {
     // Not all browsers can iterate over a stream.
     const reader = body?.getReader();
     for (let read = await reader?.read(); read && !read.done; read = await reader?.read()) yield read.value;
   }
   return {
-    // A browser does not say whether a request that failed has left, so none is `NotSent`.
+    // `fetch` does not report whether a failed request was sent, so this transport never throws `NotSent`.
     async open({ method, url, headers, body, isHeld, signal }) {
       // A browser's cache would keep a request back until an earlier one for the same URL is answered.
-      const manner = isBrowser && isHeld ? ({ cache: "no-store", priority: "low" } as const) : {};
-      const response = await send(url, { method, headers, body, signal, redirect: "error", ...manner });
+      const hints = isBrowser && isHeld ? ({ cache: "no-store", priority: "low" } as const) : {};
+      const response = await send(url, { method, headers, body, signal, redirect: "error", ...hints });
       const header = (name: string) => response.headers.get(name) ?? undefined;
-      return { status: response.status, header, body: pieces(response.body) };
+      return { status: response.status, header, body: chunks(response.body) };
     },
     close() {},
   };
 }
 
-function byNode(ca: string | undefined): Transport {
+function nodeTransport(ca: string | undefined): Transport {
   const [http, https] = [process.getBuiltinModule("node:http"), process.getBuiltinModule("node:https")];
   const net = process.getBuiltinModule("node:net");
   const plain = new http.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS });
   const encrypted = new https.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ca, minVersion: "TLSv1.3" });
   const dropIdle = () => {
-    const idle = [plain, encrypted].flatMap((it) => Object.values(it.freeSockets).flat());
+    const idle = [plain, encrypted].flatMap((agent) => Object.values(agent.freeSockets).flat());
     for (const socket of idle) socket?.destroy();
   };
   return {
@@ -79,7 +79,7 @@ function byNode(ca: string | undefined): Transport {
           isConnected = request.reusedSocket;
           if (isConnected) return;
           const giveUp = () => request.destroy(new Error("timed out while connecting"));
-          // A name may take all of the attempt's time, since the next attempt would have to ask again.
+          // Exclude the DNS lookup from the connect timeout, because a retry would only repeat a slow lookup.
           let timer = net.isIP(request.host) ? setTimeout(giveUp, CONNECT_TIMEOUT_MS) : undefined;
           socket.once("lookup", () => {
             if (!request.destroyed) timer ??= setTimeout(giveUp, CONNECT_TIMEOUT_MS);
@@ -91,13 +91,13 @@ function byNode(ca: string | undefined): Transport {
           });
         });
         request.on("error", (error) => {
-          // What has forgotten this connection has forgotten the others too.
+          // If one pooled connection was dropped, the other idle connections probably were too.
           if (request.reusedSocket) dropIdle();
           // The error has no message of its own if the name has several addresses, as localhost does.
           const causes: Error[] = (error as AggregateError).errors ?? [error];
-          reject(isConnected ? error : new NotSent(causes.map((it) => it.message).join(", ")));
+          reject(isConnected ? error : new NotSent(causes.map((cause) => cause.message).join(", ")));
         });
-        // Node.js would end it with an error, which nobody catches if the connection has just become free.
+        // Node.js's own `signal` option emits an error that is unhandled if the socket has just returned to the pool.
         signal.addEventListener("abort", () => {
           reject(new (isConnected ? Error : NotSent)("timed out"));
           request.destroy();

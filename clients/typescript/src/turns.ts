@@ -1,38 +1,40 @@
-// A browser has few connections for a host, and all its tabs share them. So watches and waits take turns at some of
-// them, and leave the rest to calls. Each goes on from its cursor or index, and loses nothing between its turns.
+// Time-slices browser connections among watches and waits.
+//
+// A browser allows few connections per host, shared by all tabs. Watches and waits therefore take turns on some of
+// them, and leave the rest to calls. Each resumes from its cursor or index, so no event is lost between turns.
 
-/** Watches and waits get so many of HTTP/1.1's six connections, or of HTTP/2's hundred streams. */
-const [FEW, MANY] = [3, 96];
+/** How many of HTTP/1.1's six connections, or of HTTP/2's hundred streams, watches and waits may use. */
+const [HTTP1_SLOTS, HTTP2_SLOTS] = [3, 96];
 const CONNECTIONS = 6;
-/** Times are in milliseconds. With few connections no turn is longer, since another tab may be waiting. */
+/** The maximum length of a turn over HTTP/1.1, in milliseconds. Another tab may be waiting for the connection. */
 export const LONG_TURN = 1000;
-/** A page begins a turn so often while others wait for theirs. */
+/** The minimum average interval between the starts of turns, in milliseconds. */
 const PACE = 20;
-/** A request that takes so much longer than the fastest has waited for another tab. */
+/** A request that takes this many milliseconds longer than the fastest is assumed to have waited for another tab. */
 const DELAYED = 250;
 const DELAY_TTL = 5000;
-/** The time for which a host with TLS counts as one without HTTP/2 after a request has stalled. */
-const FEW_TTL = 300_000;
+/** How long a TLS endpoint is assumed to lack HTTP/2 after a request has stalled, in milliseconds. */
+const HTTP1_FALLBACK_TTL = 300_000;
 
-/** What takes turns. */
-export interface Taker {
-  /** Hangs up, and so leaves. */
-  cut(): void;
+/** A request that takes turns on a connection. */
+export interface Preemptible {
+  /** Disconnects, which ends the turn. */
+  preempt(): void;
 }
 
 interface Turn {
-  /** The turn has had its time. */
-  isRipe: boolean;
+  /** True if the turn has used its time and may be preempted. */
+  isExpired: boolean;
   timer?: ReturnType<typeof setTimeout>;
 }
 
 const all = new Map<string, Turns>();
 
-/** The turns of all clients of this page at one endpoint. */
+/** Schedules the turns of all clients in this page for one endpoint. */
 export class Turns {
-  readonly #taken = new Map<Taker, Turn>();
-  #waiting: [Taker, () => void][] = [];
-  #fewUntil: number;
+  readonly #active = new Map<Preemptible, Turn>();
+  #waiting: [Preemptible, () => void][] = [];
+  #http1Until: number;
   #delayedUntil = 0;
   #fastest = Infinity;
 
@@ -44,70 +46,70 @@ export class Turns {
 
   private constructor(endpoint: string) {
     // Browsers speak HTTP/2 only with TLS.
-    this.#fewUntil = endpoint.startsWith("https:") ? 0 : Infinity;
+    this.#http1Until = endpoint.startsWith("https:") ? 0 : Infinity;
   }
 
-  /** Ends when it has its turn, or has left. `isUrgent`: it is new, and its caller's time runs. */
-  take(taker: Taker, isUrgent: boolean): Promise<void> {
+  /** Resolves when the request gets a turn or leaves the queue. Urgent requests, whose timeout is running, go first. */
+  take(request: Preemptible, isUrgent: boolean): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiting[isUrgent ? "unshift" : "push"]([taker, resolve]);
+      this.#waiting[isUrgent ? "unshift" : "push"]([request, resolve]);
       this.#admit();
-      if (this.#waiting.length > 0) [...this.#taken].find(([, it]) => it.isRipe)?.[0].cut();
+      if (this.#waiting.length > 0) [...this.#active].find(([, turn]) => turn.isExpired)?.[0].preempt();
     });
   }
 
-  leave(taker: Taker): void {
-    clearTimeout(this.#taken.get(taker)?.timer);
-    if (this.#taken.delete(taker)) return this.#admit();
-    this.#waiting.find(([it]) => it === taker)?.[1]();
-    this.#waiting = this.#waiting.filter(([it]) => it !== taker);
+  leave(request: Preemptible): void {
+    clearTimeout(this.#active.get(request)?.timer);
+    if (this.#active.delete(request)) return this.#admit();
+    this.#waiting.find(([queued]) => queued === request)?.[1]();
+    this.#waiting = this.#waiting.filter(([queued]) => queued !== request);
   }
 
-  /** Whether turns end when they have had their time. */
+  /** Returns whether connections are scarce, in which case turns end as soon as they expire. */
   isScarce(): boolean {
-    return this.#slots() === FEW || this.#waiting.length > 0;
+    return this.#slots() === HTTP1_SLOTS || this.#waiting.length > 0;
   }
 
-  /** The length of a turn that begins now. */
+  /** Returns the length of a turn that begins now. */
   length(): number {
     const isWanted = this.#waiting.length > 0 || performance.now() < this.#delayedUntil;
     const enough = isWanted ? Math.min(2 * this.#fastest, LONG_TURN) : LONG_TURN;
     return Math.max(enough, PACE * this.#slots());
   }
 
-  /** Lets a turn last for so long from now, and further only while nobody needs it. */
-  grant(taker: Taker, ms: number): void {
-    const turn = this.#taken.get(taker);
+  /** Extends a turn to `ms` from now. After that, the turn continues only while connections are not scarce. */
+  grant(request: Preemptible, ms: number): void {
+    const turn = this.#active.get(request);
     if (!turn) return;
     clearTimeout(turn.timer);
-    turn.isRipe = false;
+    turn.isExpired = false;
     turn.timer = setTimeout(() => {
-      turn.isRipe = true;
-      if (this.isScarce()) taker.cut();
+      turn.isExpired = true;
+      if (this.isScarce()) request.preempt();
     }, ms);
   }
 
-  /** An answer has begun after so long, besides the time for which the node was to hold it. */
-  answered(ms: number): void {
+  /** Records the latency of a response, excluding the time for which the node was asked to hold the request. */
+  recordLatency(ms: number): void {
     if (ms < 0) return;
     this.#fastest = Math.min(this.#fastest, ms);
     if (ms > this.#fastest + DELAYED) this.#delayedUntil = performance.now() + DELAY_TTL;
   }
 
-  /** A request got no answer in time. A page cannot see whether a proxy has kept HTTP/2 from it. */
-  stalled(): void {
-    if (this.#taken.size < CONNECTIONS) return;
-    this.#fewUntil = Math.max(this.#fewUntil, performance.now() + FEW_TTL);
-    for (const taker of [...this.#taken.keys()]) taker.cut();
+  /** Falls back to the HTTP/1.1 limit after a timeout, because a page cannot detect a proxy that lacks HTTP/2. */
+  recordStall(): void {
+    if (this.#active.size < CONNECTIONS) return;
+    this.#http1Until = Math.max(this.#http1Until, performance.now() + HTTP1_FALLBACK_TTL);
+    for (const request of [...this.#active.keys()]) request.preempt();
   }
 
   #slots(): number {
-    return performance.now() < this.#fewUntil ? FEW : MANY;
+    return performance.now() < this.#http1Until ? HTTP1_SLOTS : HTTP2_SLOTS;
   }
 
   #admit(): void {
-    for (const [taker, begin] of this.#waiting.splice(0, Math.max(0, this.#slots() - this.#taken.size))) {
-      this.#taken.set(taker, { isRipe: false });
+    for (const [request, begin] of this.#waiting.splice(0, Math.max(0, this.#slots() - this.#active.size))) {
+      this.#active.set(request, { isExpired: false });
       begin();
     }
   }

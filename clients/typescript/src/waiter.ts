@@ -1,18 +1,19 @@
-// One call between its tries. Each try is a command of its own, so no node has one that it could send later.
+// Retries a call that responded with "not yet". Each retry is a separate command, so no node holds a command that it
+// could apply after the caller has given up.
 
-import { type Cluster, escaped, FIRST_PAUSE, fsmPath, LONGEST_PAUSE, sleep } from "./cluster.js";
+import { type Cluster, encodeUrlPart, INITIAL_BACKOFF, fsmPath, MAX_BACKOFF, sleep } from "./cluster.js";
 import { NotYet } from "./errors.js";
 import { type Response, text } from "./exchange.js";
 
-/** Milliseconds after which a call is tried although no node could wait for it. They double: a try is a write. */
-const FIRST_BLIND_TRY = 250;
-const LONGEST_BLIND_TRY = 4000;
+/** Milliseconds before a call is retried when no node accepts the wait. The delay doubles, as each retry is a write. */
+const INITIAL_POLL_DELAY = 250;
+const MAX_POLL_DELAY = 4000;
 
 export class Waiter {
   readonly #cluster: Cluster;
   readonly #fsm: string;
   readonly #until: number;
-  #blindDelay = FIRST_BLIND_TRY;
+  #pollDelay = INITIAL_POLL_DELAY;
 
   constructor(cluster: Cluster, fsm: string, waitMs: number) {
     this.#cluster = cluster;
@@ -20,47 +21,47 @@ export class Waiter {
     this.#until = performance.now() + waitMs;
   }
 
-  /** Tries a call, with a deadline, until it no longer says "not yet" or the time is up. */
-  async tries<T>(call: (deadline: number) => Promise<T>, signal?: AbortSignal): Promise<T> {
+  /** Retries `call` until it no longer throws `NotYet` or the wait time expires. */
+  async run<T>(call: (deadline: number) => Promise<T>, signal?: AbortSignal): Promise<T> {
     for (;;) {
       try {
         return await call(this.#cluster.deadline(this.#until));
       } catch (error) {
-        if (!(error instanceof NotYet && (await this.#woken(error, signal)))) throw error;
+        if (!(error instanceof NotYet && (await this.#waitForEvent(error, signal)))) throw error;
       }
     }
   }
 
-  /** Whether the call is worth another try before the time is up. */
-  async #woken({ topic, index }: NotYet, signal?: AbortSignal): Promise<boolean> {
-    const path = `${fsmPath(this.#fsm)}/wait?topic=${escaped(topic)}&index=${index}`;
-    let pause = FIRST_PAUSE;
-    /** When to try although no node has said so. */
+  /** Waits for an event on the topic, and returns whether the call should be retried. */
+  async #waitForEvent({ topic, index }: NotYet, signal?: AbortSignal): Promise<boolean> {
+    const path = `${fsmPath(this.#fsm)}/wait?topic=${encodeUrlPart(topic)}&index=${index}`;
+    let pause = INITIAL_BACKOFF;
+    /** The time at which to retry even without a notification. */
     let due: number | undefined;
-    for (let asked; (asked = performance.now()) < this.#until; ) {
+    for (let startedAt; (startedAt = performance.now()) < this.#until; ) {
       const deadline = this.#until + this.#cluster.settings.timeoutMs;
       const response = await this.#cluster.send({ path, fsm: this.#fsm, deadline, until: this.#until, signal });
-      const [woken, { held, isCut }, now] = [isWoken(response), response.exchange, performance.now()];
+      const [woken, { held, isPreempted }, now] = [isWoken(response), response.exchange, performance.now()];
       signal?.throwIfAborted();
       if (woken || this.#cluster.isClosed) return true;
       if (now >= deadline) return false;
-      if (isCut) {
-        // An event may have come while it had no turn.
+      if (isPreempted) {
+        // An event may have occurred while the request had no browser connection.
         if (now >= this.#until) return true;
         continue;
       }
-      if (woken === false && now - asked >= held / 2) {
+      if (woken === false && now - startedAt >= held / 2) {
         due = undefined;
         continue;
       }
-      // By the index, another node knows what has happened meanwhile.
-      due ??= Math.min(now + this.#blindDelay, this.#until);
+      // Wait on another node, which uses the index to detect events that occurred in the meantime.
+      due ??= Math.min(now + this.#pollDelay, this.#until);
       await sleep(Math.max(0, Math.min(pause, due - now)));
       if (now + pause >= due) {
-        this.#blindDelay = Math.min(2 * this.#blindDelay, LONGEST_BLIND_TRY);
+        this.#pollDelay = Math.min(2 * this.#pollDelay, MAX_POLL_DELAY);
         return true;
       }
-      pause = Math.min(2 * pause, LONGEST_PAUSE);
+      pause = Math.min(2 * pause, MAX_BACKOFF);
     }
     return due !== undefined;
   }

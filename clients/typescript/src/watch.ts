@@ -1,11 +1,11 @@
-// The events of an fsm, as a program sees them.
+// The public API for watching the events of an fsm.
 
 import type { Cluster } from "./cluster.js";
 import { Follower } from "./follower.js";
 
 export interface Event<T = unknown> {
   topic: string;
-  /** A JSON value, or bytes if the machine gave something else. */
+  /** The parsed JSON data, or the raw bytes if the data is not JSON. */
   data: T;
   index: number;
   timeMs: number;
@@ -13,11 +13,11 @@ export interface Event<T = unknown> {
 }
 
 export interface WatchOptions {
-  /** Only events whose topics begin with one of these. */
+  /** Selects the events whose topic starts with one of these prefixes. */
   topics?: readonly string[];
-  /** Begins behind the event with this cursor. */
+  /** Starts after the event with this cursor. */
   after?: string;
-  /** Begins behind what a query with this index has seen. */
+  /** Starts after this log index, for example the index returned by `queryAt`. */
   index?: number;
   /**
    * Throws `NotApplied` if no node serves the watch for this long. The watch resumes when you read it again.
@@ -28,23 +28,24 @@ export interface WatchOptions {
   signal?: AbortSignal;
 }
 
-/** A watch that is dropped must not keep its place on the node. */
-const dropped = globalThis.FinalizationRegistry && new FinalizationRegistry<Follower<unknown>>((it) => it.close());
+/** Closes a watch that is garbage-collected, to free its resources on the node. */
+const finalizer =
+  globalThis.FinalizationRegistry && new FinalizationRegistry<Follower<unknown>>((follower) => follower.close());
 
-/** Events in their order, without a gap or a repeat. */
+/** An ordered stream of events, without gaps or duplicates. */
 export class Watch<T = unknown> implements AsyncIterable<Event<T>> {
   readonly #follower: Follower<T>;
 
   /** Use `Fsm.watch`. */
   constructor(cluster: Cluster, fsm: string, options: WatchOptions) {
     this.#follower = new Follower(cluster, fsm, options);
-    dropped?.register(this, this.#follower);
+    finalizer?.register(this, this.#follower);
   }
 
-  /** Begins now. Otherwise it begins when the first event is asked for. */
+  /** Starts the watch now. Otherwise the watch starts when the first event is requested. */
   async start(): Promise<this> {
-    // The first frame is a heartbeat, which says where it begins.
-    while (!this.#follower.hasBegun && this.#follower.goesOn()) await this.#follower.step();
+    // The first frame is a heartbeat that contains the starting cursor.
+    while (!this.#follower.hasStarted && this.#follower.isActive()) await this.#follower.step();
     return this;
   }
 
@@ -56,14 +57,14 @@ export class Watch<T = unknown> implements AsyncIterable<Event<T>> {
   [Symbol.asyncIterator](): AsyncGenerator<Event<T>> {
     const events = this.#events();
     const [leave, fail] = [events.return.bind(events), events.throw.bind(events)];
-    // A generator would put these off until the event has come for which it waits.
+    // Close the watch immediately. A generator would defer `return` and `throw` until the next event arrives.
     events.return = (value) => (this.close(), leave(value));
     events.throw = (error) => (this.close(), fail(error));
     return events;
   }
 
   async *#events(): AsyncGenerator<Event<T>> {
-    while (this.#follower.goesOn()) {
+    while (this.#follower.isActive()) {
       const event = this.#follower.ready.pop();
       if (event) yield event;
       else await this.#follower.step();

@@ -1,8 +1,8 @@
-// What the sender of a message is told (docs/reference/contract-messages.md).
+// The answer that the sender of a message receives (docs/reference/contract-messages.md).
 
 import { Misfit, isPlain, parseExact } from "./bare.js";
 
-/** Authors know it as `Answer`. Under that name here, a bundle would rename a class `Answer` of theirs. */
+/** Exported as `Answer`. Using that name here would make the bundler rename an author's own class `Answer`. */
 export const ANSWER_TYPE = {
   /** @type {(answer: { body: string }) => unknown} */
   json({ body }) {
@@ -14,7 +14,7 @@ export const ANSWER_TYPE = {
   },
 };
 
-/** A stranger writes the body, and a deeper one might exhaust the stack. */
+/** The maximum nesting depth of a webhook response. The body is untrusted, and could exhaust the stack. */
 const MAX_BODY_DEPTH = 128;
 
 /** @param {string} json */
@@ -28,7 +28,7 @@ function isShallow(json) {
 }
 
 /**
- * An answer is plain data, so that a state can keep it.
+ * Converts parsed JSON into an answer. An answer is plain data, so that the state can store it.
  * @param {Record<string, unknown>} bare
  */
 export function answerOf(bare) {

@@ -1,4 +1,4 @@
-// An answer in JSON, with the bare form of each value.
+// Serializes results and events as plain JSON, without the type tags that snapshots use.
 
 import { MAX_SAFE, toBase64 } from "./bare.js";
 import { Refusal, Wait } from "./endings.js";
@@ -7,23 +7,26 @@ import { Eventual } from "./promise.js";
 
 /** @import { Classes } from "./classes.js" */
 
-/** While it is not set, the author's own `JSON.stringify` does with views and patterns what it does everywhere. */
-let isAnswering = false;
+/** True while the SDK serializes a result. At other times, typed arrays, RegExps and the like serialize as usual. */
+let isSerializingResult = false;
 
-/** @type {Map<object, unknown[]> | undefined} The items of the iterators in a value, which may be written twice. */
+/**
+ * The items of the iterators consumed so far. They are cached because a value may be serialized twice.
+ * @type {Map<object, unknown[]> | undefined}
+ */
 let drained;
 
 /** @type {(Class: any, toJSON: (this: any, key: string) => unknown) => void} */
-const teach = (Class, toJSON) =>
+const defineToJson = (Class, toJSON) =>
   void Object.defineProperty(Class.prototype, "toJSON", { value: toJSON, writable: true, configurable: true });
 
 /** @type {(Class: any, bare: (value: any, key: string) => unknown) => void} */
-const teachAnswers = (Class, bare) =>
-  teach(Class, function (key) {
-    return isAnswering ? bare(this, key) : this;
+const defineResultToJson = (Class, bare) =>
+  defineToJson(Class, function (key) {
+    return isSerializingResult ? bare(this, key) : this;
   });
 
-teach(Map, function () {
+defineToJson(Map, function () {
   for (const key of this.keys()) {
     if (typeof key === "string") continue;
     if ((typeof key !== "number" && typeof key !== "bigint") || this.has(String(key))) return [...this];
@@ -31,26 +34,26 @@ teach(Map, function () {
   }
   return Object.fromEntries(this);
 });
-teach(Set, function () {
+defineToJson(Set, function () {
   return [...this];
 });
-teachAnswers(BigInt, (whole) => /** @type {any} */ (JSON).rawJSON(String(whole)));
-teachAnswers(RegExp, String);
-teachAnswers(URLSearchParams, String);
-for (const View of VIEWS.values()) teachAnswers(View, (view) => Array.from(view));
-teachAnswers(Uint8Array, toBase64);
-teachAnswers(ArrayBuffer, (buffer) => toBase64(new Uint8Array(buffer)));
-teachAnswers(DataView, (view) => toBase64(new Uint8Array(view.buffer, view.byteOffset, view.byteLength)));
+defineResultToJson(BigInt, (whole) => /** @type {any} */ (JSON).rawJSON(String(whole)));
+defineResultToJson(RegExp, String);
+defineResultToJson(URLSearchParams, String);
+for (const View of VIEWS.values()) defineResultToJson(View, (view) => Array.from(view));
+defineResultToJson(Uint8Array, toBase64);
+defineResultToJson(ArrayBuffer, (buffer) => toBase64(new Uint8Array(buffer)));
+defineResultToJson(DataView, (view) => toBase64(new Uint8Array(view.buffer, view.byteOffset, view.byteLength)));
 
 // JSON.stringify would write each of the following as an object without its contents.
 const ITERATOR = Object.getPrototypeOf(Object.getPrototypeOf([].values()));
-teachAnswers({ prototype: ITERATOR }, (iterator) => {
+defineResultToJson({ prototype: ITERATOR }, (iterator) => {
   drained ??= new Map();
   if (!drained.has(iterator)) drained.set(iterator, [...iterator]);
   return drained.get(iterator);
 });
 for (const Class of [Promise, Eventual]) {
-  teachAnswers(Class, (_, key) => {
+  defineResultToJson(Class, (_, key) => {
     throw new TypeError(`${placeOf(key)} is a promise: await it`);
   });
 }
@@ -79,7 +82,8 @@ export function answerWriter({ hooks }) {
     return typeof value === "number" && !isFinite(value) ? String(value) : value;
   }
   /**
-   * JavaScript pads the shortest digits of a large float with zeros, which other readers take for another integer.
+   * A replacer that writes large floats with an exponent. By default JavaScript pads the shortest digits with zeros,
+   * which other languages would read as a different integer.
    * @type {typeof bare}
    */
   function withExponents(key, value) {
@@ -93,13 +97,13 @@ export function answerWriter({ hooks }) {
       throw new TypeError("a Refusal or a Wait is not a result: throw it");
     }
     let text;
-    isAnswering = true;
+    isSerializingResult = true;
     try {
       // A replacer adds about half to the cost, which is less than a search of the text for long numbers would add.
       text = hasHooks || hasFloats ? undefined : JSON.stringify(value);
       if (text === undefined || hasNull(text)) text = JSON.stringify(value, hasFloats ? withExponents : bare);
     } finally {
-      isAnswering = false;
+      isSerializingResult = false;
       drained = undefined;
     }
     if (text === undefined) throw new TypeError(`a ${typeof value} cannot be serialized as JSON`);

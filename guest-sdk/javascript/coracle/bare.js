@@ -1,10 +1,12 @@
-// The bare forms of values that JSON does not have, and JSON whose whole numbers are exact.
+// Parses values that JSON cannot represent directly: large integers, dates and bytes.
+//
+// The "bare" form of a value is its plain JSON without a type tag, such as an RFC 3339 string for a Date.
 
-/** A value that is not what is wanted. It is no `Error`, because a stack trace would cost more than a command. */
+/** Thrown if a value does not match its type. Not an `Error`, because a stack trace costs more than a command. */
 export class Misfit {
   /**
    * @param {string} reason
-   * @param {boolean} isFinal It is of the wanted kind, so there is no point in reading it as something else.
+   * @param {boolean} isFinal True if the value has the expected kind, so no other interpretation should be tried.
    */
   constructor(reason, isFinal = false) {
     this.reason = reason;
@@ -35,21 +37,21 @@ export const isPlain = (value) =>
   typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype;
 
 /**
- * Sets a property, also one that is called `__proto__` or that a prototype has a setter for.
+ * Defines an own property, even if it is named `__proto__` or a prototype has a setter for it.
  * @type {(object: object, key: string, value: unknown) => void}
  */
 export const define = (object, key, value) =>
   void Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
 
-/** The key that marks a Map, a Set or a Date of a row whose call has ended. Its own properties only refuse changes, and are not saved. */
+/**
+ * Marks a Map, a Set or a Date that belongs to a row of a finished call. The own properties of such an object exist
+ * only to reject changes, and are not saved.
+ */
 export const LOCKED = Symbol("locked");
 
 export const MAX_SAFE = Number.MAX_SAFE_INTEGER;
 
-/**
- * Whether `JSON.parse` may have rounded a whole number somewhere in a value.
- * @param {any} root
- */
+/** Returns whether `JSON.parse` may have rounded a whole number somewhere in a value. @param {any} root */
 export function hasUnsafe(root) {
   if (typeof root !== "object") return typeof root === "number" && (root > MAX_SAFE || root < -MAX_SAFE);
   const max = MAX_SAFE;
@@ -57,7 +59,7 @@ export function hasUnsafe(root) {
   let open;
   for (let object = root; object; object = open?.pop()) {
     const items = Array.isArray(object) ? object : Object.values(object);
-    for (let at = items.length; at > 0; ) {
+    for (let at = items.length; at > 0;) {
       const item = items[--at];
       const kind = typeof item;
       if (kind === "number") {
@@ -69,13 +71,13 @@ export function hasUnsafe(root) {
 }
 
 /**
- * A reviver for `JSON.parse` that makes a `BigInt` of a whole number beyond 2^53.
+ * A reviver for `JSON.parse` that converts integers beyond 2^53 to `BigInt`.
  * @type {(key: string, value: unknown, context?: any) => unknown}
  */
 export function exactly(_, value, context) {
   if (typeof value !== "number" || Math.abs(value) <= MAX_SAFE) return value;
   const whole = /^(-?\d+)(\.0+)?$/.exec(context.source);
-  // A float that is printed with all its digits is no whole number that would be rounded.
+  // A number that ends in `.0` stays a float if the float represents it exactly.
   if (whole && !(whole[2] && isFinite(value) && BigInt(value) === BigInt(whole[1]))) return BigInt(whole[1]);
   if (!isFinite(value)) throw new Misfit(`${context.source} is too large for a number`, true);
   return value;
@@ -94,7 +96,7 @@ export function toDate(bare) {
   const [, day, clock, millis = "", finer = "", offset = ""] = (typeof bare === "string" && TIME.exec(bare)) || [];
   const local = `${day}T${clock}.${millis.padEnd(3, "0")}`;
   const date = new Date(local + offset.toUpperCase());
-  // A Date takes February 30 for a day in March.
+  // The round trip detects invalid days: Date would read February 30 as a day in March.
   if (!day || isNaN(+date) || new Date(`${local}Z`).toJSON() !== `${local}Z`) {
     throw new Misfit("want a time such as 2026-12-27T08:30:00Z");
   }
@@ -103,7 +105,7 @@ export function toDate(bare) {
 }
 
 /**
- * Reads a time in a call. Unlike a time in a state, it loses the digits that a Date cannot hold.
+ * Parses a timestamp argument. Digits below a millisecond are dropped, whereas a snapshot rejects them.
  * @param {any} bare
  */
 export function dateArgument(bare) {
@@ -114,7 +116,7 @@ export function dateArgument(bare) {
   return toDate(isFromRust ? new Date(seconds * 1000 + Math.floor(nanos / 1e6)).toJSON() : bare);
 }
 
-/** Reads bytes in a call. Rust writes them as a list of numbers. @param {unknown} bare */
+/** Parses a bytes argument: base64, or a list of numbers as Rust writes it. @param {unknown} bare */
 export function bytesArgument(bare) {
   const isList = Array.isArray(bare) && bare.every((item) => Number.isInteger(item) && item >= 0 && item <= 0xff);
   return isList ? Uint8Array.from(bare) : fromBase64(bare);
@@ -122,7 +124,8 @@ export function bytesArgument(bare) {
 
 /** @param {unknown} bare */
 export function toBigInt(bare) {
-  const isWhole = typeof bare === "string" ? /^-?\d+$/.test(bare) : typeof bare === "bigint" || Number.isSafeInteger(bare);
+  const isWhole =
+    typeof bare === "string" ? /^-?\d+$/.test(bare) : typeof bare === "bigint" || Number.isSafeInteger(bare);
   if (!isWhole) throw new Misfit("want a whole number");
   return BigInt(/** @type {string} */ (bare));
 }

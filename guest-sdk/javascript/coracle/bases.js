@@ -1,4 +1,5 @@
-// Built-in classes that an author's class may extend. What an instance holds as one of them is saved like a private field.
+// The built-in classes that an author's class may extend. Inherited contents, such as the entries of a Map subclass,
+// are saved like a private field.
 
 import { ERRORS } from "./narrow.js";
 
@@ -9,10 +10,13 @@ import { ERRORS } from "./narrow.js";
  * @property {(object: any, key: string) => boolean} [holds] Whether an own property is part of the contents.
  */
 
-/** The name of that field. */
+/** The name of the pseudo-field that stores the contents of a built-in base class. */
 export const CONTENTS = "#super";
 
-/** @type {Map<unknown, Base>} They call no method of the instance, since its class may have changed any. */
+/**
+ * The accessors for each base class. They avoid instance methods, which a subclass may override.
+ * @type {Map<unknown, Base>}
+ */
 export const BASES = new Map();
 
 BASES.set(Map, {
@@ -31,8 +35,8 @@ BASES.set(Set, {
   },
 });
 
-/** Holes stay holes. @type {(from: unknown[], to: unknown[]) => unknown[]} */
-function copied(from, to) {
+/** Copies an array and preserves its holes. @type {(from: unknown[], to: unknown[]) => unknown[]} */
+function copyArray(from, to) {
   to.length = 0;
   to.length = from.length;
   Array.prototype.forEach.call(from, (item, at) => (to[at] = item));
@@ -40,18 +44,19 @@ function copied(from, to) {
 }
 
 BASES.set(Array, {
-  get: (list) => copied(list, []),
-  set: (list, contents) => void copied(contents, list),
+  get: (list) => copyArray(list, []),
+  set: (list, contents) => void copyArray(contents, list),
   holds: (list, key) => key === "length" || (/^(0|[1-9]\d*)$/.test(key) && Number(key) < list.length),
 });
 
 /** @type {(error: Error, key: string) => boolean} */
-const isOfError = (error, key) => ["message", "stack", "cause"].includes(key) && !Object.keys(error).includes(key);
+const isBuiltInErrorField = (error, key) =>
+  ["message", "stack", "cause"].includes(key) && !Object.keys(error).includes(key);
 
 for (const Class of ERRORS) {
   BASES.set(Class, {
     get(error) {
-      const keys = [...Object.getOwnPropertyNames(error), "stack"].filter((key) => isOfError(error, key));
+      const keys = [...Object.getOwnPropertyNames(error), "stack"].filter((key) => isBuiltInErrorField(error, key));
       return Object.fromEntries(keys.sort().map((key) => [key, error[key]]));
     },
     set(error, contents) {
@@ -59,6 +64,6 @@ for (const Class of ERRORS) {
         Object.defineProperty(error, key, { value, writable: true, configurable: true });
       }
     },
-    holds: isOfError,
+    holds: isBuiltInErrorField,
   });
 }

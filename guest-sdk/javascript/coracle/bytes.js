@@ -1,4 +1,7 @@
-// Text and bytes. QuickJS is fast only between bytes, base64, and strings of letters up to 255: one for each byte.
+// Conversions between text and bytes.
+//
+// QuickJS has fast conversions only between bytes, base64 and binary strings, which have one character (0 to 255) for
+// each byte. Names in this SDK refer to binary strings as "letters".
 
 import { toBase64 } from "./bare.js";
 
@@ -11,7 +14,7 @@ const utf8Letters = (text) => unescape(encodeURIComponent(text.toWellFormed()));
 /** @type {(answer: string | Uint8Array) => string} */
 export const toLetters = (answer) => (typeof answer === "string" ? utf8Letters(answer) : atob(toBase64(answer)));
 
-/** @type {(letters: string) => string} Throws a URIError if it is not UTF-8. */
+/** @type {(letters: string) => string} Decodes a binary string as UTF-8. Throws a URIError if it is invalid. */
 export const fromUtf8 = (letters) => decodeURIComponent(escape(letters));
 
 /** @type {(text: string) => Uint8Array} */
@@ -20,26 +23,23 @@ export const toBytes = (text) => asciiBytes(text) ?? fromLetters(toLetters(text)
 /** @type {(bytes: Uint8Array) => string} */
 export const toText = (bytes) => (isAscii(bytes) ? toLetters(bytes) : fromUtf8(toLetters(bytes)));
 
-/**
- * The bytes of a text if it is ASCII.
- * @param {string} text
- */
+/** Returns the bytes of an ASCII string, or undefined for any other string. @param {string} text */
 export function asciiBytes(text) {
   try {
     const bytes = fromLetters(text);
     if (isAscii(bytes)) return bytes;
   } catch {
-    // It has letters beyond 255.
+    // The text contains characters above 255.
   }
 }
 
 /** Up to this length, one call with all bytes as its arguments costs less than a view and a loop. */
 const MAX_SPREAD = 96;
 
-/** @param {Uint8Array} bytes They begin where their buffer does. */
+/** @param {Uint8Array} bytes Must start at offset 0 of its buffer. */
 export function isAscii(bytes) {
   if (bytes.length <= MAX_SPREAD) return Reflect.apply(Math.max, undefined, bytes) < 0x80;
-  // A step of a loop costs as much as eight of these.
+  // The loop is unrolled, because one iteration costs as much as eight reads.
   const words = new Int32Array(bytes.buffer, 0, bytes.length >> 2);
   let all = 0;
   let at = words.length;
@@ -52,14 +52,14 @@ export function isAscii(bytes) {
   return (all & 0x80808080) === 0;
 }
 
-/** @type {(n: number) => string} A number as it stands in the host's frames. */
+/** @type {(n: number) => string} Encodes a little-endian u32 as a binary string. */
 export const number = (n) => String.fromCharCode(n & 255, (n >> 8) & 255, (n >> 16) & 255, n >>> 24);
 
 export const SHORT = Array.from({ length: 128 }, (_, n) => number(n));
 
 /**
- * The bytes of a reply that is not all ASCII. The length of an answer may be the reason.
- * @param {(string | Uint8Array)[]} reply A number, and then by threes: some letters, a length, and the text or bytes.
+ * Encodes a reply frame that contains non-ASCII bytes, whether in a payload or in a length.
+ * @param {(string | Uint8Array)[]} reply A count, followed by triples of a binary prefix, a length and a payload.
  */
 export function encoded(reply) {
   for (let i = 1; i < reply.length; i += 3) {

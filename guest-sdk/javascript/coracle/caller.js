@@ -1,3 +1,4 @@
-// Who calls. For a machine with one `apply`, the build puts the host's interface `caller` in this file's place.
+// Identifies the caller. For a machine with a single `apply`, the build replaces this module with the host's `caller`
+// interface.
 
 export { client } from "./effects.js";

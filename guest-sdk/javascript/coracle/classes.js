@@ -1,4 +1,4 @@
-// The author's classes: their names in a state, their fields, and instances that no constructor has run for.
+// Reflection on the author's classes: their names in snapshots, their fields, and instantiation without constructors.
 
 import { BASES, CONTENTS } from "./bases.js";
 import { OTHERS, guessed, isClass, typeOf } from "./types.js";
@@ -16,16 +16,18 @@ const revealed = new Map();
 /** @type {WeakMap<object, string>} The names of top-level objects such as `const Job = { id: Integer }`. */
 export const titles = new WeakMap();
 
-/** What the code calls that `rewrite.js` has added to the author's. */
+/** The runtime support for the code that rewrite.js injects. */
 const build = {
-  /** While it is set, constructors and first values of revealed classes do nothing. */
+  /** While true, the constructors and field initializers of instrumented classes do nothing. */
   isBlank: false,
 
-  /** @param {string} file @param {Record<string, unknown>} values What it declares at its top level. */
+  /** @param {string} file @param {Record<string, unknown>} values The file's top-level declarations. */
   found(file, values) {
     for (const [name, value] of Object.entries(values)) {
       if (typeof value === "function" || typeof value === "symbol") found.push({ name, file, value });
-      if (/^[A-Z]/.test(name) && typeof value === "object" && value !== null) titles.set(/** @type {object} */ (value), name);
+      if (/^[A-Z]/.test(name) && typeof value === "object" && value !== null) {
+        titles.set(/** @type {object} */ (value), name);
+      }
     }
   },
 
@@ -35,30 +37,38 @@ const build = {
   },
 };
 if ("coracleBuild" in globalThis) {
-  throw new TypeError("two copies of the SDK are loaded: use an alias to share one copy, see docs/authors/unit-tests.md");
+  throw new TypeError(
+    "two copies of the SDK are loaded: use an alias to share one copy, see docs/authors/unit-tests.md",
+  );
 }
 Object.defineProperty(globalThis, "coracleBuild", { value: build });
 
-/** All that a state can name. */
+/** The registry of the classes, functions and constants that a snapshot can refer to by name. */
 export class Classes {
   /** @type {Map<string, any>} */
   byName = new Map();
-  /** @type {Map<unknown, string>} Of classes, functions, symbols, and instances that are static fields of their class. */
+  /**
+   * The names of classes, functions, symbols, and instances that are static fields of their class.
+   * @type {Map<unknown, string>}
+   */
   names = new Map();
-  /** @type {Map<unknown, Hook>} By prototype. */
+  /** @type {Map<unknown, Hook>} The custom save and load functions, by prototype. */
   hooks = new Map();
-  /** @type {Map<unknown, Layout>} By prototype. */
+  /** @type {Map<unknown, Layout>} The class layouts, by prototype. */
   layouts = new Map();
 
-  /** @param {any} Machine @param {string[]} faults Gets what is wrong with the declarations. */
+  /** @param {any} Machine @param {string[]} faults Collects declaration errors. */
   constructor(Machine, faults) {
     this.faults = faults;
     const listed = Object.entries(Machine.stateClasses ?? {});
     for (const { name, file, value } of found) {
-      const isListed = listed.some(([other, it]) => other === name && it === value);
-      const namesakes = [...found.filter((it) => it.name === name).map((it) => it.value), Machine.stateClasses?.[name]];
+      const isListed = listed.some(([other, entry]) => other === name && entry === value);
+      const namesakes = [
+        ...found.filter((entry) => entry.name === name).map((entry) => entry.value),
+        Machine.stateClasses?.[name],
+      ];
       this.byName.set(`${file}:${name}`, value);
-      this.add(isListed || namesakes.every((it) => !it || it === value) ? name : `${file}:${name}`, value);
+      this.add(isListed || namesakes.every((other) => !other || other === value) ? name : `${file}:${name}`, value);
     }
     for (const [name, entry] of listed) {
       const isHook = ["class", "save", "load"].every((part) => typeof entry?.[part] === "function");
@@ -94,10 +104,7 @@ export class Classes {
     return layout;
   }
 
-  /**
-   * The layout of an object, if it is an instance of a class that has a name.
-   * @param {any} prototype Its prototype.
-   */
+  /** Returns the layout for a prototype, or undefined if its class is not registered. @param {any} prototype */
   layoutOf(prototype) {
     const Class = prototype?.constructor;
     const isNamed = this.names.has(Class) && Class.prototype === prototype;
@@ -109,7 +116,7 @@ const STRING = /"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'/.source;
 const STRING_OR_COMMENT = new RegExp(`(${STRING})|(?<=\\s|\\()/\\*[^]*?\\*/ ?|^ *//.*`, "gm");
 const LITERAL = new RegExp(`^(?:-?\\d[\\w.]*|${STRING}|true|false|null|void 0|\\[\\]|\\{\\}|new (?:Map|Set)\\(\\))$`);
 const NAME = /#?(?:[\w$]|\\u\w{4}|[^\0-\x7f])+/.source;
-/** Stands before a first value in a revealed class. */
+/** The prefix that rewrite.js adds to each field initializer of an instrumented class. */
 const GUARD = "coracleBuild.isBlank ? void 0 : ";
 
 /** @type {(spelled: string) => string} */
@@ -118,7 +125,7 @@ const unescaped = (spelled) => (spelled.includes("\\") ? JSON.parse(`"${spelled}
 /** @type {(code: string) => unknown} */
 const evaluated = (code) => new Function(`return ${code}`)();
 
-/** Lets a derived class put its private fields on an object that exists. */
+/** A base class that returns an existing object, so that a derived class adds its private fields to that object. */
 class Stamp {
   /** @type {object | undefined} */
   static target;
@@ -129,19 +136,19 @@ class Stamp {
 }
 
 /**
- * The fields of a class and its ancestors. JavaScript tells them only by running a constructor, so they are read from the
- * source, which esbuild has printed with one member on a line.
+ * The fields of a class and its ancestors. JavaScript reveals fields only by running a constructor, so they are parsed
+ * from the source, which esbuild prints with one member per line.
  */
 export class Layout {
-  /** @type {Map<string, string | undefined>} What every instance has, and the code of its first value. */
+  /** @type {Map<string, string | undefined>} The fields of every instance, with the source of their initializers. */
   fields = new Map();
-  /** @type {Set<string>} What the class reaches by `this.name`. */
+  /** @type {Set<string>} The names that the class accesses as `this.name`. */
   mentioned = new Set();
   /** @type {Map<string, Accessor>} */
   privates = new Map();
-  /** @type {Map<string, Type | undefined>} Those of `fieldTypes`. */
+  /** @type {Map<string, Type | undefined>} The types declared in `fieldTypes`. */
   types = new Map();
-  /** @type {Set<string>} Those of them that a command may leave out. */
+  /** @type {Set<string>} The fields that `fieldTypes` marks as optional. */
   optional = new Set();
   /** @type {Map<string, Type | undefined>} */
   guesses = new Map();
@@ -149,13 +156,13 @@ export class Layout {
   former = new Map();
   /** @type {Map<string, Function>} */
   added = new Map();
-  /** @type {any[]} The oldest ancestor first. */
+  /** @type {any[]} The inheritance chain, base class first. */
   chain = [];
-  /** It makes fields whose names are not in its source. */
+  /** True if the class creates fields with computed names. */
   isOpen = false;
-  /** It hands `this` to other code. */
+  /** True if the class passes `this` to other code, which may add fields. */
   escapes = false;
-  /** @type {string | undefined} Why no instance can be saved. */
+  /** @type {string | undefined} The reason why instances cannot be saved, if any. */
   obstacle;
   /** @type {Map<string, string> | undefined} */
   #methods;
@@ -164,7 +171,9 @@ export class Layout {
   constructor(Class, classes) {
     this.Class = Class;
     this.name = classes.names.get(Class) ?? Class.name;
-    for (let at = Class.prototype; at && at !== Object.prototype; at = Object.getPrototypeOf(at)) this.chain.unshift(at.constructor);
+    for (let at = Class.prototype; at && at !== Object.prototype; at = Object.getPrototypeOf(at)) {
+      this.chain.unshift(at.constructor);
+    }
     const context = { faults: classes.faults, isHooked: classes.isHooked.bind(classes), isState: true };
     /** The nearest ancestor that is built in. */
     this.Base = this.chain.findLast((Part) => Part !== Class && BASES.has(Part));
@@ -174,7 +183,7 @@ export class Layout {
       if (this.base && BASES.has(Part)) continue;
       this.#read(Part);
       for (const [name, accessor] of Object.entries(revealed.get(Part) ?? {})) {
-        const isHidden = this.chain.slice(depth + 1).some((Heir) => revealed.get(Heir)?.[name]);
+        const isHidden = this.chain.slice(depth + 1).some((Subclass) => revealed.get(Subclass)?.[name]);
         this.privates.set(isHidden ? `${classes.names.get(Part) ?? Part.name}${name}` : name, accessor);
       }
       /** @type {(name: string) => [string, any][]} */
@@ -193,11 +202,13 @@ export class Layout {
         else classes.faults.push(`${Part.name}.addedFields.${name} is not a function`);
       }
     }
-    /** What a saved instance must have, or else gets a first value for. */
+    /** The fields that a saved instance must contain, unless they have a default. */
     this.expected = [...new Set([...this.fields.keys(), ...this.added.keys()])];
     for (const [name, first] of this.fields) {
       const Made = /^new (Map|Set|Date|Uint8Array)\(/.exec(first ?? "")?.[1];
-      const type = guessed(Made ? evaluated(`new ${Made}(${Made === "Date" ? 0 : ""})`) : /^-?\d+n$/.test(first ?? "") && 0n);
+      const type = guessed(
+        Made ? evaluated(`new ${Made}(${Made === "Date" ? 0 : ""})`) : /^-?\d+n$/.test(first ?? "") && 0n,
+      );
       if (type) this.guesses.set(name, { ...type, isTagged: true });
     }
   }
@@ -211,26 +222,28 @@ export class Layout {
     if (!revealed.has(Part) && new RegExp(`^${indent}  (?:async |get |set |\\*)*#`, "m").test(code)) {
       this.obstacle = "it has private members, and is not declared at the top level of one of your files";
     }
-    let maker = source;
+    let constructorSource = source;
     if (isClass(Part)) {
       for (const [, name, first] of source.matchAll(new RegExp(`^${indent}  (${NAME})(?:;| = (.*?);?)$`, "gm"))) {
         this.fields.set(unescaped(name), first?.replace(GUARD, ""));
       }
-      maker = new RegExp(`^${indent}  constructor\\([^]*?^${indent}  \\}[^{]*?$`, "m").exec(source)?.[0] ?? "";
+      constructorSource =
+        new RegExp(`^${indent}  constructor\\([^]*?^${indent}  \\}[^{]*?$`, "m").exec(source)?.[0] ?? "";
     }
     const inside = indent + (isClass(Part) ? "    " : "  ");
-    for (const [, name, first] of maker.matchAll(new RegExp(`^${inside}this\\.(${NAME}) = (.*?);?$`, "gm"))) {
+    for (const [, name, first] of constructorSource.matchAll(
+      new RegExp(`^${inside}this\\.(${NAME}) = (.*?);?$`, "gm"),
+    )) {
       if (this.fields.get(unescaped(name)) === undefined) this.fields.set(unescaped(name), first);
     }
-    for (const [, name] of code.matchAll(new RegExp(`\\bthis\\??\\.(${NAME})`, "g"))) this.mentioned.add(unescaped(name));
+    for (const [, name] of code.matchAll(new RegExp(`\\bthis\\??\\.(${NAME})`, "g"))) {
+      this.mentioned.add(unescaped(name));
+    }
     this.isOpen ||= /\bthis\[.*\] (?:\?\?|\|\|)?= |\b(?:assign|defineProperty|Reflect\.set)\(\s*this,/.test(code);
     this.escapes ||= /(?<!\.bind|\.reveal)[(,=]\s*this\s*[,);]/.test(code);
   }
 
-  /**
-   * Whether this build has a field of the name.
-   * @param {string} name
-   */
+  /** Returns whether the class has a field with this name in the current build. @param {string} name */
   takes(name) {
     if (this.fields.has(name) || this.types.has(name) || this.types.has(OTHERS) || this.privates.has(name)) return true;
     return this.mentioned.has(name) && !(name in this.Class.prototype);
@@ -242,7 +255,7 @@ export class Layout {
   }
 
   /**
-   * Makes the first value of a field that a saved instance lacks, if that needs no constructor.
+   * Returns a function that creates a missing field's default, or undefined if that requires the constructor.
    * @param {string} name
    * @returns {Function | undefined}
    */
@@ -252,7 +265,7 @@ export class Layout {
     return this.added.get(name);
   }
 
-  /** The source of each field that is an arrow function. A blank instance has these. */
+  /** The source of each field that holds an arrow function. `blank` recreates these fields. */
   get methods() {
     if (!this.#methods) {
       const blank = this.blank();
@@ -268,7 +281,7 @@ export class Layout {
     return this.chain.some((Part) => revealed.has(Part));
   }
 
-  /** An instance without data. */
+  /** Creates an instance without initializing its data fields. */
   blank() {
     let object = this.Base ? Reflect.construct(this.Base, [], this.Class) : Object.create(this.Class.prototype);
     if (!this.isRevealed) return object;
@@ -287,9 +300,9 @@ export class Layout {
   }
 }
 
-/** A machine, and what its constructor has made, which a restore brings back by itself. */
+/** The root of the state: a machine, and a record of the fields that its constructor creates. */
 export class Root {
-  /** @param {any} machine A new one. @param {Classes} classes */
+  /** @param {any} machine A newly constructed machine. @param {Classes} classes */
   constructor(machine, classes) {
     this.machine = machine;
     this.classes = classes;
@@ -309,7 +322,9 @@ export class Root {
   /** @type {(name: string) => PropertyDescriptor | undefined} */
   describe(name) {
     const accessor = this.layout.privates.get(name);
-    return accessor ? { value: accessor.get(this.machine), enumerable: true } : Object.getOwnPropertyDescriptor(this.machine, name);
+    return accessor
+      ? { value: accessor.get(this.machine), enumerable: true }
+      : Object.getOwnPropertyDescriptor(this.machine, name);
   }
 
   /** @param {string} name */

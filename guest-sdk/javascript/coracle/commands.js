@@ -1,4 +1,4 @@
-// Makes the value that a method, `apply` or `query` wants out of a text.
+// Parses and validates the arguments of a method, `apply` or `query`.
 
 import { Misfit, bytesArgument, dateArgument, define, hasUnsafe, isPlain, parseExact, tooLarge } from "./bare.js";
 import { primitivesTest } from "./generated.js";
@@ -7,16 +7,16 @@ import { Integer, OTHERS, bareKey, typeOf, valueOf } from "./types.js";
 
 /** @import { Classes } from "./classes.js" */
 /** @import { Type } from "./types.js" */
-/** @typedef {(bare: any) => unknown} Read Throws a Misfit. */
+/** @typedef {(bare: any) => unknown} Read A parser that throws a Misfit for invalid input. */
 
 /** Types that refuse a large whole number whether it was rounded or not. */
 const NO_LARGE = [String, Boolean, Integer, Date, Uint8Array];
 
-/** From this length on, a parse that fails at the end of a text costs much of a command's fuel. */
+/** The length from which truncation is checked first, because a parse that fails late wastes much fuel. */
 const LONG = 4096;
 
 /** @type {(text: string) => boolean} */
-function isCutOff(text) {
+function isTruncated(text) {
   const closing = { "{": "}", "[": "]" }[text[0]];
   return closing !== undefined && !text.trimEnd().endsWith(closing);
 }
@@ -25,7 +25,7 @@ function isCutOff(text) {
  * @param {any} Machine
  * @param {"command" | "query"} which
  * @param {Classes} classes
- * @returns {(text: string) => unknown} Throws a Misfit.
+ * @returns {(text: string) => unknown} A parser that throws a Misfit for invalid input.
  */
 export function textReader(Machine, which, classes) {
   const where = `${Machine.name}.${which}`;
@@ -40,10 +40,10 @@ export function textReader(Machine, which, classes) {
   return (text) => {
     let value = text;
     try {
-      // Queries are often empty, and an exception is dear.
-      if (text && (text.length < LONG || !isCutOff(text))) value = JSON.parse(text);
+      // Skip empty text: empty queries are common, and exceptions are expensive.
+      if (text && (text.length < LONG || !isTruncated(text))) value = JSON.parse(text);
     } catch {
-      // What is no JSON is a text.
+      // Input that is not JSON is treated as a string.
     }
     if (holds?.(value)) return value;
     try {
@@ -60,11 +60,11 @@ export function textReader(Machine, which, classes) {
 }
 
 /**
- * @param {Type | undefined} type What a method takes.
+ * @param {Type | undefined} type The method's `takes` type.
  * @param {string} where
  * @param {boolean} isOpen The author allows unknown fields.
  * @param {Classes} classes
- * @returns {(text: string) => unknown} Throws a Misfit.
+ * @returns {(text: string) => unknown} A parser that throws a Misfit for invalid input.
  */
 export function argumentsReader(type, where, isOpen, classes) {
   const usual = new Compiler(classes, where, isOpen, false);
@@ -76,9 +76,9 @@ export function argumentsReader(type, where, isOpen, classes) {
   return (text) => {
     let value;
     try {
-      if (text.length < LONG || !isCutOff(text)) value = JSON.parse(text);
+      if (text.length < LONG || !isTruncated(text)) value = JSON.parse(text);
     } catch {
-      // It is told below.
+      // Invalid JSON is reported below.
     }
     if (surelyFits(value)) return value;
     if (typeof value !== "object" || value === null || (text[0] !== "{" && Array.isArray(value))) {
@@ -89,7 +89,7 @@ export function argumentsReader(type, where, isOpen, classes) {
 }
 
 /** @type {(step: string, read: Read, bare: unknown) => unknown} */
-function within(step, read, bare) {
+function readMember(step, read, bare) {
   try {
     return read(bare);
   } catch (error) {
@@ -98,14 +98,16 @@ function within(step, read, bare) {
 }
 
 /** @type {Read} */
-function withoutLarge(bare) {
+function rejectLargeIntegers(bare) {
   if (typeof bare === "bigint") throw tooLarge(bare);
-  if (typeof bare === "object" && bare) for (const key of Object.keys(bare)) within(key, withoutLarge, bare[key]);
+  if (typeof bare === "object" && bare) {
+    for (const key of Object.keys(bare)) readMember(key, rejectLargeIntegers, bare[key]);
+  }
   return bare;
 }
 
 class Compiler {
-  /** One of the types would not notice that a whole number was rounded. */
+  /** True if one of the types would accept a large integer that `JSON.parse` has rounded. */
   takesLarge = false;
   /** @type {Map<Function, Read>} */
   #classes = new Map();
@@ -114,7 +116,7 @@ class Compiler {
    * @param {Classes} classes
    * @param {string} where
    * @param {boolean} isOpen The author allows unknown fields.
-   * @param {boolean} isExact Its readers get what `parseExact` has made.
+   * @param {boolean} isExact True if the input comes from `parseExact`.
    */
   constructor(classes, where, isOpen, isExact) {
     this.classes = classes;
@@ -140,7 +142,7 @@ class Compiler {
     if (type?.kind === "value" && type.declared.prototype === Date.prototype) return dateArgument;
     if (type?.declared === Uint8Array) return bytesArgument;
     if (type?.kind === "value") return (bare) => valueOf(type, bare);
-    const any = this.isExact ? withoutLarge : /** @type {Read} */ (bare) => bare;
+    const any = this.isExact ? rejectLargeIntegers : /** @type {Read} */ (bare) => bare;
     return type ? (bare) => valueOf(type, any(bare)) : any;
   }
 
@@ -160,7 +162,7 @@ class Compiler {
     const readers = parts.map((part) => this.reader(part));
     return (bare) => {
       if (!Array.isArray(bare) || bare.length !== readers.length) throw new Misfit(`want ${want}`);
-      return readers.map((read, at) => within(String(at), read, bare[at]));
+      return readers.map((read, at) => readMember(String(at), read, bare[at]));
     };
   }
 
@@ -190,18 +192,18 @@ class Compiler {
         const name = names[at];
         if (holders[at](bare[name])) others--;
         else if (Object.hasOwn(bare, name)) {
-          bare[name] = within(name, readers[at], bare[name]);
+          bare[name] = readMember(name, readers[at], bare[name]);
           others--;
         } else if (!parts[at].isOptional) {
           // A schema may have a default.
-          const value = within(name, readers[at], undefined);
+          const value = readMember(name, readers[at], undefined);
           if (value !== undefined) define(bare, name, value);
         }
       }
       if (others === 0) return bare;
       for (const name of Object.keys(bare).filter((name) => !fields.has(name))) {
         if (!readOther) throw new Misfit(`${name}: unknown field, want ${want}`, true);
-        bare[name] = within(name, readOther, bare[name]);
+        bare[name] = readMember(name, readOther, bare[name]);
       }
       return bare;
     };
@@ -211,7 +213,7 @@ class Compiler {
   #class(Class) {
     const known = this.#classes;
     if (!known.has(Class)) {
-      // It may contain itself.
+      // Register a forwarding reader first, because the class may be recursive.
       known.set(Class, (bare) => known.get(Class)?.(bare));
       known.set(Class, this.classes.isHooked(Class) ? this.#hooked(Class) : this.#instance(Class));
     }
@@ -234,7 +236,7 @@ class Compiler {
   }
 
   /**
-   * A client gives only the fields that `fieldTypes` names, and no constructor runs.
+   * Returns a reader for a class. A client can set only the fields in `fieldTypes`, and no constructor runs.
    * @type {(Class: Function) => Read}
    */
   #instance(Class) {
@@ -243,7 +245,9 @@ class Compiler {
     const left = expected.filter((name) => !layout.methods.has(name));
     const untyped = left.filter((name) => !types.has(name) && !layout.firstValue(name));
     const obstacle = layout.obstacle ?? (untyped.length > 0 && `\`static fieldTypes\` lacks ${untyped.join(", ")}`);
-    if (obstacle && !this.isExact) this.classes.faults.push(`${this.where} cannot construct a ${layout.name}: ${obstacle}`);
+    if (obstacle && !this.isExact) {
+      this.classes.faults.push(`${this.where} cannot construct a ${layout.name}: ${obstacle}`);
+    }
 
     const names = [...types.keys()].filter((name) => name !== OTHERS);
     /** @type {(name: string) => boolean} */

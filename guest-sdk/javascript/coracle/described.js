@@ -1,4 +1,4 @@
-// Declared types in the part of JSON Schema that the host knows.
+// Converts declared types to the subset of JSON Schema that the host supports.
 
 import { titles } from "./classes.js";
 import { takesAbsence } from "./schema.js";
@@ -40,9 +40,9 @@ const PRIMITIVES = new Map(
 
 /**
  * @param {Type | undefined} type
- * @param {"input" | "output"} side Whether the machine gets or gives it.
+ * @param {"input" | "output"} side Whether the machine receives or returns the value.
  * @param {Classes} classes
- * @param {unknown[]} outer The classes that it is a part of.
+ * @param {unknown[]} outer The enclosing classes, to detect recursion.
  * @returns {Described}
  */
 export function described(type, side, classes, outer = []) {
@@ -52,13 +52,15 @@ export function described(type, side, classes, outer = []) {
   const record = (title, fields) => ({
     type: "object",
     title,
-    properties: Object.fromEntries(fields.map(([name, it]) => [name, inner(it.type)])),
-    required: fields.filter(([, it]) => !it.isOptional && !hasDefault(it.type, side)).map(([name]) => name),
+    properties: Object.fromEntries(fields.map(([name, field]) => [name, inner(field.type)])),
+    required: fields.filter(([, field]) => !field.isOptional && !hasDefault(field.type, side)).map(([name]) => name),
   });
 
   switch (type?.kind) {
     case "value":
-      if (type.declared === BigInt && side === "input") return { anyOf: ["integer", "string"].map((type) => ({ type, format: "bigint" })) };
+      if (type.declared === BigInt && side === "input") {
+        return { anyOf: ["integer", "string"].map((type) => ({ type, format: "bigint" })) };
+      }
       return PRIMITIVES.get(type.declared) ?? {};
     case "check":
       return { title: type.values && titles.get(type.declared), enum: type.values };
@@ -71,7 +73,7 @@ export function described(type, side, classes, outer = []) {
     case "nullable":
       return { anyOf: [inner(type.parts?.[0]), { type: "null" }] };
     case "map": {
-      // With other keys it is a list of pairs, unless it is empty.
+      // A map with other keys has no fixed JSON type: it is a list of pairs, or an object if it is empty.
       const isObject = type.key?.values || [String, Integer, Number, BigInt].includes(type.key?.declared);
       if (!isObject) return {};
       const keys = type.key?.declared === String ? undefined : described(type.key, "output", classes);
@@ -89,7 +91,10 @@ export function described(type, side, classes, outer = []) {
       const isOptional = (name) =>
         layout.optional.has(name) || (side === "input" && !!layout.fields.get(name) && !!layout.firstValue(name));
       const typed = [...layout.types].filter(([name]) => name !== OTHERS && (side === "input" || name[0] !== "#"));
-      return record(layout.name.replace(/.*:/, ""), typed.map(([name, type]) => [name, { type, isOptional: isOptional(name) }]));
+      return record(
+        layout.name.replace(/.*:/, ""),
+        typed.map(([name, type]) => [name, { type, isOptional: isOptional(name) }]),
+      );
     }
     case "schema":
       return standardDescribed(type.declared, side);

@@ -1,4 +1,4 @@
-// Calls the methods that commands and queries name, and writes the reply of a machine with methods (docs/reference/contract.md).
+// Dispatches commands and queries to a machine's methods, and encodes the replies (docs/reference/contract.md).
 
 import { answerWriter } from "./answers.js";
 import { Misfit } from "./bare.js";
@@ -18,16 +18,16 @@ import { drain, isAsync, settled } from "./promise.js";
 
 const [REFUSED, NOT_YET, BAD_CALL] = [1, 2, 3];
 
-/** Added to a status, it has the host put the memory back. */
+/** The status flag that makes the host roll back the memory. */
 const UNDO = 128;
 
 /** The offset of the first command in a frame, after the count and that command's length. */
 const FIRST_COMMAND = 8;
 
-/** A query has no status, so these begin its error. */
+/** Error prefixes that replace the status byte, which a query reply does not have. */
 const [QUERY_WAITS, BAD_QUERY] = ["\x02not yet: ", "\x03bad call: "];
 
-/** Most letters of a client's words that an error repeats. */
+/** The maximum number of characters of client input quoted in an error. */
 const MAX_SHOWN = 300;
 
 /**
@@ -40,8 +40,8 @@ const MAX_SHOWN = 300;
 export function dispatcher(Machine, classes, host, docs, tables) {
   const { methods, schema } = declared(Machine, classes, docs);
   /** @type {(...kinds: string[]) => Map<string, Method>} */
-  const only = (...kinds) => new Map([...methods].filter(([, it]) => kinds.includes(it.kind)));
-  const [commands, queries, ofTimers] = [only("command"), only("query"), only("command", "timer")];
+  const only = (...kinds) => new Map([...methods].filter(([, method]) => kinds.includes(method.kind)));
+  const [commands, queries, timerTargets] = [only("command"), only("query"), only("command", "timer")];
   const toJson = jsonWriter(answerWriter(classes));
   const encodeText = tables?.store.imports.encodeText;
   let results = 0;
@@ -56,12 +56,12 @@ export function dispatcher(Machine, classes, host, docs, tables) {
     apply(machine, frame, collector) {
       const lengths = new DataView(frame.buffer);
       const count = lengths.getUint32(0, true);
-      const reachable = count === 1 && Number(host.due()) !== 0 ? ofTimers : commands;
+      const reachable = count === 1 && Number(host.due()) !== 0 ? timerTargets : commands;
       // A large count alone would make the frame look as if it were not ASCII.
       lengths.setUint32(0, 0);
-      // To convert all commands at once costs less than one by one, and so it is with the answers.
+      // Converting the whole frame at once is cheaper than converting each command. The same holds for the reply.
       const letters = toLetters(frame);
-      const conversion = reachable === ofTimers && tables?.answerConversion(letters.slice(FIRST_COMMAND));
+      const conversion = reachable === timerTargets && tables?.answerConversion(letters.slice(FIRST_COMMAND));
       if (conversion) {
         collector.after(count, frame.length, Number(host.index()));
         const { isRefused, result } = conversion;
@@ -72,19 +72,20 @@ export function dispatcher(Machine, classes, host, docs, tables) {
       const reply = (running.reply = [""]);
       let position = 0;
       let isUndone = false;
-      for (let at = 4; position < count; ) {
+      for (let at = 4; position < count;) {
         const from = at + 4;
         at = from + lengths.getUint32(at, true);
         running.position = position++;
         running.effects = 0;
-        // The result and the number of effects come before the effects, and are known only after them.
+        // Reserve slots for the result and the effect count, which precede the effects but are known only afterwards.
         const slot = reply.push("\0", "", "", "", "", "") - 6;
         let method;
         let isCalled = false;
         try {
           const text = isText ? letters.slice(from, at) : textOf(letters.slice(from, at));
           const space = text.indexOf(" ");
-          method = reachable.get(space < 0 ? text : text.slice(0, space)) ?? unknown(text, reachable, "command");
+          method =
+            reachable.get(space < 0 ? text : text.slice(0, space)) ?? throwUnknownMethod(text, reachable, "command");
           const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
           isCalled = true;
           tables?.begin(true);
@@ -97,12 +98,12 @@ export function dispatcher(Machine, classes, host, docs, tables) {
           reply[slot + 2] = json;
           reply[slot + 3] = SHORT[running.effects] ?? number(running.effects);
         } catch (error) {
-          const [status, words] = endingOf(error, method);
+          const [status, message] = statusOfError(error, method);
           drain();
           isUndone = tables?.mustUndo(error) || (status !== BAD_CALL && !(isCalled && method?.checksFirst));
           tables?.end(!isUndone);
           reply.length = slot;
-          reply.push(String.fromCharCode(isUndone ? status + UNDO : status), number(words.length), words);
+          reply.push(String.fromCharCode(isUndone ? status + UNDO : status), number(message.length), message);
           if (isUndone) break;
         }
       }
@@ -113,13 +114,13 @@ export function dispatcher(Machine, classes, host, docs, tables) {
       return bytesOf(reply, encodeText);
     },
 
-    /** @type {(machine: object, query: Uint8Array) => Uint8Array} Throws a Refusal. */
+    /** @type {(machine: object, query: Uint8Array) => Uint8Array} Runs a query, or throws a Refusal. */
     query(machine, query) {
       let method;
       try {
         const text = isAscii(query) ? toLetters(query) : textOf(toLetters(query));
         const space = text.indexOf(" ");
-        method = queries.get(space < 0 ? text : text.slice(0, space)) ?? unknown(text, queries, "query");
+        method = queries.get(space < 0 ? text : text.slice(0, space)) ?? throwUnknownMethod(text, queries, "query");
         const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
         tables?.beginQuery();
         const json = toJson(settled(method.code.call(machine, args)), method.givesFloats);
@@ -129,7 +130,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
       } catch (error) {
         tables?.endQuery();
         if (error instanceof Wait) throw new Refusal(QUERY_WAITS + error.topic);
-        throw error instanceof Misfit ? new Refusal(BAD_QUERY + endingOf(error, method)[1]) : error;
+        throw error instanceof Misfit ? new Refusal(BAD_QUERY + statusOfError(error, method)[1]) : error;
       }
     },
   };
@@ -148,7 +149,7 @@ export const jsonWriter = (write) => (value, hasFloats) => {
 /** @type {(letters: string) => string} */
 function textOf(letters) {
   try {
-    // A frame with a long command is not ASCII for that length alone.
+    // The command may still be ASCII, because a length prefix alone can make its frame non-ASCII.
     return isAscii(fromLetters(letters)) ? letters : fromUtf8(letters);
   } catch {
     throw new Misfit("the call is not UTF-8");
@@ -159,28 +160,31 @@ function textOf(letters) {
 const shortened = (text) => (text.length > MAX_SHOWN ? `${text.slice(0, MAX_SHOWN)}...` : text);
 
 /** @type {(text: string, known: Map<string, Method>, kind: string) => never} */
-function unknown(text, known, kind) {
+function throwUnknownMethod(text, known, kind) {
   const name = JSON.stringify(shortened(text.split(" ", 1)[0]));
   throw new Misfit(`there is no ${kind} ${name}; there are ${[...known.keys()].join(", ") || "none"}`);
 }
 
 /**
- * The status and the words for what a call has thrown. A bug is thrown on.
+ * Returns the status and the message for a thrown value. Rethrows unexpected errors.
  * @type {(error: unknown, method: Method | undefined) => [number, string]}
  */
-function endingOf(error, method) {
+function statusOfError(error, method) {
   if (error instanceof Wait) return [NOT_YET, error.topic];
   if (error instanceof Refusal) return [REFUSED, error.message];
   if (!(error instanceof Misfit)) throw error;
   return [BAD_CALL, method ? `${method.name}: ${shortened(error.reason)}` : error.reason];
 }
 
-/** @param {string[]} reply As `encoded` takes it. @param {(text: string) => Uint8Array} [encodeText] The host's. */
+/**
+ * @param {string[]} reply In the format of `encoded`.
+ * @param {(text: string) => Uint8Array} [encodeText] The host's UTF-8 encoder.
+ */
 function bytesOf(reply, encodeText) {
   const letters = reply.join("");
   const bytes = encodeText ? undefined : asciiBytes(letters);
   if (bytes) return bytes;
-  // Mostly a length or the time of a timer is all that is not ASCII.
+  // Usually only lengths and timer deadlines are non-ASCII, so the payloads need no encoding.
   const texts = [];
   for (let at = 3; at < reply.length; at += 3) texts.push(reply[at]);
   const text = texts.join("");

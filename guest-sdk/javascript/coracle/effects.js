@@ -1,4 +1,4 @@
-// What a command does beside changing the state: events and timers.
+// The side effects of a command: events and timers.
 
 import { Misfit, isPlain, parseExact } from "./bare.js";
 import { SHORT, number } from "./bytes.js";
@@ -17,7 +17,7 @@ import { world } from "./world.js";
  * @property {() => bigint | number} index
  */
 
-/** The call that is running. Only a machine with methods has any of this. */
+/** The context of the current call. It is set only for a machine with methods. */
 export const running = {
   /** @type {Host | undefined} */
   host: undefined,
@@ -25,11 +25,11 @@ export const running = {
   method: () => undefined,
   /** @type {(value: unknown, hasFloats?: boolean) => string} */
   toJson: (value) => JSON.stringify(value),
-  /** @type {string[] | undefined} The reply so far, as `encoded` takes it. Only commands have one. */
+  /** @type {string[] | undefined} The reply so far, in the format of `encoded`. Undefined outside commands. */
   reply: undefined,
-  /** How many effects the command has added to it. */
+  /** The number of effects that the current command has added to the reply. */
   effects: 0,
-  /** Of the command in its frame. */
+  /** The position of the current command in its frame. */
   position: 0,
 };
 
@@ -38,52 +38,73 @@ const CANCEL = "\x02";
 /** From this size on, no fixed-width integer holds a number, and Python may refuse its digits. */
 const HUGE = 2 ** 128;
 
-/** The last time that the host knows, in nanoseconds. */
-const LAST = 2n ** 64n - 1n;
+/** The latest time that the host can represent, in nanoseconds. */
+const MAX_TIME_NANOS = 2n ** 64n - 1n;
 
-/** @type {(name: string) => void} A test may call methods as they are, and then their effects are dropped. */
+/**
+ * Throws for an effect outside a command. If a test calls a method without a Harness, the effect is ignored.
+ * @type {(name: string) => void}
+ */
 export function outside(name) {
   if (!world.isHosted) return;
-  throw new TypeError(`only a method in \`static commands\` or \`static timers\` can call ${name}(). For initialization, use onStart()`);
+  throw new TypeError(
+    `only a method in \`static commands\` or \`static timers\` can call ${name}(). For initialization, use onStart()`,
+  );
 }
 
-/** Most commands have the topic of the one before. */
-let checked = "events";
+/** The last validated topic. Most commands emit the same topic as the previous command. */
+let lastValidTopic = "events";
 
 /** @param {string} topic @param {unknown} [data] */
 export function emit(topic, data) {
   const { reply } = running;
   if (!reply) return outside("emit");
-  if (topic !== checked) {
+  if (topic !== lastValidTopic) {
     checkTopic(topic);
-    checked = topic;
+    lastValidTopic = topic;
   }
   const json = running.toJson(data, true);
-  reply.push("\0", SHORT[topic.length] ?? number(topic.length), topic, "", SHORT[json.length] ?? number(json.length), json);
+  reply.push(
+    "\0",
+    SHORT[topic.length] ?? number(topic.length),
+    topic,
+    "",
+    SHORT[json.length] ?? number(json.length),
+    json,
+  );
   running.effects++;
 }
 
 /** @param {number} seconds @param {string} method @param {object} [args] */
 export function after(seconds, method, args) {
-  if (typeof seconds !== "number" || isNaN(seconds)) throw new TypeError(`after() expects seconds, not ${String(seconds)}`);
-  add("after", setting(BigInt(running.host?.time() ?? 0) + nanoseconds(Math.max(seconds, 0), 1e9)), method, args);
+  if (typeof seconds !== "number" || isNaN(seconds)) {
+    throw new TypeError(`after() expects seconds, not ${String(seconds)}`);
+  }
+  addTimerEffect(
+    "after",
+    setTimerHeader(BigInt(running.host?.time() ?? 0) + nanoseconds(Math.max(seconds, 0), 1e9)),
+    method,
+    args,
+  );
 }
 
 /** @param {Date | number} time @param {string} method @param {object} [args] */
 export function at(time, method, args) {
   const millis = time instanceof Date ? time.getTime() : time;
-  if (typeof millis !== "number" || isNaN(millis)) throw new TypeError(`at() expects a Date or milliseconds, not ${String(time)}`);
+  if (typeof millis !== "number" || isNaN(millis)) {
+    throw new TypeError(`at() expects a Date or milliseconds, not ${String(time)}`);
+  }
   const now = Number(running.host?.time() ?? 0) / 1e6;
   // Such a time is in January 1970, so the timer would fire at once.
   if (Math.abs(millis * 1000 - now) < now / 10) {
     throw new RangeError(`at() takes a Date or milliseconds, but ${millis} looks like seconds`);
   }
-  add("at", setting(nanoseconds(Math.max(millis, 0), 1e6)), method, args);
+  addTimerEffect("at", setTimerHeader(nanoseconds(Math.max(millis, 0), 1e6)), method, args);
 }
 
 /** @param {string} method @param {object} [args] */
 export function cancel(method, args) {
-  add("cancel", CANCEL, method, args);
+  addTimerEffect("cancel", CANCEL, method, args);
 }
 
 export function due() {
@@ -91,22 +112,22 @@ export function due() {
   return time === 0n ? undefined : new Date(Number(time / 1_000_000n));
 }
 
-/** Stands in for the interface `caller`. */
+/** Returns the caller of the current command, in place of the host's `caller` interface. */
 export const client = () => running.host?.client(running.position) ?? null;
 
 /**
- * The product of two numbers would be rounded.
+ * Converts to nanoseconds in BigInt arithmetic, because a floating-point product would be rounded.
  * @type {(amount: number, unit: number) => bigint}
  */
 function nanoseconds(amount, unit) {
-  if (amount === Infinity) return LAST;
+  if (amount === Infinity) return MAX_TIME_NANOS;
   if (Number.isInteger(amount)) return BigInt(amount) * BigInt(unit);
   return BigInt(Math.floor(amount)) * BigInt(unit) + BigInt(Math.round((amount % 1) * unit));
 }
 
-/** @type {(time: bigint) => string} What stands before the command of a timer that is set. */
-function setting(time) {
-  const due = time < LAST ? time : LAST;
+/** @type {(time: bigint) => string} Encodes the header of an effect that sets a timer. */
+function setTimerHeader(time) {
+  const due = time < MAX_TIME_NANOS ? time : MAX_TIME_NANOS;
   return `\x01${number(Number(due & 0xffff_ffffn))}${number(Number(due >> 32n))}`;
 }
 
@@ -114,12 +135,14 @@ function setting(time) {
 export const shownName = (name) => (typeof name === "string" ? JSON.stringify(name) : `a ${typeof name}`);
 
 /** @type {(verb: string, head: string, name: string, args: object | undefined) => void} */
-function add(verb, head, name, args = {}) {
+function addTimerEffect(verb, head, name, args = {}) {
   const { reply } = running;
   if (!reply) return outside(verb);
   const method = running.method(name);
   if (!method || method.kind === "query") {
-    throw new TypeError(`${verb}() expects a name from \`static timers\` or \`static commands\`, not ${shownName(name)}`);
+    throw new TypeError(
+      `${verb}() expects a name from \`static timers\` or \`static commands\`, not ${shownName(name)}`,
+    );
   }
   const plain = method.writePlain(args);
   const json = plain ?? canonical(args);
@@ -152,21 +175,24 @@ function normalArguments(method, json, received) {
     if (normal !== json) method.read(normal);
     return normal;
   } catch (error) {
-    // A schema that makes a BigInt of a string, for example, may take nothing but that string.
+    // For example, a schema that converts a string to a BigInt may accept only the original string.
     if (error instanceof Misfit) return json;
     throw error;
   }
 }
 
 /**
- * A timer is known by its bytes, also after an upgrade to another language. So all SDKs write them alike.
+ * Returns canonical JSON. A timer is identified by its bytes, even after an upgrade to another language, so all SDKs
+ * must produce the same text.
  * @param {unknown} value
  * @param {boolean} [isMessage] The text names no timer, so a huge float can keep its exponent.
  * @returns {string}
  */
 export function canonical(value, isMessage) {
   if (isMessage && typeof value === "number" && isFinite(value) && Math.abs(value) >= HUGE) return String(value);
-  if (typeof value === "number" && Number.isInteger(value)) return String(Number.isSafeInteger(value) ? value : BigInt(value));
+  if (typeof value === "number" && Number.isInteger(value)) {
+    return String(Number.isSafeInteger(value) ? value : BigInt(value));
+  }
   if (typeof value === "bigint") return String(value);
   if (typeof value === "string" || typeof value === "boolean" || value === null) return JSON.stringify(value);
   if (typeof value === "number" && isFinite(value)) return String(value);
@@ -180,7 +206,10 @@ export function canonical(value, isMessage) {
   return `{${text}}`;
 }
 
-/** @type {(a: string, b: string) => number} The order of UTF-8, which `<` does not have for letters of two halves. */
+/**
+ * Compares strings in UTF-8 order, which differs from `<` for surrogate pairs.
+ * @type {(a: string, b: string) => number}
+ */
 export function byCodePoints(a, b) {
   let at = 0;
   while (at < a.length && a[at] === b[at]) at++;

@@ -1,20 +1,23 @@
-// How a call ends without success.
+// The exceptions with which a method refuses a call or makes it wait.
 
 import { toLetters } from "./bytes.js";
 
-/** Most bytes of a topic. */
+/** The maximum length of a topic, in bytes. */
 const MAX_TOPIC_BYTES = 256;
 
-// Negated, so that no control character stands in it.
+// Matches control characters. The class is negated so that the pattern itself contains none.
 const CONTROL = /[^ -~\x80-\uffff]/;
 
-/** @param {string} topic Throws unless it is one. */
+/** @param {string} topic Throws a TypeError unless this is a valid topic. */
 export function checkTopic(topic) {
-  // No letter has more than three bytes.
-  const fits = typeof topic === "string" && (topic.length * 3 <= MAX_TOPIC_BYTES || toLetters(topic).length <= MAX_TOPIC_BYTES);
+  // A UTF-16 code unit takes at most three bytes in UTF-8.
+  const fits =
+    typeof topic === "string" && (topic.length * 3 <= MAX_TOPIC_BYTES || toLetters(topic).length <= MAX_TOPIC_BYTES);
   if (fits && topic !== "" && !CONTROL.test(topic)) return;
   const shown = JSON.stringify(String(topic).slice(0, 80));
-  throw new TypeError(`${shown} is not a valid topic: expected a string of 1 to ${MAX_TOPIC_BYTES} bytes without control characters`);
+  throw new TypeError(
+    `${shown} is not a valid topic: expected a string of 1 to ${MAX_TOPIC_BYTES} bytes without control characters`,
+  );
 }
 
 export class Refusal extends Error {
@@ -34,7 +37,7 @@ export class Wait extends Error {
     checkTopic(topic);
     const limit = Error.stackTraceLimit;
     Error.stackTraceLimit = 0;
-    // Only a wait that is a bug shows its message.
+    // This message is shown only if a Wait is thrown where waiting is not allowed.
     super("only a method in `static commands`, `static queries` or `static timers` can wait");
     Error.stackTraceLimit = limit;
     this.topic = topic;

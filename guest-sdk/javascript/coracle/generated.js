@@ -5,7 +5,10 @@ import { Integer } from "./types.js";
 
 /** @import { Type } from "./types.js" */
 
-/** @type {Map<unknown, string>} By type, the source of a test that `item` fits and that JSON keeps it as it is. */
+/**
+ * For each primitive type, an expression that tests that `item` has the type and survives a JSON round trip.
+ * @type {Map<unknown, string>}
+ */
 export const TESTS = new Map()
   .set(String, 'typeof item === "string"')
   .set(Boolean, "item === true || item === false")
@@ -13,7 +16,8 @@ export const TESTS = new Map()
   .set(Number, `item ? typeof item === "number" && Math.abs(item) <= ${MAX_SAFE} : Object.is(item, 0)`);
 
 /**
- * Makes a function of `value`. Names of fields must reach the source only through `accessOf` or `JSON.stringify`.
+ * Compiles a function with the parameter `value`. To prevent code injection, field names must enter `source` only
+ * through `accessOf` or `JSON.stringify`.
  * @type {(source: string, variables?: Record<string, unknown>) => (value: unknown) => any}
  */
 export function compile(source, variables) {
@@ -23,7 +27,7 @@ export function compile(source, variables) {
   return make(...Object.values(scope));
 }
 
-/** @type {(name: string) => string} The source of an expression for a field of `value`. */
+/** @type {(name: string) => string} Returns the source of an expression for a field of `value`. */
 export const accessOf = (name) => (/^[A-Za-z_]\w*$/.test(name) ? `value.${name}` : `value[${JSON.stringify(name)}]`);
 
 /**

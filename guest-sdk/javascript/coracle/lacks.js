@@ -1,17 +1,20 @@
-// Says why a machine lacks a global. None is defined to say so itself, because packages look for them and then do without.
+// Explains errors about globals that plugins lack. Stubs that throw would break feature detection in packages.
 
 /** @type {[RegExp, string][]} */
 const REASONS = [
-  [/^(Intl|Temporal)$/, "has no data on locales and time zones. Format in the client, or use a package that includes the data"],
+  [
+    /^(Intl|Temporal)$/,
+    "has no data on locales and time zones. Format in the client, or use a package that includes the data",
+  ],
   [/^(setTimeout|setInterval|setImmediate)$/, "cannot wait within a call. Set a timer with after() or at()"],
   [/^(fetch|WebSocket|XMLHttpRequest)$/, "has no network. Emit an event, and let a client do the work"],
-  [/^(Buffer|process|require|window|document)$/, "runs neither in Node.js nor in a browser. Use Uint8Array, config() and import"],
+  [
+    /^(Buffer|process|require|window|document)$/,
+    "runs neither in Node.js nor in a browser. Use Uint8Array, config() and import",
+  ],
 ];
 
-/**
- * The text of an error, with the reason if it is about such a global.
- * @param {string} text
- */
+/** Appends an explanation to an error message that is about an unavailable global. @param {string} text */
 export const explained = (text) =>
   text.replace(/\b(\w+)'? is not defined/, (words, name) => {
     const reason = REASONS.find(([names]) => names.test(name))?.[1];

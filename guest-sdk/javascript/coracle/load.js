@@ -1,4 +1,4 @@
-// Reads the form that all SDKs share into a new machine.
+// Restores a machine or a row from the JSON state format that all SDKs share.
 
 import { Foreign, Misfit, define, fromBase64, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
 import { CONTENTS } from "./bases.js";
@@ -19,32 +19,34 @@ import { MAP, SET, bareKey, valueOf } from "./types.js";
 
 const ESCAPE = "~#:";
 
-/** A field that was deleted. */
+/** The placeholder for a field that was deleted. */
 const ABSENT = Symbol("absent");
 
-/** A shared object that a hook is about to make. */
+/** The placeholder for a shared object that a `load` hook has not returned yet. */
 const UNFINISHED = Symbol("unfinished");
 
-/** Tags whose bare form is a text that a declared type may read. */
+/** The tags whose value is a string, which a String or a class with a `load` hook can accept. */
 const TEXTS = ["time", "decimal", "date", "duration", "uuid"];
 
-/** The items of a collection that are read before their parts are. What waits for its turn takes more memory than an item. */
+/** The number of collection items that are read before their children. This bounds the memory of deferred work. */
 const SLICE = 256;
 
 /**
- * Gives a new machine its state. Throws a StateError with all that does not fit.
+ * Restores the state of a new machine. Throws a StateError that lists the incompatible values.
  * @param {Root} root
- * @param {string | Iterable<string>} text Whole, or in pieces.
+ * @param {string | Iterable<string>} text The snapshot, whole or in chunks.
  */
 export function load(root, text) {
   const { state, mark, isExact } = parse(typeof text === "string" ? [text] : text);
-  if (mark && mark["~#state"] !== 1) throw new StateError(`the state has format ${mark["~#state"]}, but this SDK supports only format 1`);
+  if (mark && mark["~#state"] !== 1) {
+    throw new StateError(`the state has format ${mark["~#state"]}, but this SDK supports only format 1`);
+  }
   if (!isPlain(state)) throw new StateError("the snapshot is in an unrecognized format: expected a JSON object");
   new Reader(root, mark, isExact).machine(state);
 }
 
 /**
- * A row of a table. Its tags count even without a mark, which another SDK may leave out. Throws a StateError.
+ * Decodes a table row, or throws a StateError. Tags apply even without the header, which other SDKs may omit.
  * @type {(text: string, type: Type | undefined, table: string, classes: Classes, options: RowOptions) => unknown}
  */
 export function loadRow(text, type, table, classes, options) {
@@ -55,7 +57,9 @@ export function loadRow(text, type, table, classes, options) {
 
 /** @type {(bare: unknown) => [string, any]} */
 function named(bare) {
-  if (!Array.isArray(bare) || bare.length !== 2 || typeof bare[0] !== "string") throw new Misfit("want [name, value]", true);
+  if (!Array.isArray(bare) || bare.length !== 2 || typeof bare[0] !== "string") {
+    throw new Misfit("want [name, value]", true);
+  }
   return [bare[0], bare[1]];
 }
 
@@ -65,42 +69,44 @@ function toFloat(bare) {
   throw new Misfit("want a float as text", true);
 }
 
-/**
- * A text with lone surrogates, if that is all that keeps its bytes from being UTF-8.
- * @param {string} bare
- */
+/** Decodes UTF-8 that may contain lone surrogates. Other invalid text becomes a Foreign value. @param {string} bare */
 function toText(bare) {
   const parts = Array.from(fromBase64(bare), (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
   /** @type {(all: string, high: string, low: string) => string} */
-  const surrogate = (_, high, low) => String.fromCharCode(0xd000 | ((parseInt(high, 16) & 63) << 6) | (parseInt(low, 16) & 63));
+  const surrogate = (_, high, low) =>
+    String.fromCharCode(0xd000 | ((parseInt(high, 16) & 63) << 6) | (parseInt(low, 16) & 63));
   try {
-    // Two halves side by side would become one letter.
+    // Adjacent high and low surrogates would merge into one character.
     if (!/%ed%a.%..%ed%b/.test(parts)) return decodeURIComponent(parts.replace(/%ed%([ab].)%([89ab].)/g, surrogate));
   } catch {
-    // It stays what it is.
+    // The bytes are preserved as a Foreign value below.
   }
   return new Foreign("text", bare);
 }
 
 /**
- * Makes each object empty, and fills it later. So cycles close, and the stack does not grow with the state.
+ * Builds values from parsed JSON. Objects are created empty and filled later, which supports cycles and keeps the stack
+ * shallow.
  */
 class Reader {
   faults = new Faults();
   /** @type {(() => void)[]} */
   #fills = [];
-  /** @type {(() => void)[]} What needs filled objects. The last comes first, so parts come before the whole. */
+  /**
+   * Tasks that need fully populated objects. They run in reverse order, so children precede their parents.
+   * @type {(() => void)[]}
+   */
   #finishes = [];
   /** @type {Map<number, unknown>} */
   #shared = new Map();
-  /** While it is set, a value that is not of its type stays as it is. */
+  /** While true, a value that does not match its type is kept unconverted. */
   #isLenient = false;
-  /** How often a reference has led to an object that may not be filled yet. */
+  /** The number of references resolved to objects that may not be populated yet. */
   #repeats = 0;
   /** @type {RowOptions} */
   #options = {};
 
-  /** @param {Root} root @param {any} mark @param {boolean} isExact It has large whole numbers. */
+  /** @param {Root} root @param {any} mark @param {boolean} isExact True if the input contains integers beyond 2^53. */
   constructor(root, mark, isExact) {
     this.root = root;
     this.classes = root.classes;
@@ -111,7 +117,9 @@ class Reader {
   /** @param {any} state */
   machine(state) {
     const { root } = this;
-    const saved = [...root.first].filter(([name, first]) => !first.code && !first.isUndefined && !root.unsaved.has(name));
+    const saved = [...root.first].filter(
+      ([name, first]) => !first.code && !first.isUndefined && !root.unsaved.has(name),
+    );
     this.#fields(root.machine, state, root, root.layout, {}, () => saved.map(([name]) => name));
     this.#settle(0, 0);
     this.faults.throwIfAny("the state does not fit this build:");
@@ -126,7 +134,11 @@ class Reader {
     return row;
   }
 
-  /** Does all that was put off since the two lists had these lengths. @param {number} fills @param {number} finishes */
+  /**
+   * Runs deferred tasks until `#fills` and `#finishes` have shrunk to the given lengths.
+   * @param {number} fills
+   * @param {number} finishes
+   */
   #settle(fills, finishes) {
     while (this.#fills.length > fills) this.#fills.pop()?.();
     while (this.#finishes.length > finishes) this.#finishes.pop()?.();
@@ -138,7 +150,7 @@ class Reader {
    * @param {Place} place
    * @param {() => void} fill
    */
-  #later(object, place, fill) {
+  #defer(object, place, fill) {
     const isLenient = this.#isLenient;
     this.#fills.push(() => {
       this.#isLenient = isLenient;
@@ -148,18 +160,18 @@ class Reader {
   }
 
   /**
-   * Puts off the reading of a collection, which then goes slice by slice.
+   * Schedules a collection to be read in slices.
    * @template T
    * @param {T} object
    * @param {Place} place
    * @param {number} count
    * @param {(at: number) => unknown} read
-   * @param {() => void} [end] It runs behind the last item.
+   * @param {() => void} [end] Called after the last item.
    * @param {number} from
    * @returns {T}
    */
   #bySlices(object, place, count, read, end, from = 0) {
-    return this.#later(object, place, () => {
+    return this.#defer(object, place, () => {
       const to = Math.min(from + SLICE, count);
       if (to < count) {
         const [finishes, repeats] = [this.#finishes.length, this.#repeats];
@@ -172,7 +184,7 @@ class Reader {
     });
   }
 
-  /** @param {Place} place @param {() => unknown} work It may call the author's code. */
+  /** @param {Place} place @param {() => unknown} work May run the author's code. Errors are recorded as faults. */
   #guarded(place, work) {
     try {
       return work();
@@ -181,8 +193,8 @@ class Reader {
     }
   }
 
-  /** A value with all its parts. @param {unknown} raw @param {Place} place */
-  #whole(raw, place) {
+  /** Reads a value and all its children immediately. @param {unknown} raw @param {Place} place */
+  #readEagerly(raw, place) {
     const [fills, finishes, isLenient] = [this.#fills.length, this.#finishes.length, this.#isLenient];
     const value = this.#at(raw, undefined, place);
     this.#settle(fills, finishes);
@@ -258,7 +270,7 @@ class Reader {
       case "class":
         return this.#class(...named(bare), type, place);
       case "ref":
-        return this.#fitted(this.#reference(bare, type, place), declared);
+        return this.#checkType(this.#reference(bare, type, place), declared);
       case "set":
       case "tuple":
       case "map": {
@@ -266,29 +278,34 @@ class Reader {
         const kinds = word === "map" ? ["map"] : ["list", "set"];
         if (word === "tuple" && declared?.kind !== "set") keepTuple(bare);
         if (declared && kinds.includes(declared.kind)) return this.#typed(bare, declared, place);
-        return this.#fitted(this.#bare(bare, { map: MAP, set: SET, tuple: undefined }[word], place), declared);
+        return this.#checkType(this.#bare(bare, { map: MAP, set: SET, tuple: undefined }[word], place), declared);
       }
       case "float":
-        return this.#fitted(toFloat(bare), declared);
+        return this.#checkType(toFloat(bare), declared);
       case "int":
-        return this.#fitted(toBigInt(bare), declared);
+        return this.#checkType(toBigInt(bare), declared);
       case "bytes":
-        return this.#fitted(fromBase64(bare), declared);
+        return this.#checkType(fromBase64(bare), declared);
       case "text":
-        return this.#fitted(toText(bare), declared);
+        return this.#checkType(toText(bare), declared);
       case "time":
-        // A Date has neither a zone nor a local time.
-        return this.#fitted(declared || /(Z|[+-]\d\d:\d\d)$/i.test(bare) ? toDate(bare) : new Foreign(word, bare), declared);
+        // A Date cannot represent a named time zone or a time without an offset.
+        return this.#checkType(
+          declared || /(Z|[+-]\d\d:\d\d)$/i.test(bare) ? toDate(bare) : new Foreign(word, bare),
+          declared,
+        );
       default:
         if (word !== "some" && !TEXTS.includes(word)) throw new Misfit(`this SDK does not know the tag ~#${word}`);
-        return this.#fitted(new Foreign(word, bare), declared);
+        return this.#checkType(new Foreign(word, bare), declared);
     }
   }
 
   /** @type {(value: unknown, type: Type | undefined) => unknown} */
-  #fitted(value, type) {
-    // The fields of a shape are not there yet.
-    if (!type || type.isGuess || this.#isLenient || (type.kind === "shape" ? isPlain(value) : type.holds(value))) return value;
+  #checkType(value, type) {
+    // The fields of a shape are not populated yet, so they cannot be checked.
+    if (!type || type.isGuess || this.#isLenient || (type.kind === "shape" ? isPlain(value) : type.holds(value))) {
+      return value;
+    }
     if (type.kind === "value" && typeof value !== "object") return valueOf(type, value);
     throw new Misfit(`want ${type.want}. \`static formerFields\` can convert it`);
   }
@@ -297,24 +314,29 @@ class Reader {
   #reference(index, type, place) {
     if (index === "root" || this.#shared.has(index)) this.#repeats++;
     if (index === "root") return this.root.machine;
-    if (!Number.isInteger(index) || !(index in (this.mark.shared ?? []))) throw new Misfit(`there is no shared object ${index}`);
+    if (!Number.isInteger(index) || !(index in (this.mark.shared ?? []))) {
+      throw new Misfit(`there is no shared object ${index}`);
+    }
     if (!this.#shared.has(index)) {
       this.#shared.set(index, UNFINISHED);
       const fills = this.#fills.length;
-      this.#shared.set(index, this.#at(taken(this.mark.shared, index), type, place));
+      this.#shared.set(index, this.#at(takeMember(this.mark.shared, index), type, place));
       this.#once(index, fills);
     } else if (this.#waiting.has(index)) this.#fills.push(...(this.#waiting.get(index) ?? []));
     if (this.#shared.get(index) === UNFINISHED) throw new Misfit("what a hook has saved contains the object itself");
     return this.#shared.get(index);
   }
 
-  /** @type {Map<number, (() => void)[]>} What fills a shared object. A hook that holds it may need it before its turn. */
+  /**
+   * The pending tasks of each shared object. They run early if a `load` hook needs the object.
+   * @type {Map<number, (() => void)[]>}
+   */
   #waiting = new Map();
 
   /** @param {number} index @param {number} from */
   #once(index, from) {
     const fills = this.#fills.splice(from);
-    const fill = () => this.#waiting.delete(index) && fills.forEach((it) => it());
+    const fill = () => this.#waiting.delete(index) && fills.forEach((task) => task());
     this.#waiting.set(index, [fill]);
     this.#fills.push(fill);
   }
@@ -322,8 +344,8 @@ class Reader {
   /** @type {(name: string, raw: any, type: Type | undefined, place: Place) => any} */
   #narrow(name, raw, type, place) {
     const narrow = NARROW_BY_NAME.get(name);
-    if (narrow) return this.#fitted(narrow.load(this.#whole(raw, place)), type);
-    const lock = name === ROW_PART ? lockContents : LOCKS.find(([it]) => it === name)?.[2];
+    if (narrow) return this.#checkType(narrow.load(this.#readEagerly(raw, place)), type);
+    const lock = name === ROW_PART ? lockContents : LOCKS.find(([lockName]) => lockName === name)?.[2];
     if (lock) {
       /** @type {any} */
       let object = undefined;
@@ -343,16 +365,16 @@ class Reader {
         const [constant, { "~#class": saved }] = named(raw);
         const object = this.#constant(constant);
         const layout = this.classes.layout(object.constructor);
-        return this.#later(object, place, () => this.#fill(object, saved[1], layout, place));
+        return this.#defer(object, place, () => this.#fill(object, saved[1], layout, place));
       }
       case "view": {
-        const [view, ...range] = this.#whole(raw, place);
+        const [view, ...range] = this.#readEagerly(raw, place);
         return new (VIEWS.get(view))(...range);
       }
       case "null-prototype":
       case "sparse": {
         const object = name === "sparse" ? [] : Object.create(null);
-        return this.#later(object, place, () => {
+        return this.#defer(object, place, () => {
           for (const key of Object.keys(raw)) {
             const item = this.#read(raw[key], undefined, place, key);
             if (name === "sparse" && key === "length") object.length = item;
@@ -375,21 +397,23 @@ class Reader {
   #class(name, raw, type, place) {
     const Class = this.classes.byName.get(name);
     if (typeof Class === "function" && (!type || type.isGuess || type.kind === "class")) {
-      return this.#fitted(this.#instance(raw, Class, place), type);
+      return this.#checkType(this.#instance(raw, Class, place), type);
     }
     if (type && (!type.isGuess || type.kind === "class")) return this.#at(raw, { ...type, isGuess: false }, place);
-    throw new Misfit(`this build has no class ${name}. If it has another name now, add \`static stateClasses = { ${name}: NewName }\``);
+    throw new Misfit(
+      `this build has no class ${name}. If it has another name now, add \`static stateClasses = { ${name}: NewName }\``,
+    );
   }
 
   /** @type {(raw: any, Class: any, place: Place) => any} */
   #instance(raw, Class, place) {
     const hook = this.classes.hooks.get(Class.prototype);
-    if (hook) return hook.load(this.#whole(raw, place));
+    if (hook) return hook.load(this.#readEagerly(raw, place));
     const layout = this.classes.layout(Class);
     if (!isPlain(raw)) throw new Misfit(`want the fields of a ${layout.name}`);
     if (layout.obstacle) throw new Misfit(`a ${layout.name} cannot be made: ${layout.obstacle}`, true);
     const object = layout.blank();
-    return this.#later(object, place, () => this.#fill(object, raw, layout, place));
+    return this.#defer(object, place, () => this.#fill(object, raw, layout, place));
   }
 
   /** @type {(object: any, raw: any, layout: Layout, place: Place) => void} */
@@ -397,13 +421,18 @@ class Reader {
     const expected = () => layout.expected.filter((name) => !layout.methods.has(name));
     /** @type {Set<string>} */
     const given = new Set();
-    // It runs behind the functions of `formerFields`, which may give what is missing.
+    // Defaults are applied after the `formerFields` functions, which may supply the missing fields.
     const complete = () => {
       for (const name of layout.expected) {
         if (given.has(name) || layout.methods.has(name)) continue;
         const make = layout.firstValue(name);
         if (make) this.#guarded({ up: place, key: name }, () => assign(object, layout, name, make(object)));
-        else this.faults.add({ up: place, key: name }, `saved instances lack it. Add \`static addedFields = { ${name}: () => VALUE }\` to ${layout.name}`);
+        else {
+          this.faults.add(
+            { up: place, key: name },
+            `saved instances lack it. Add \`static addedFields = { ${name}: () => VALUE }\` to ${layout.name}`,
+          );
+        }
       }
     };
     const at = this.#finishes.push(complete);
@@ -419,19 +448,21 @@ class Reader {
    * @param {Layout} layout
    * @param {Place} place
    * @param {() => string[]} expected The fields that a state of this build has.
-   * @param {Set<string>} given Gets those that were set.
+   * @param {Set<string>} given Collects the names of the fields that were set.
    */
   #fields(object, raw, owner, layout, place, expected, given = new Set()) {
     const unknown = [];
     for (const key of Object.keys(raw)) {
       const old = this.#key(key);
       const name = layout.former.has(old) ? layout.former.get(old) : old;
-      if (this.#options.dropsUnknown && key === old && !knows(layout, object, old)) continue;
+      if (this.#options.dropsUnknown && key === old && !mayUseField(layout, object, old)) continue;
       const here = { up: place, key };
       if (typeof name === "function") {
         this.#converted(raw[key], owner.typeOf(old), here, (value) => {
           for (const [field, item] of Object.entries(name(value, object) ?? {})) {
-            if (!owner.takes(field) && !owner.isOpen) throw new Misfit(`\`formerFields\` gives ${field}, which is no field`);
+            if (!owner.takes(field) && !owner.isOpen) {
+              throw new Misfit(`\`formerFields\` gives ${field}, which is no field`);
+            }
             assign(object, layout, field, item);
             given.add(field);
           }
@@ -440,18 +471,22 @@ class Reader {
         if (given.has(name)) this.faults.add(here, `the state has two fields that would become ${name}`);
         given.add(name);
         const value = this.#read(raw[key], owner.typeOf(name), place, key);
-        // They are copied, so they must be there.
-        if (name === CONTENTS && layout.base) this.#finishes.push(() => this.#guarded(here, () => assign(object, layout, name, value)));
-        else if (owner.takes(name) || key !== old || layout.former.get(old) === old) assign(object, layout, name, value);
-        else if (object.__lookupSetter__(name) && name !== "__proto__") this.#finishes.push(() => (object[name] = value));
-        else if (value !== ABSENT) unknown.push({ name, value, here });
+        // The contents of a built-in base are copied, so they must be fully populated first.
+        if (name === CONTENTS && layout.base) {
+          this.#finishes.push(() => this.#guarded(here, () => assign(object, layout, name, value)));
+        } else if (owner.takes(name) || key !== old || layout.former.get(old) === old) {
+          assign(object, layout, name, value);
+        } else if (object.__lookupSetter__(name) && name !== "__proto__") {
+          this.#finishes.push(() => (object[name] = value));
+        } else if (value !== ABSENT) unknown.push({ name, value, here });
       }
     }
-    // Where fields come and go, only one that is missing shows that another has been renamed.
+    // A class with dynamic fields accepts unknown fields, unless a missing field suggests a rename.
     const isOpen = unknown.length > 0 && owner.isOpen && expected().every((name) => given.has(name));
     for (const { name, value, here } of unknown) {
       const key = /^[\w$]+$/.test(name) ? name : JSON.stringify(name);
-      const remedy = `To rename it, add \`static formerFields = { ${key}: "newName" }\`; null in place of the name drops it`;
+      const example = `static formerFields = { ${key}: "newName" }`;
+      const remedy = `To rename it, add \`${example}\`; null in place of the name drops it`;
       if (isOpen && !(name in Object.getPrototypeOf(object))) assign(object, layout, name, value);
       else if (value !== undefined && !this.#options.dropsUnknown) {
         this.faults.addUnknown(here, `${layout.name} has no such field. ${remedy}`);
@@ -470,7 +505,7 @@ class Reader {
     this.#isLenient = isLenient;
   }
 
-  /** The bare form of a key, which is a text unless it is escaped. @param {string} key */
+  /** Decodes an object key. An escaped key can be any JSON value, and other keys are strings. @param {string} key */
   #key(key) {
     return this.mark && key.startsWith(ESCAPE) ? parseExact(key.slice(ESCAPE.length)) : key;
   }
@@ -484,7 +519,7 @@ class Reader {
   #set(raw, type, place) {
     const set = new Set();
     /** @type {(at: number) => unknown} */
-    const read = (at) => set.add(this.#read(taken(raw, at), type, place, at));
+    const read = (at) => set.add(this.#read(takeMember(raw, at), type, place, at));
     return this.#bySlices(set, place, raw.length, read, () => {
       if (set.size < raw.length) throw new Misfit("it has an item twice, which a Set cannot hold");
     });
@@ -494,7 +529,7 @@ class Reader {
   #pairs(raw, type, place) {
     if (!raw.every((pair) => Array.isArray(pair) && pair.length === 2)) throw new Misfit(`want ${type.want}`);
     return this.#entries(place, raw.length, (map, at) => {
-      const [pair, here] = [taken(raw, at), { up: place, key: at }];
+      const [pair, here] = [takeMember(raw, at), { up: place, key: at }];
       map.set(this.#at(pair[0], type.key, here), this.#at(pair[1], type.item, here));
     });
   }
@@ -502,15 +537,20 @@ class Reader {
   /** @type {(raw: any, type: Type, place: Place) => Map<unknown, unknown>} */
   #map(raw, type, place) {
     const keys = keysOf(raw);
-    if (this.isPlain && !type.key && !type.item) return this.#entries(place, keys.length, (map, at) => map.set(keys[at], raw[keys[at]]));
+    if (this.isPlain && !type.key && !type.item) {
+      return this.#entries(place, keys.length, (map, at) => map.set(keys[at], raw[keys[at]]));
+    }
     return this.#entries(place, keys.length, (map, at) => {
       const key = keys[at];
       const bare = this.mark && key.startsWith(ESCAPE) ? this.#key(key) : bareKey(key, type.key);
-      map.set(this.#read(bare, type.key, place, key), this.#read(taken(raw, key), type.item, place, key));
+      map.set(this.#read(bare, type.key, place, key), this.#read(takeMember(raw, key), type.item, place, key));
     });
   }
 
-  /** @type {(place: Place, count: number, read: (map: Map<unknown, unknown>, at: number) => unknown) => Map<unknown, unknown>} */
+  /**
+   * @type {(place: Place, count: number, read: (map: Map<unknown, unknown>, at: number) => unknown) =>
+   *   Map<unknown, unknown>}
+   */
   #entries(place, count, read) {
     const map = new Map();
     return this.#bySlices(map, place, count, read.bind(undefined, map), () => {
@@ -525,7 +565,11 @@ class Reader {
     if (hasEscapes && keys.some((key) => typeof this.#key(key) !== "string")) return this.#map(raw, MAP, place);
     const object = hasEscapes ? {} : raw;
     const { dropsUnknown, order } = this.#options;
-    const ordered = order?.wrap(object, keysOf(raw).map((key) => this.#key(key))) ?? object;
+    const ordered =
+      order?.wrap(
+        object,
+        keysOf(raw).map((key) => this.#key(key)),
+      ) ?? object;
     /** @type {(at: number) => void} */
     const read = (at) => {
       const key = keys[at];
@@ -539,19 +583,27 @@ class Reader {
     };
     return this.#bySlices(ordered, place, keys.length, read, () => {
       if (type && !this.#isLenient && !type.holds(object)) {
-        throw new Misfit(`want ${type.want}, not {${Object.keys(object).join(", ")}}. \`static formerFields\` can convert it`);
+        throw new Misfit(
+          `want ${type.want}, not {${Object.keys(object).join(", ")}}. \`static formerFields\` can convert it`,
+        );
       }
     });
   }
 }
 
-/** @type {(layout: Layout, object: any, name: string) => boolean} Whether a class may have a use for a saved field. */
-function knows(layout, object, name) {
+/**
+ * Returns whether a class may have a use for a saved field.
+ * @type {(layout: Layout, object: any, name: string) => boolean}
+ */
+function mayUseField(layout, object, name) {
   return layout.takes(name) || layout.isOpen || layout.former.has(name) || Boolean(object.__lookupSetter__(name));
 }
 
-/** @type {(raw: any, key: string | number) => any} A part of what was parsed. Its memory is free once it is read. */
-function taken(raw, key) {
+/**
+ * Removes and returns a member of parsed JSON, so that its memory is freed after conversion.
+ * @type {(raw: any, key: string | number) => any}
+ */
+function takeMember(raw, key) {
   const part = raw[key];
   raw[key] = null;
   return part;

@@ -1,4 +1,4 @@
-// What an author declares in `static commands`, `static queries`, `static timers` and `static events`.
+// Validates `static commands`, `static queries`, `static timers` and `static events`, and builds the schema.
 
 import { ANSWER_TYPE } from "./answered.js";
 import { Misfit, isPlain } from "./bare.js";
@@ -16,14 +16,14 @@ import { Integer, typeOf } from "./types.js";
 
 /**
  * @typedef {object} Method
- * @property {string} name As the host knows it.
+ * @property {string} name The method's name in the schema.
  * @property {"command" | "query" | "timer"} kind
  * @property {boolean} checksFirst
  * @property {(args: unknown) => unknown} code
- * @property {(text: string) => unknown} read Makes its arguments, or throws a Misfit.
- * @property {{ name: string, type: Described, optional?: true }[]} [params] None if only the machine can check them.
- * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback] Checks
- *   the other arguments of a timer that takes answers.
+ * @property {(text: string) => unknown} read Parses the arguments, or throws a Misfit.
+ * @property {{ name: string, type: Described, optional?: true }[]} [params] Undefined if the host cannot check them.
+ * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback]
+ *   Validates the arguments other than `answer`, for a timer method that receives answers.
  * @property {(args: unknown) => string | undefined} writePlain The canonical JSON of valid, primitive arguments.
  * @property {Described} result
  * @property {boolean} [givesFloats] The declared result contains a `Number`.
@@ -31,11 +31,11 @@ import { Integer, typeOf } from "./types.js";
  */
 
 const NAME = /^[A-Za-z_]\w{0,63}$/;
-const WANT_NAME = "expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit";
+const EXPECTED_NAME = "expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit";
 
 const KEYS = ["takes", "gives", "checksFirst", "doc"];
 
-/** The methods that the host calls by itself: its names for them, and what they take. */
+/** The lifecycle methods that the host calls, with their argument types. */
 const HOOKS = new Map([
   ["on_start", {}],
   ["on_members", { index: Integer, voters: [Integer], learners: [Integer], witnesses: [Integer] }],
@@ -45,7 +45,7 @@ const HOOKS = new Map([
 export const wireName = (name) => (name === "onStart" ? "on_start" : name === "onMembers" ? "on_members" : name);
 
 /**
- * The methods of a machine by their names, and its schema. What is wrong goes into the faults of `classes`.
+ * Returns a machine's methods by name, its events and its schema. Adds declaration errors to `classes.faults`.
  * @param {MachineClass} Machine
  * @param {Classes} classes
  * @param {Record<string, string>} docs
@@ -57,11 +57,16 @@ export function declared(Machine, classes, docs) {
   const add = (name, kind, declaration, where) => {
     const fault = faultOf(Machine, name, kind, declaration) ?? (methods.has(wireName(name)) && "is declared twice");
     if (fault) return void classes.faults.push(`${where} ${fault}`);
-    const defaults = { takes: HOOKS.get(wireName(name)) ?? {}, doc: Object.hasOwn(docs, name) ? docs[name] : undefined };
+    const defaults = {
+      takes: HOOKS.get(wireName(name)) ?? {},
+      doc: Object.hasOwn(docs, name) ? docs[name] : undefined,
+    };
     methods.set(wireName(name), methodOf(Machine, name, kind, { ...defaults, ...declaration }, where, classes));
   };
   for (const [field, kind] of Object.entries(KINDS)) {
-    for (const [name, it] of Object.entries(Machine[field] ?? {})) add(name, kind, it, `${Machine.name}.${field}.${name}`);
+    for (const [name, declaration] of Object.entries(Machine[field] ?? {})) {
+      add(name, kind, declaration, `${Machine.name}.${field}.${name}`);
+    }
   }
   for (const name of ["onStart", "onMembers", ...HOOKS.keys()]) {
     if (name in Machine.prototype && !methods.has(wireName(name))) add(name, "timer", {}, `${Machine.name}.${name}`);
@@ -73,7 +78,7 @@ export function declared(Machine, classes, docs) {
     } catch (error) {
       classes.faults.push(`${Machine.name}.events: ${/** @type {Error} */ (error).message}`);
     }
-    return { topic, type: given(type, `${Machine.name}.events.${topic}`, classes) };
+    return { topic, type: describeOutput(type, `${Machine.name}.events.${topic}`, classes) };
   });
   const listed = Array.from(methods.values(), ({ name, kind, doc, params, result, checksFirst }) => {
     return { name, kind, doc: doc || undefined, params, result, checks_first: checksFirst || undefined };
@@ -83,7 +88,7 @@ export function declared(Machine, classes, docs) {
 
 /** @type {(Machine: MachineClass, name: string, kind: string, declaration: Declaration) => string | undefined} */
 function faultOf(Machine, name, kind, declaration) {
-  if (!NAME.test(name)) return `is not a valid method name: ${WANT_NAME}`;
+  if (!NAME.test(name)) return `is not a valid method name: ${EXPECTED_NAME}`;
   if (!isPlain(declaration)) return "is not a valid declaration: expected {} or { takes, gives, checksFirst }";
   const unknown = Object.keys(declaration).find((key) => !KEYS.includes(key));
   if (unknown) return `has \`${unknown}\`: expected only ${KEYS.join(", ")}. Declare arguments in \`takes\``;
@@ -93,7 +98,9 @@ function faultOf(Machine, name, kind, declaration) {
   if (typeof code !== "function" || code === Reflect.get(Object.prototype, name) || name === "constructor") {
     return `has no method: add \`${name}(args) {}\` to the class`;
   }
-  if (name === "snapshot" || name === "restore") return "is reserved for saving and restoring the state: choose another name";
+  if (name === "snapshot" || name === "restore") {
+    return "is reserved for saving and restoring the state: choose another name";
+  }
 }
 
 /** @type {(declaration: unknown, where: string, classes: Classes) => ReturnType<typeof typeOf>} */
@@ -101,7 +108,7 @@ const typed = (declaration, where, classes) =>
   typeOf(declaration, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes), isMethod: true });
 
 /** @type {(declaration: unknown, where: string, classes: Classes) => Described} */
-const given = (declaration, where, classes) =>
+const describeOutput = (declaration, where, classes) =>
   declaration === null ? { type: "null" } : described(typed(declaration, where, classes), "output", classes);
 
 /**
@@ -122,12 +129,12 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
   const isOpen = Machine.allowUnknownFields === true;
   const { properties, required = [], additionalProperties } = described(type, "input", classes);
   const params = Object.entries(properties ?? {}).map(([name, type]) => {
-    if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is not a valid parameter name: ${WANT_NAME}`);
+    if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is not a valid parameter name: ${EXPECTED_NAME}`);
     return { name, type, optional: required.includes(name) ? undefined : /** @type {const} */ (true) };
   });
   const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));
   const read = withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type);
-  const result = given(givesNothing ? null : gives, `${where}.gives`, classes);
+  const result = describeOutput(givesNothing ? null : gives, `${where}.gives`, classes);
   const surelyFits = primitivesTest(type?.fields);
   const sortedNames = params.map((param) => param.name).sort();
   return {
@@ -155,7 +162,7 @@ function callbackOf(type, read) {
 }
 
 /**
- * A field that takes anything takes its absence, too. An argument must be there.
+ * Wraps a reader to reject missing required arguments, which an untyped field would otherwise accept.
  * @type {(read: Method["read"], required: string[], type: ReturnType<typeof typeOf>) => Method["read"]}
  */
 function withRequired(read, required, type) {

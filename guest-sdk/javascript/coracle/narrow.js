@@ -1,17 +1,29 @@
-// Types that only JavaScript has. In a state they stand as `{"~#as":[name, value]}`.
+// The types that only JavaScript has. Snapshots store them as `{"~#as":[name, value]}`.
 
 import { LOCKED, fromBase64, toBase64 } from "./bare.js";
 
 /** @typedef {{ name: string, save(value: any): unknown, load(saved: any): unknown }} Narrow */
 
-/** @type {WeakSet<object> | undefined} Lists that were tuples in another language, and are again when they are saved. */
+/**
+ * The arrays that were loaded from another language's tuples, and are saved as tuples again.
+ * @type {WeakSet<object> | undefined}
+ */
 export let tuples;
 
 /** @type {(list: unknown[]) => unknown} */
 export const keepTuple = (list) => (tuples ??= new WeakSet()).add(list);
 
 /** @type {any[]} */
-const NUMBERS = [Int8Array, Uint8ClampedArray, Int16Array, Uint16Array, Int32Array, Uint32Array, Float32Array, Float64Array];
+const NUMBERS = [
+  Int8Array,
+  Uint8ClampedArray,
+  Int16Array,
+  Uint16Array,
+  Int32Array,
+  Uint32Array,
+  Float32Array,
+  Float64Array,
+];
 NUMBERS.push(BigInt64Array, BigUint64Array);
 
 /** @type {Map<string, any>} */
@@ -23,7 +35,7 @@ export const ERRORS = [Error, EvalError, RangeError, ReferenceError, SyntaxError
 /** @type {(Class: any, save: Narrow["save"], load: Narrow["load"]) => [unknown, Narrow]} */
 const narrow = (Class, save, load) => [Class.prototype, { name: Class.name, save, load }];
 
-/** Those whose value is made at once from what is saved, by prototype. */
+/** The save and load functions of built-in types that are rebuilt in one step, by prototype. */
 export const NARROW = new Map([
   narrow(
     RegExp,
@@ -51,20 +63,31 @@ export const NARROW = new Map([
   ...ERRORS.map((Class) =>
     narrow(
       Class,
-      (error) => ({ message: error.message, stack: error.stack, ...("cause" in error && { cause: error.cause }), ...error }),
+      (error) => ({
+        message: error.message,
+        stack: error.stack,
+        ...("cause" in error && { cause: error.cause }),
+        ...error,
+      }),
       ({ message, stack, ...others }) => {
         const error = new Class(message, others);
         delete others.cause;
-        return Object.assign(Object.defineProperty(error, "stack", { value: stack, writable: true, configurable: true }), others);
+        return Object.assign(
+          Object.defineProperty(error, "stack", { value: stack, writable: true, configurable: true }),
+          others,
+        );
       },
     ),
   ),
 ]);
 
 /** @type {Map<string, Narrow>} */
-export const NARROW_BY_NAME = new Map([...NARROW.values()].map((it) => [it.name, it]));
+export const NARROW_BY_NAME = new Map([...NARROW.values()].map((codec) => [codec.name, codec]));
 
-/** @type {[name: string, is: (object: object) => boolean, make: (object: object) => unknown][]} The strictest first. */
+/**
+ * The integrity levels of objects, strictest first.
+ * @type {[name: string, is: (object: object) => boolean, make: (object: object) => unknown][]}
+ */
 export const LOCKS = [
   ["frozen", Object.isFrozen, Object.freeze],
   ["sealed", Object.isSealed, Object.seal],
@@ -76,10 +99,16 @@ function refuseChange() {
   throw new TypeError(`this is part of a row of an earlier call, so a change cannot reach the table: ${remedy}`);
 }
 
-/** @type {(names: string[]) => PropertyDescriptorMap} Properties that hide these methods. */
+/**
+ * Returns property descriptors that shadow the named methods with a function that throws.
+ * @type {(names: string[]) => PropertyDescriptorMap}
+ */
 const locksFor = (names) => Object.fromEntries([LOCKED, ...names].map((name) => [name, { value: refuseChange }]));
 
-/** @type {Map<unknown, PropertyDescriptorMap>} By prototype, for the contents that `Object.freeze` does not reach. */
+/**
+ * The descriptors that protect contents which `Object.freeze` does not cover, by prototype.
+ * @type {Map<unknown, PropertyDescriptorMap>}
+ */
 const CONTENT_LOCKS = new Map()
   .set(Map.prototype, locksFor(["set", "delete", "clear"]))
   .set(Set.prototype, locksFor(["add", "delete", "clear"]))

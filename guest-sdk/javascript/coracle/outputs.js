@@ -5,18 +5,21 @@ import { parseExact } from "./bare.js";
 /** @import { Described } from "./described.js" */
 /** @import { Method } from "./methods.js" */
 
-/** A node checks one in so many results. The period is prime, so that alternating calls all get a turn. */
+/** On a node, one in this many results is checked. The period is prime, so alternating methods are all sampled. */
 export const SAMPLE_PERIOD = 251;
 const MAX_SAMPLED_CHARACTERS = 4096;
 
 /** @type {WeakSet<Method>} */
 const mistyped = new WeakSet();
 
-/** @type {(method: Method) => Described} A result of null may be only a guess from the method's source. */
+/**
+ * Returns the type to check a result against. Null is not enforced, as it may be inferred from the source.
+ * @type {(method: Method) => Described}
+ */
 export const resultType = ({ kind, result }) => (kind === "timer" || result.type === "null" ? {} : result);
 
 /**
- * Failing the call instead would break the existing clients that read the value as it is.
+ * Warns once per method about a result of the wrong type. Failing the call would break existing clients.
  * @type {(method: Method, json: string) => void}
  */
 export function warnIfMistyped(method, json) {
@@ -62,13 +65,16 @@ export function mismatch(type, json, path) {
   }
 }
 
-/** @type {(type: Described, key: string) => Described} The type of an item or member. */
+/** @type {(type: Described, key: string) => Described} Returns the type of an item or member. */
 export function partOf({ properties = {}, prefixItems = [], items, additionalProperties }, key) {
   if (Object.hasOwn(properties, key)) return properties[key];
   return prefixItems[Number(key)] ?? items ?? additionalProperties ?? {};
 }
 
-/** @type {(type: Described, json: any) => string | undefined} Looks at the value itself, but not at its parts. */
+/**
+ * Returns the expected type if the value does not match. Children are not checked.
+ * @type {(type: Described, json: any) => string | undefined}
+ */
 function unmet(type, json) {
   if (type.type && !kindsOf(json).includes(type.type)) return type.type;
   if (type.enum && !type.enum.includes(json)) return `one of ${type.enum.map(shown).join(", ")}`;

@@ -1,4 +1,4 @@
-// Parses a saved state, run by run where it has runs (runs.js).
+// Parses a snapshot incrementally, one run of items at a time (see runs.js).
 
 import { define, exactly, hasUnsafe } from "./bare.js";
 import { StateError } from "./places.js";
@@ -6,19 +6,23 @@ import { EDGE } from "./runs.js";
 
 const MARK = '{"~#state":';
 
-/** With its number, it stands for a long list or object in the text around that. No printer spells a zero so. */
-const STAND_IN = "0e0";
+/** The prefix of the numbered placeholder for a parsed collection. No JSON writer formats zero this way. */
+const RUN_PLACEHOLDER = "0e0";
 
-/** @type {WeakMap<object, string[]>} An object moves keys that are whole numbers to its front, but a Map must not. */
+/**
+ * The original key order of parsed objects. JavaScript sorts integer keys first, but a Map must keep its order.
+ * @type {WeakMap<object, string[]>}
+ */
 const orders = new WeakMap();
 
-/** @type {(object: object) => string[]} The keys of a parsed object as they stood in the text. */
+/** @type {(object: object) => string[]} Returns the keys of a parsed object in their original order. */
 export const keysOf = (object) => orders.get(object) ?? Object.keys(object);
 
 /**
- * Throws a StateError if it is no JSON.
+ * Parses the chunks of a snapshot. Throws a StateError if they are not JSON.
  * @param {Iterable<string>} pieces
- * @returns {{ state: any, mark: any, isExact: boolean }} `isExact`: it has large whole numbers.
+ * @returns {{ state: any, mark: any, isExact: boolean }} `mark` is the header. `isExact` is true if there are integers
+ *   beyond 2^53.
  */
 export function parse(pieces) {
   const parser = new Parser();
@@ -34,20 +38,23 @@ export function parse(pieces) {
 
 class Parser {
   isExact = false;
-  /** @type {{ whole: any, outer: string[] }[]} The long lists and objects that are open, and the text before each. */
+  /**
+   * The stack of unfinished long collections, each with the text that precedes it.
+   * @type {{ whole: any, outer: string[] }[]}
+   */
   #open = [];
-  /** @type {unknown[]} The long lists and objects that are closed, until the text around them is parsed. */
+  /** @type {unknown[]} The finished long collections, kept until the enclosing text is parsed. */
   #closed = [];
   /** @type {string[]} The text of the innermost run so far. */
   #texts = [];
-  /** The end of the last piece, which may be an edge with the signs beside it. */
+  /** The end of the previous chunk, which may contain part of a delimiter and the adjacent punctuation. */
   #rest = "";
 
   /** @param {string} piece */
   add(piece) {
     const text = this.#rest + piece;
     let from = 0;
-    for (let at; (at = text.indexOf(EDGE, from)) >= 0 && at + EDGE.length < text.length; ) {
+    for (let at; (at = text.indexOf(EDGE, from)) >= 0 && at + EDGE.length < text.length;) {
       const sign = text[at - 1];
       const isLast = sign !== "," && sign !== "[" && sign !== "{";
       this.#texts.push(text.slice(from, isLast ? at : at - 1));
@@ -64,7 +71,7 @@ class Parser {
     this.#rest = text.slice(kept);
   }
 
-  #taken() {
+  #takeText() {
     return this.#texts.splice(0).join("");
   }
 
@@ -72,10 +79,10 @@ class Parser {
     const whole = this.#open.at(-1)?.whole;
     if (!whole) throw new SyntaxError("unexpected delimiter outside an array or object");
     if (Array.isArray(whole)) {
-      for (const item of this.#value(`[${this.#taken()}]`)) whole.push(item);
+      for (const item of this.#value(`[${this.#takeText()}]`)) whole.push(item);
       return;
     }
-    const [run, keys] = [this.#value(`{${this.#taken()}}`), keysOf(whole)];
+    const [run, keys] = [this.#value(`{${this.#takeText()}}`), keysOf(whole)];
     for (const key of keysOf(run)) {
       keys.push(key);
       if (key === "__proto__") define(whole, key, run[key]);
@@ -87,14 +94,14 @@ class Parser {
   #close() {
     const { whole, outer = [] } = this.#open.pop() ?? {};
     this.#texts = outer;
-    outer.push(STAND_IN + (this.#closed.push(whole) - 1));
+    outer.push(RUN_PLACEHOLDER + (this.#closed.push(whole) - 1));
   }
 
-  /** The state, and its mark if it has one. */
+  /** Returns the state, and its header if there is one. */
   end() {
     if (this.#open.length > 0) throw new SyntaxError("unexpected end of input");
     this.#texts.push(this.#rest);
-    const text = this.#taken().trim();
+    const text = this.#takeText().trim();
     const isFirst = text.startsWith(MARK);
     const cut = isFirst ? text.indexOf("\n") : text.lastIndexOf(`\n${MARK}`);
     try {
@@ -111,15 +118,17 @@ class Parser {
     let value = JSON.parse(text);
     const isUnsafe = hasUnsafe(value);
     this.isExact ||= isUnsafe;
-    if (isUnsafe || (this.#closed.length > 0 && text.includes(STAND_IN))) {
+    if (isUnsafe || (this.#closed.length > 0 && text.includes(RUN_PLACEHOLDER))) {
       /** @type {(key: string, item: unknown, context?: any) => unknown} */
       const revived = (key, item, context) => {
-        const isLong = item === 0 && this.#closed.length > 0 && context.source.startsWith(STAND_IN);
-        return isLong ? this.#release(Number(context.source.slice(STAND_IN.length))) : exactly(key, item, context);
+        const isLong = item === 0 && this.#closed.length > 0 && context.source.startsWith(RUN_PLACEHOLDER);
+        return isLong
+          ? this.#release(Number(context.source.slice(RUN_PLACEHOLDER.length)))
+          : exactly(key, item, context);
       };
       value = JSON.parse(text, revived);
     }
-    noteOrders(value, text);
+    recordKeyOrders(value, text);
     return value;
   }
 
@@ -131,15 +140,18 @@ class Parser {
   }
 }
 
-/** @param {any} root @param {string} text What it was parsed from. */
-function noteOrders(root, text) {
+/** @param {any} root @param {string} text The JSON from which `root` was parsed. */
+function recordKeyOrders(root, text) {
   const numbers = text.match(/"\d+":/g)?.map((key) => key.slice(1, -2));
   if (!numbers) return;
-  // Mostly it is a run of a Map with numbers as keys, and has no others.
+  // Fast path: the text is one run of a Map with integer keys, and has no nested integer keys.
   const own = Object.keys(root);
-  if (text[0] === "{" && own.length === numbers.length && own.every((key) => /^\d+$/.test(key))) return void orders.set(root, numbers);
+  if (text[0] === "{" && own.length === numbers.length && own.every((key) => /^\d+$/.test(key))) {
+    return void orders.set(root, numbers);
+  }
 
-  // With a space at its end no key is a number. Before any other quote a space means nothing, unless that is escaped.
+  // Parse again with a space appended to each key, so that no key is an integer and the order is preserved. The second
+  // replacement repairs escaped quotes.
   const open = [root, JSON.parse(text.replaceAll('":', ' ":').replaceAll('\\ ":', '\\":'))];
   while (open.length > 0) {
     const twin = open.pop();
@@ -147,13 +159,18 @@ function noteOrders(root, text) {
     let items = value;
     if (!Array.isArray(value)) {
       const first = Object.keys(value)[0];
-      const keys = first >= "0" && first < ":" ? Object.keys(twin).map((key) => (key.endsWith("\\") ? key : key.slice(0, -1))) : undefined;
-      // Only JSON with space before its colons is left in the order of an object.
+      const keys =
+        first >= "0" && first < ":"
+          ? Object.keys(twin).map((key) => (key.endsWith("\\") ? key : key.slice(0, -1)))
+          : undefined;
+      // The order cannot be recovered from JSON that has whitespace before its colons.
       if (keys && !keys.every((key) => Object.hasOwn(value, key))) continue;
       if (keys) orders.set(value, keys);
       items = keys?.map((key) => value[key]) ?? Object.values(value);
     }
     const twins = items === value ? twin : Object.values(twin);
-    for (let at = 0; at < twins.length; at++) if (typeof twins[at] === "object" && twins[at] && items[at]) open.push(items[at], twins[at]);
+    for (let at = 0; at < twins.length; at++) {
+      if (typeof twins[at] === "object" && twins[at] && items[at]) open.push(items[at], twins[at]);
+    }
   }
 }

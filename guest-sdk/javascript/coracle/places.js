@@ -1,4 +1,4 @@
-// Where in a state something is, and what is wrong there.
+// Collects errors from saving or loading a state, each with the path of the value.
 
 /**
  * @typedef {object} Place
@@ -6,15 +6,15 @@
  * @property {string | number} [key]
  */
 
-/** Most faults in one message. */
+/** The maximum number of errors in one message. */
 const MAX_FAULTS = 20;
 
-/** Most steps of a path in a message. */
+/** The maximum number of path segments shown in a message. */
 const MAX_STEPS = 12;
 
-/** A state that cannot be saved or loaded. */
+/** Thrown if a state cannot be saved or loaded. */
 export class StateError extends Error {
-  /** @type {(string | number)[]} The way to the first field that the build does not have. */
+  /** @type {(string | number)[]} The path of the first field that this build does not have. */
   unknownField = [];
 }
 
@@ -27,11 +27,13 @@ function keysOf(place) {
 
 /** @param {Place | undefined} place */
 function steps(place) {
-  const all = keysOf(place).map((key) => (/^#?[A-Za-z_$][\w$]*$/.test(String(key)) ? `.${key}` : `[${JSON.stringify(key)}]`));
+  const all = keysOf(place).map((key) =>
+    /^#?[A-Za-z_$][\w$]*$/.test(String(key)) ? `.${key}` : `[${JSON.stringify(key)}]`,
+  );
   return all.length > MAX_STEPS ? [...all.slice(0, MAX_STEPS / 2), " ... ", ...all.slice(-MAX_STEPS / 2)] : all;
 }
 
-/** Gathers faults, so that the author learns of all at once. */
+/** Collects errors, so that they can be reported together. */
 export class Faults {
   /** @type {Map<string, string>} */
   #lines = new Map();
@@ -42,7 +44,7 @@ export class Faults {
   add(place, reason) {
     if (this.#lines.size >= MAX_FAULTS) return undefined;
     const path = steps(place);
-    // One of a thousand items with the same fault is enough.
+    // Report each reason only once per top-level field.
     const kind = path[0] + reason;
     if (!this.#lines.has(kind)) this.#lines.set(kind, `this${path.join("")}: ${reason}`);
     return undefined;

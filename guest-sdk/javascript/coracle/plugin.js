@@ -1,4 +1,4 @@
-// What the host calls, and the globals that a machine finds. Only a build imports this.
+// The plugin's exports to the host, and the globals available to a machine. Only the build imports this module.
 
 /* global __cqjs */
 
@@ -25,12 +25,12 @@ import { config, world } from "./world.js";
 
 /** @typedef {{ read(most: number): Uint8Array }} Source */
 
-/** Most bytes or letters that cross to the host at a time. */
+/** The maximum number of bytes or characters transferred in one host call. */
 const CHUNK = 65_536;
 
 const TOO_LARGE =
-  "command_fuel seems too low to collect cycles of garbage in one command. If the machine creates cycles and its memory grows, " +
-  "raise that limit to 16 for each byte of memory, and declare it in `static commandFuel`";
+  "command_fuel seems too low to collect cycles of garbage in one command. If the machine creates cycles and " +
+  "its memory grows, raise that limit to 16 for each byte of memory, and declare it in `static commandFuel`";
 
 world.isHosted = true;
 world.index = () => Number(environment.index());
@@ -40,7 +40,7 @@ world.config = (name) => optionalText(environment.config(toBytes(name)));
 const optionalText = (bytes) => (bytes === null ? undefined : toText(bytes));
 
 /**
- * Makes what the host calls out of an author's class. Only a build for methods gives `dispatcher`, which calls them.
+ * Creates the plugin's exports from the author's class. `dispatcher` is given only for a machine with methods.
  * @type {(Machine: any, name: string, version: string, dispatcher?: (Machine: any, classes: Classes) => any) => object}
  */
 export function start(Machine, name, version, dispatcher) {
@@ -52,7 +52,7 @@ export function start(Machine, name, version, dispatcher) {
   const readQuery = reader(Machine, "query", classes);
   const methods = dispatcher?.(Machine, classes);
   if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults, "(end)"].join("\n  "));
-  const toAnswer = answerer(answerWriter(classes));
+  const toAnswer = resultEncoder(answerWriter(classes));
   // @ts-expect-error Only the engine has this global.
   const collector = new Collector(__cqjs, Machine.commandFuel ?? COMMAND_FUEL, () => console.warn(TOO_LARGE));
   /** @type {any} */
@@ -62,7 +62,7 @@ export function start(Machine, name, version, dispatcher) {
 
   /** @param {() => void} [restore] */
   const begin = (restore) => {
-    wake();
+    initInstance();
     machine = new Machine();
     settled(undefined);
     root = new Root(machine, classes);
@@ -76,7 +76,7 @@ export function start(Machine, name, version, dispatcher) {
 
     init: guarded(() => {
       begin();
-      // Now the author can still change what would keep every backup and upgrade from working.
+      // Save once, so that an unsavable state fails at creation instead of at the first backup or upgrade.
       if (!machine.snapshot) save(root);
       collector.look();
     }),
@@ -85,12 +85,12 @@ export function start(Machine, name, version, dispatcher) {
       const entry = world.index();
       collector.before(entry);
       const lengths = new DataView(frame.buffer);
-      // To convert all commands at once costs less than one by one, and so it is with the answers.
+      // Converting the whole frame at once is cheaper than converting each command. The same holds for the reply.
       const text = Machine.command !== Uint8Array && isAscii(frame) ? toLetters(frame) : undefined;
       /** @type {(string | Uint8Array)[]} */
       const reply = [number(lengths.getUint32(0, true))];
       let isText = true;
-      for (let at = 4; at < frame.length; ) {
+      for (let at = 4; at < frame.length;) {
         const from = at + 4;
         at = from + lengths.getUint32(at, true);
         try {
@@ -131,7 +131,7 @@ export function start(Machine, name, version, dispatcher) {
 
     describe() {
       // Declaring tables runs the machine's constructor.
-      if (methods.tables) wake();
+      if (methods.tables) initInstance();
       try {
         methods.declare();
       } catch (error) {
@@ -154,15 +154,18 @@ export function start(Machine, name, version, dispatcher) {
 }
 
 /**
- * A refusal is for the client. All else is a bug: it goes to the log, and the host undoes what the call changed.
+ * Wraps an export. A Refusal or a StateError is returned to the host. Any other error is logged and traps, so the host
+ * undoes the call.
  * @type {(call: (argument: any) => unknown) => (argument: unknown) => unknown}
  */
 const guarded = (call) => (argument) => {
   try {
     return call(argument);
   } catch (error) {
-    // The host asks so for the field that a rollback must drop.
-    if (error instanceof StateError && config("coracle.unknown_field")) throw toBytes(JSON.stringify({ unknown_field: error.unknownField }));
+    // The host uses this setting to request the path of the field that a rollback must drop.
+    if (error instanceof StateError && config("coracle.unknown_field")) {
+      throw toBytes(JSON.stringify({ unknown_field: error.unknownField }));
+    }
     if (error instanceof Refusal || error instanceof StateError) throw toBytes(error.message);
     console.error(error);
     exit({ tag: "err" });
@@ -172,7 +175,7 @@ const guarded = (call) => (argument) => {
 // ---- Commands and answers
 
 /**
- * Makes a function that reads a value of the type from bytes, or from their text if that is known already.
+ * Returns a parser for commands or queries, which accepts bytes or already decoded text.
  * @type {(Machine: any, which: "command" | "query", classes: Classes) => (command: string | Uint8Array) => unknown}
  */
 function reader(Machine, which, classes) {
@@ -181,7 +184,7 @@ function reader(Machine, which, classes) {
   const read = textReader(Machine, which, classes);
   return (command) => {
     const text = typeof command === "string" ? command : commandText(command);
-    // A string in JSON begins with a quote or white space, and those come before this.
+    // A JSON string starts with a quote or whitespace, which sort before "#". Any other text needs no parsing.
     if (type === String && text >= "#") return text;
     try {
       return read(text);
@@ -201,10 +204,10 @@ function commandText(bytes) {
 }
 
 /**
- * Makes a function that gives an answer as text or bytes.
+ * Returns a function that encodes a result as text or bytes.
  * @type {(toJson: (value: unknown) => string) => (outcome: unknown) => string | Uint8Array}
  */
-const answerer = (toJson) => (outcome) => {
+const resultEncoder = (toJson) => (outcome) => {
   const value = isAsync ? settled(outcome) : outcome;
   if (typeof value === "string") return value;
   if (value === undefined || value === null) return "null";
@@ -232,8 +235,8 @@ function* texts(source) {
 /** @type {(parts: Iterable<string>) => Generator<string>} */
 function* pieces(parts) {
   for (const text of parts) {
-    for (let at = 0; at < text.length; ) {
-      // A letter of two halves stays whole.
+    for (let at = 0; at < text.length;) {
+      // Do not split a surrogate pair.
       const end = at + CHUNK + Number((text.codePointAt(at + CHUNK - 1) ?? 0) > 0xffff);
       yield text.slice(at, end);
       at = end;
@@ -241,9 +244,9 @@ function* pieces(parts) {
   }
 }
 
-// ---- What authors and packages expect to find
+// ---- Globals for authors and packages
 
-/** @type {any} The globals of a plugin have less than their types for browsers say. */
+/** @type {any} Untyped, because these globals implement only part of their browser interfaces. */
 const globals = globalThis;
 
 globals.crypto = {
@@ -268,16 +271,16 @@ globals.Promise = Eventual;
 globals.queueMicrotask = enqueue;
 
 /**
- * What is printed while the component is made waits here for the log of an instance.
+ * Console output from build time, buffered until an instance can write to the log.
  * @type {[number, string][] | undefined}
  */
-let early = [];
+let buildTimeLog = [];
 
 globals.console = {};
 for (const [name, level] of Object.entries({ trace: 0, debug: 1, log: 2, info: 2, warn: 3, error: 4 })) {
   globals.console[name] = (/** @type {unknown[]} */ ...values) => {
     for (const line of values.map(shown).join(" ").split("\n")) {
-      if (early) early.push([level, line]);
+      if (buildTimeLog) buildTimeLog.push([level, line]);
       else write(level, toBytes(line));
     }
   };
@@ -286,7 +289,7 @@ for (const [name, level] of Object.entries({ trace: 0, debug: 1, log: 2, info: 2
 /** @type {(value: unknown) => string} */
 function shown(value) {
   if (typeof value === "string") return value;
-  if (value instanceof Error) return [explained(String(value)), ...places(value)].join("\n");
+  if (value instanceof Error) return [explained(String(value)), ...authorFrames(value)].join("\n");
   try {
     return JSON.stringify(value) ?? String(value);
   } catch {
@@ -295,10 +298,10 @@ function shown(value) {
 }
 
 /**
- * Where an error comes from, in the author's own files: the build leaves a list of what stands where.
+ * Returns the stack frames in the author's files, using the position table that the build embeds.
  * @type {(error: Error) => string[]}
  */
-function places({ stack = "" }) {
+function authorFrames({ stack = "" }) {
   /** @type {[number, number, string][]} */
   const known = JSON.parse(globals.coraclePlaces);
   return stack.split("\n").flatMap((frame) => {
@@ -308,12 +311,12 @@ function places({ stack = "" }) {
   });
 }
 
-/** Begins an instance, which is a copy of what there was when the component had been made. */
-function wake() {
-  for (const [level, line] of early ?? []) write(level, toBytes(line));
-  early = undefined;
+/** Initializes an instance, which starts as a copy of the memory at the end of the build. */
+function initInstance() {
+  for (const [level, line] of buildTimeLog ?? []) write(level, toBytes(line));
+  buildTimeLog = undefined;
   takeOver();
-  // The generator that QuickJS has keeps a state of its own, which no snapshot holds.
+  // QuickJS's own generator has internal state that snapshots do not contain.
   Math.random = () => {
     const [high, low] = new Uint32Array(environment.random(8).buffer);
     return (high * 2 ** 21 + (low >>> 11)) / 2 ** 53;

@@ -1,13 +1,16 @@
-// Promises that are settled before a call returns. Nothing runs the queue of the engine's own, so the build turns
-// `async` into calls of these.
+// A Promise implementation that settles before a call returns. Nothing runs the engine's own job queue, so the build
+// compiles `async` functions to use these promises.
 
 /** @type {(() => void)[]} */
 let queue = [];
 
-/** @type {((work: () => void) => void) | undefined} While the component is made, the engine does run its queue. */
+/**
+ * The engine's scheduler, which works only while the component is being built.
+ * @type {((work: () => void) => void) | undefined}
+ */
 let engine = globalThis.queueMicrotask;
 
-/** Whether there has ever been something to wait for. */
+/** True once any promise or microtask has been created. */
 export let isAsync = false;
 
 /** @param {() => void} work */
@@ -16,12 +19,12 @@ export function enqueue(work) {
   if (queue.push(work) === 1) engine?.(drain);
 }
 
-/** From here on, only `drain` runs what waits. */
+/** Stops using the engine's scheduler. Afterwards, only `drain` runs microtasks. */
 export function takeOver() {
   engine = undefined;
 }
 
-/** Runs all that waits, and all that this brings about. */
+/** Runs all queued microtasks, including those that they enqueue. */
 export function drain() {
   while (queue.length > 0) {
     const works = queue;
@@ -36,7 +39,7 @@ const REJECTED = 2;
 
 /** @typedef {(value?: any) => any} Callback */
 
-/** @type {Set<Eventual>} Rejected, and nobody has asked. */
+/** @type {Set<Eventual>} The rejected promises that have no handler. */
 const unhandled = new Set();
 
 export class Eventual {
@@ -124,7 +127,7 @@ export class Eventual {
   /** @type {(error: unknown) => Eventual} */
   static reject = (error) => new Eventual((_, reject) => reject(error));
 
-  // The engine's own work with any constructor of promises.
+  // The engine's static methods work with any promise constructor.
   static {
     for (const name of ["all", "allSettled", "any", "race", "try", "withResolvers"]) {
       Reflect.set(this, name, Reflect.get(Promise, name));
@@ -132,7 +135,7 @@ export class Eventual {
   }
 
   /**
-   * Runs an `async` function that has become a generator. esbuild's own way leaves a cycle behind with each call.
+   * Runs an `async` function that was compiled to a generator. esbuild's helper would leak a cycle per call.
    * @param {unknown} self
    * @param {unknown[] | null} given
    * @param {(...given: any[]) => Generator} body
@@ -162,7 +165,7 @@ export class Eventual {
   }
 
   /**
-   * What a call has come to once all has run that it has begun. A rejection that nobody has handled is thrown, too.
+   * Runs all microtasks and returns a call's final value. Throws its rejection, or any unhandled rejection.
    * @param {unknown} outcome
    */
   static settled(outcome) {
@@ -178,6 +181,6 @@ export class Eventual {
   }
 }
 
-/** @type {(outcome: unknown) => any} The same as `Eventual.settled`, and quick where nothing is `async`. */
+/** @type {(outcome: unknown) => any} Calls `Eventual.settled`, unless there is no asynchronous work. */
 export const settled = (outcome) =>
   queue.length > 0 || unhandled.size > 0 || outcome instanceof Eventual ? Eventual.settled(outcome) : outcome;

@@ -1,5 +1,5 @@
-// What the build adds to the author's code, so that a state can name its classes and reach their private fields.
-// No line moves, so errors keep their places.
+// Instruments the author's code at build time, so that snapshots can name classes and access private fields. Line
+// numbers are preserved for stack traces.
 
 const DECLARATION =
   /(?:^|[;}])[ \t]*(?:export\s+)?(?:default\s+)?(?:abstract\s+|async\s+)?(?:class|function\*?|const|let|var)\s+([\p{ID_Start}_$][\p{ID_Continue}$]*)/gmu;
@@ -15,18 +15,20 @@ function isVariable(name) {
 }
 
 /**
- * A file that tells the SDK what it declares. A name that is not one of its top level does no harm.
+ * Appends code that registers a file's top-level declarations. Matches from inner scopes are harmless.
  * @param {string} source
  * @param {string} file
  */
 export function announced(source, file) {
   const names = [...new Set(Array.from(source.matchAll(DECLARATION), ([, name]) => name))].filter(isVariable);
   const values = names.map((name) => `[${JSON.stringify(name)}]: typeof ${name} === "undefined" ? void 0 : ${name}`);
-  return names.length > 0 ? `${source}\n;coracleBuild.found(${JSON.stringify(file)}, { ${values.join(", ")} });\n` : source;
+  return names.length > 0
+    ? `${source}\n;coracleBuild.found(${JSON.stringify(file)}, { ${values.join(", ")} });\n`
+    : source;
 }
 
 /**
- * The doc comments of the methods of a file's default class, up to their first tag.
+ * Returns the doc comments of the methods of a file's default class, up to their first tag.
  * @param {string} source
  * @returns {Record<string, string>}
  */
@@ -36,11 +38,15 @@ export function docsOf(source) {
   const body = new RegExp(`^${head}\\b[^]*?^\\}`, "m").exec(source)?.[0] ?? "";
   const comments = body.matchAll(/\/\*\*((?:(?!\*\/)[^])*)\*\/\s*(?:public\s+)?(?:async\s+)?(\w+)\s*\(/g);
   /** @type {(comment: string) => string} */
-  const text = (comment) => comment.replace(/\s*\n\s*\*?\s*/g, " ").split(/(?:^|\s)@\w/)[0].trim();
+  const text = (comment) =>
+    comment
+      .replace(/\s*\n\s*\*?\s*/g, " ")
+      .split(/(?:^|\s)@\w/)[0]
+      .trim();
   return Object.fromEntries(Array.from(comments, ([, comment, method]) => [method, text(comment)]));
 }
 
-/** A class at the top level, as esbuild prints it. */
+/** Matches a top-level class as esbuild prints it. */
 const CLASS = /^((?:var \S+ = )?class\b.*\{)\n((?:(?: .*)?\n)*?)(?=\})/gm;
 const PRIVATE = /^ {2}(?:async |get |set |\*)*#/m;
 const FIELD = /^( {2}(?!static )(?:[^\s(=]+|"[^"]*"|\[.*?\]) = )(.*)/gm;
@@ -51,7 +57,7 @@ const CONSTRUCTOR = /^ {2}constructor\(((?:.*\n)*?.*?)\) \{\n((?:.*\n)*?) {2}\}$
 const TABLE = /^( {2}| {4}(?=this\.))(?:this\.)?([\w$\\]+ = new Table\d*\((?:.*;|(?:.*\n)+?\1\S.*;))$/gm;
 
 /**
- * A method on one line that creates only the tables of a class, for a machine whose constructor needs settings.
+ * Returns a method on one line that creates only the tables of a class, for a machine whose constructor needs settings.
  * @param {string} body
  */
 function tablesMethod(body) {
@@ -60,8 +66,9 @@ function tablesMethod(body) {
 }
 
 /**
- * Only code within a class can reach its private fields, and only its constructor can make them, or the fields that are
- * arrow functions. So such a class gets accessors, and a way through its constructor that does nothing else.
+ * Instruments the classes that have private members or arrow function fields. Only code inside a class can access
+ * private fields, and only the constructor can create either kind of field. Each such class therefore gets accessors,
+ * and a constructor mode that skips all other initialization.
  * @param {string} bundle
  * @param {(line: number) => boolean} isAuthors
  */
@@ -80,19 +87,19 @@ export function revealed(bundle, isAuthors) {
     });
     const leave = `if (coracleBuild.isBlank) { ${/ extends /.test(head) ? "super(); " : ""}return; }`;
     const blank = body
-      .replace(FIELD, (all, name, first) => (ARROW.test(first) ? all : `${name}coracleBuild.isBlank ? void 0 : ${first}`))
-      // Parameters have code, too, so they move into a function.
+      .replace(FIELD, (all, name, first) =>
+        ARROW.test(first) ? all : `${name}coracleBuild.isBlank ? void 0 : ${first}`,
+      )
+      // Default values and destructuring also run code, so the parameters move into an inner function.
       .replace(CONSTRUCTOR, (_, parameters, code) => {
-        return `  constructor(...coracleGiven) { ${leave} return ((${parameters}) => {\n${code}  })(...coracleGiven); }`;
+        const original = `(${parameters}) => {\n${code}  }`;
+        return `  constructor(...coracleGiven) { ${leave} return (${original})(...coracleGiven); }`;
       });
     return `${opening} static { coracleBuild.reveal(this, { ${privates.join(", ")} }); }\n${blank}`;
   });
 }
 
-/**
- * A bundle whose `async` functions leave no cycles behind.
- * @param {string} bundle
- */
+/** Patches esbuild's `async` helper so that calls create no reference cycles. @param {string} bundle */
 export function withoutAsyncCycles(bundle) {
   const header = "var __async = (__this, __arguments, generator) => {";
   return bundle.replace(header, `${header} return Promise.run(__this, __arguments, generator);`);

@@ -1,14 +1,13 @@
-// Writes long lists and objects in runs of items, so that neither a save nor a load has a large state in one text.
-//
-// A blank that JSON allows stands around each run, and only this SDK looks for it: `[_1,2,_3,4_]`.
+// Splits long arrays and objects into runs of items, so that saving and loading never hold a large state in one string.
+// Runs are delimited by whitespace that other JSON parsers ignore, shown here as `_`: `[_1,2,_3,4_]`.
 
-/** No string of JSON has these characters, and no printer this sequence. */
+/** The run delimiter. JSON strings cannot contain these characters, and no JSON writer emits this sequence. */
 export const EDGE = "\r\t\r";
 
-/** The letters after which a run ends. */
+/** The number of characters after which a run ends. */
 export const RUN = 65_536;
 
-/** Keeps what is long. In the text around it stands only its number, between two NULs. */
+/** Stores the text of long collections. The enclosing text contains only an index between two NUL characters. */
 export class Runs {
   /** @type {string[][]} */
   kept = [];
@@ -19,7 +18,7 @@ export class Runs {
   }
 
   /**
-   * The parts of a text, with all that is kept for it.
+   * Returns the chunks of a text, with each placeholder replaced by its stored chunks.
    * @param {string} text
    * @param {string[]} parts
    */

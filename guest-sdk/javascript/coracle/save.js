@@ -1,4 +1,4 @@
-// Writes the fields of a machine in the form that all SDKs share.
+// Serializes a machine or a row in the JSON state format that all SDKs share.
 
 import { Foreign, LOCKED, isPlain, toBase64 } from "./bare.js";
 import { LOCKS, NARROW, ROW_PART, VIEWS, tuples } from "./narrow.js";
@@ -12,10 +12,10 @@ import { Integer, isClass } from "./types.js";
 /** @import { MapOrder } from "./tables/map-order.js" */
 /** @import { Type } from "./types.js" */
 
-/** What lies deeper goes into `shared`, so that no stack has to be as deep as the state. */
+/** The maximum nesting depth. Deeper objects move to the `shared` list, which bounds the stack depth. */
 const MAX_DEPTH = 100;
 
-/** A large collection may lie within small ones. So many items are few, and so deep it is looked for. */
+/** Collections of up to `FEW` items are searched for nested large collections, down to depth `MAX_WRAPPERS`. */
 const [FEW, MAX_WRAPPERS] = [16, 3];
 
 const MAX_KEYS = 1_024;
@@ -29,7 +29,7 @@ const quoted = JSON.stringify;
 const setterOf = Reflect.get(Object.prototype, "__lookupSetter__");
 
 /**
- * The state of a machine, in parts. Throws a StateError with all that would not come back.
+ * Returns a machine's snapshot in chunks. Throws a StateError that lists the values that could not be restored.
  * @param {Root} root
  * @returns {string[]}
  */
@@ -47,7 +47,7 @@ export function save(root) {
   const texts = fields.map(({ name, value }, at) => {
     return plain[at] && !survey.special.has(name) ? runs.expanded(plainText(value, runs, 0)) : undefined;
   });
-  const isOdd = texts.map((parts) => parts?.some((part) => part.includes('"~#')));
+  const looksLikeTag = texts.map((parts) => parts?.some((part) => part.includes('"~#')));
 
   // Whether keys have to be escaped is only known when the first tag is written.
   for (let escapes = false; ; escapes = true) {
@@ -55,20 +55,24 @@ export function save(root) {
     const parts = fields.flatMap(({ name, value, type, isAbsent }, at) => {
       const key = `${at > 0 ? "," : ""}${writer.key(name, !root.isOpen && !root.takes(name))}:`;
       if (isAbsent) return [key, writer.absent()];
-      const ready = escapes && isOdd[at] ? undefined : texts[at];
+      const ready = escapes && looksLikeTag[at] ? undefined : texts[at];
       return [key, ...(ready ?? writer.runs.expanded(writer.value(value, type, undefined, name, 0)))];
     });
     const shared = writer.shared();
     faults.throwIfAny("the state cannot be saved:");
     if (!writer.isMarked) return ["{", ...parts, "}"];
-    if (escapes || !(writer.hasOddKey || isOdd.includes(true))) {
-      return [...writer.runs.expanded(shared === "[]" ? '{"~#state":1}\n{' : `{"~#state":1,"shared":${shared}}\n{`), ...parts, "}"];
+    if (escapes || !(writer.hasTagLikeKey || looksLikeTag.includes(true))) {
+      return [
+        ...writer.runs.expanded(shared === "[]" ? '{"~#state":1}\n{' : `{"~#state":1,"shared":${shared}}\n{`),
+        ...parts,
+        "}",
+      ];
     }
   }
 }
 
 /**
- * A row of a table, in the form of a whole state. Throws a StateError.
+ * Encodes a table row in the state format, or throws a StateError.
  * @type {(row: unknown, type: Type | undefined, table: string, classes: Classes, order?: MapOrder) => string}
  */
 export function saveRow(row, type, table, classes, order) {
@@ -82,7 +86,8 @@ export function saveRow(row, type, table, classes, order) {
   const text = writer.value(row, type, undefined, table, 0);
   const shared = writer.shared();
   faults.throwIfAny("within");
-  const mark = writer.isMarked || writer.hasOddKey ? `{"~#state":1${shared === "[]" ? "" : `,"shared":${shared}`}}\n` : "";
+  const mark =
+    writer.isMarked || writer.hasTagLikeKey ? `{"~#state":1${shared === "[]" ? "" : `,"shared":${shared}`}}\n` : "";
   return writer.runs.expanded(mark + text).join("");
 }
 
@@ -96,10 +101,12 @@ function fieldsOf(root, faults) {
     const first = root.first.get(name);
     const found = root.describe(/** @type {string} */ (key));
     const code = found?.get ?? found?.value;
-    // The constructor brings these back.
+    // Skip unchanged functions and undefined fields, which the constructor recreates.
     if (first?.code ? code === first.code : first?.isUndefined && found && code === undefined) {
       const variable = first?.code && capturedVariable(first.code);
-      if (variable) faults.add({ key: name }, `this function keeps state in the variable \`${variable}\`. Make that a field`);
+      if (variable) {
+        faults.add({ key: name }, `this function keeps state in the variable \`${variable}\`. Make that a field`);
+      }
       continue;
     }
     const obstacle = found && propertyObstacle(key, found);
@@ -110,15 +117,19 @@ function fieldsOf(root, faults) {
 }
 
 /**
- * A variable that a function counts in, and has not declared itself.
+ * Returns the name of an outer variable that a function increments or otherwise updates, if any.
  * @param {Function} code
  */
 function capturedVariable(code) {
-  const source = String(code).replace(/"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|\/\*[^]*?\*\/|\/(?! )(?:[^/\\\n]|\\.)+\//g, "");
+  const source = String(code).replace(
+    /"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|\/\*[^]*?\*\/|\/(?! )(?:[^/\\\n]|\\.)+\//g,
+    "",
+  );
   const changes = /(?:\+\+|--)([A-Za-z_]\w*)(?![\w.[$])|(?<![\w.#$])([A-Za-z_]\w*)(?:\+\+|--| [-+*]= )/g;
   const changed = [...source.matchAll(changes)].map(([, before, after]) => before ?? after);
   /** @type {(name: string) => RegExp} */
-  const declares = (name) => new RegExp(`\\b(?:let|var|function)\\b[^;]*\\b${name}\\b|\\b${name}\\b[^()]*\\) (?:=>|\\{)`);
+  const declares = (name) =>
+    new RegExp(`\\b(?:let|var|function)\\b[^;]*\\b${name}\\b|\\b${name}\\b[^()]*\\) (?:=>|\\{)`);
   return changed.find((name) => !declares(name).test(source));
 }
 
@@ -137,7 +148,9 @@ function isBareCollection(value, type) {
 
 /** @type {(map: Map<unknown, unknown>, type: Type) => boolean} */
 function hasPlainKeys(map, { key }) {
-  if (key && key.declared !== String) return [Integer, BigInt].includes(key.declared) && [...map.keys()].every(isWholeKey(key));
+  if (key && key.declared !== String) {
+    return [Integer, BigInt].includes(key.declared) && [...map.keys()].every(isWholeKey(key));
+  }
   for (const key of map.keys()) if (typeof key !== "string") return false;
   return true;
 }
@@ -162,18 +175,18 @@ function plainText(value, runs, depth) {
 
 class Writer {
   isMarked = false;
-  /** A part of a row may be frozen only because an earlier call has stored it. */
+  /** Whether to record that objects are frozen. False for rows, which the SDK itself freezes after a call. */
   keepsLocks = true;
   /** @type {MapOrder | undefined} Set for the result of a migration. */
   order;
-  /** A key looks like a tag. */
-  hasOddKey = false;
+  /** True if a key that looks like a type tag was written. */
+  hasTagLikeKey = false;
   runs = new Runs();
-  /** @type {Map<string, string>} Recent keys as they are written. */
+  /** @type {Map<string, string>} A cache of encoded keys. */
   #keys = new Map();
   /** @type {Map<object, number>} The shared objects, and their numbers. */
   #hoisted = new Map();
-  /** @type {Place[]} Where each of them was met first. */
+  /** @type {Place[]} The path at which each shared object was first found. */
   #places = [];
 
   /** @param {Root} root @param {Survey} survey @param {Faults} faults @param {boolean} escapes */
@@ -196,24 +209,24 @@ class Writer {
     return this.tag("as", `["${name}",${text}]`);
   }
 
-  /** A field that was deleted, and must not get its first value again. */
+  /** Encodes a deleted field, so that a restore does not apply its default. */
   absent() {
     return this.as("absent", "null");
   }
 
   /**
    * @param {string} key
-   * @param {boolean} isStray Its class does not know it. The escape tells a reader that it is no field of an older build.
+   * @param {boolean} isUndeclared Escapes the key, to distinguish an undeclared field from an older build's field.
    */
-  key(key, isStray = false) {
-    const known = isStray ? undefined : this.#keys.get(key);
+  key(key, isUndeclared = false) {
+    const known = isUndeclared ? undefined : this.#keys.get(key);
     if (known) return known;
-    const isOdd = key.startsWith("~#");
-    this.hasOddKey ||= isOdd;
-    this.isMarked ||= isStray;
-    const text = quoted(isStray || (isOdd && this.escapes) ? `~#:${quoted(key)}` : key);
+    const looksLikeTag = key.startsWith("~#");
+    this.hasTagLikeKey ||= looksLikeTag;
+    this.isMarked ||= isUndeclared;
+    const text = quoted(isUndeclared || (looksLikeTag && this.escapes) ? `~#:${quoted(key)}` : key);
     if (this.#keys.size >= MAX_KEYS) this.#keys.clear();
-    if (!isStray) this.#keys.set(key, text);
+    if (!isUndeclared) this.#keys.set(key, text);
     return text;
   }
 
@@ -223,7 +236,7 @@ class Writer {
     return "null";
   }
 
-  /** The objects that `~#ref` has named so far, and those that these name. */
+  /** Encodes the objects that `~#ref` tags refer to, directly or indirectly. */
   shared() {
     const items = this.runs.begin("[]");
     for (const [object, number] of this.#hoisted) items.add(this.#locked(object, undefined, this.#places[number], 0));
@@ -243,14 +256,16 @@ class Writer {
     if (value === undefined) return this.tag("undefined", "null");
     if (type && !type.holds(value)) {
       const text = this.value(value, undefined, up, key, depth);
-      return this.#isMistaken(value, type) ? this.as("any", text) : text;
+      return this.#wouldBeMisread(value, type) ? this.as("any", text) : text;
     }
     switch (typeof value) {
       case "string":
       case "boolean":
         return quoted(value);
       case "number":
-        return isJsonNumber(value) ? String(value) : this.tag("float", value === 0 ? '"-0.0"' : `"${value.toExponential()}"`);
+        return isJsonNumber(value)
+          ? String(value)
+          : this.tag("float", value === 0 ? '"-0.0"' : `"${value.toExponential()}"`);
       case "bigint":
         return this.tag("int", `"${value}"`);
       case "object":
@@ -265,16 +280,16 @@ class Writer {
     }
     if (!this.#hoisted.has(value)) this.#hoisted.set(value, this.#places.push(place) - 1);
     const reference = this.tag("ref", String(this.#hoisted.get(value)));
-    // It is written without the types of its parts, so it must be read without them.
+    // A shared object is written without its element types, so it must be read without them.
     return type?.item || type?.key || type?.fields ? this.as("any", reference) : reference;
   }
 
   /**
-   * Whether a reader would convert or refuse a value that is not of the type of its place.
+   * Returns whether a reader would convert or reject a value that does not match its field's type.
    * @param {unknown} value
    * @param {Type} type
    */
-  #isMistaken(value, type) {
+  #wouldBeMisread(value, type) {
     if (!type.isGuess || type.kind === "value" || this.classes.isHooked(type.declared)) return true;
     return typeof value === "object" && !(type.kind === "set" ? isPlain(value) : Array.isArray(value));
   }
@@ -285,7 +300,10 @@ class Writer {
     if (name !== undefined) return this.as("constant", quoted(name));
     const key = typeof value === "symbol" ? Symbol.keyFor(value) : undefined;
     if (key !== undefined) return this.as("symbol", quoted(key));
-    return this.refuse(place, `a ${typeof value} can only be saved if it is declared at the top level of one of your files`);
+    return this.refuse(
+      place,
+      `a ${typeof value} can only be saved if it is declared at the top level of one of your files`,
+    );
   }
 
   /** @type {(object: any, type: Type | undefined, place: Place, depth: number) => string} */
@@ -333,12 +351,22 @@ class Writer {
     const narrow = NARROW.get(prototype);
     const isView = VIEWS.get(name)?.prototype === prototype;
     if (!narrow && !isView && prototype !== Map.prototype && prototype !== Set.prototype) {
-      if (prototype.constructor?.prototype !== prototype) return this.refuse(place, "its prototype belongs to no class");
+      if (prototype.constructor?.prototype !== prototype) {
+        return this.refuse(place, "its prototype belongs to no class");
+      }
       if (prototype.constructor.coracleObstacle) return this.refuse(place, prototype.constructor.coracleObstacle);
       const own = `If it is yours, declare it at the top level, or add \`static stateClasses = { ${name} }\``;
-      return this.refuse(place, `a ${name} cannot be saved. ${HOOK}. ${isClass(prototype.constructor) ? own : UNSAVED}`);
+      return this.refuse(
+        place,
+        `a ${name} cannot be saved. ${HOOK}. ${isClass(prototype.constructor) ? own : UNSAVED}`,
+      );
     }
-    const own = object instanceof Error || LOCKED in object ? 0 : object instanceof RegExp ? Reflect.ownKeys(object).length - 1 : undefined;
+    const own =
+      object instanceof Error || LOCKED in object
+        ? 0
+        : object instanceof RegExp
+          ? Reflect.ownKeys(object).length - 1
+          : undefined;
     if (own ?? (isView && "length" in object ? isIrregularView(object) : Reflect.ownKeys(object).length)) {
       return this.refuse(place, `properties that were added to a ${name} cannot be saved`);
     }
@@ -355,7 +383,10 @@ class Writer {
     if (!narrow) return type ? `"${toBase64(object)}"` : this.tag("bytes", `"${toBase64(object)}"`);
     // RFC 3339 has the years from 1 to 9999.
     if (prototype === Date.prototype && /^(?!0000)\d/.test(object.toJSON())) return this.tag("time", quoted(object));
-    return this.as(name, this.value(this.survey.saved.get(object) ?? narrow.save(object), undefined, place, undefined, 0));
+    return this.as(
+      name,
+      this.value(this.survey.saved.get(object) ?? narrow.save(object), undefined, place, undefined, 0),
+    );
   }
 
   /** @type {(items: unknown[], type: Type | undefined, place: Place, depth: number) => string} */
@@ -383,7 +414,7 @@ class Writer {
   }
 
   /**
-   * The keys of an object's own properties. Those that cannot be saved become faults.
+   * Returns the keys of an object's own properties. Those that cannot be saved become faults.
    * @param {any} object
    * @param {Place} place
    * @param {Layout} [layout]
@@ -414,7 +445,9 @@ class Writer {
   #instance(object, layout, place, depth) {
     const names = this.#names(object, place, layout);
     for (const name of layout.privates.keys()) {
-      if (Object.hasOwn(object, name)) this.refuse({ up: place, key: name }, "a public field has the name of a private one");
+      if (Object.hasOwn(object, name)) {
+        this.refuse({ up: place, key: name }, "a public field has the name of a private one");
+      }
       names.push(name);
     }
     const texts = [];

@@ -1,12 +1,12 @@
-// A Standard Schema (https://standardschema.dev) as the type of a command.
+// Validates arguments with a Standard Schema (https://standardschema.dev), such as a zod or valibot schema.
 
 import { Misfit, bytesArgument, dateArgument, define, isPlain, parseExact, toBigInt, tooLarge } from "./bare.js";
 import { Eventual } from "./promise.js";
 
-/** Most times that a schema is asked about the fields of one command. */
+/** The maximum number of extra validations per command for detecting unknown fields. */
 const MAX_PROBES = 64;
 
-/** No schema for JSON takes this, unless it takes anything. */
+/** A sentinel that a schema for JSON accepts only if it accepts every value. */
 const PROBE = Object.freeze(Object.create(null, { probe: { value: Symbol("probe"), enumerable: true } }));
 
 /** @type {(schema: any, input: unknown) => any} */
@@ -15,10 +15,10 @@ function validate(schema, input) {
   return result instanceof Eventual ? Eventual.settled(result) : result;
 }
 
-/** Most times that a command is converted and checked again. A part of a set or a map is seen only once that is one. */
+/** The maximum number of conversion rounds. A schema checks the items of a set or map only after its conversion. */
 const MAX_ROUNDS = 8;
 
-/** Makes what JSON does not have of its bare form, by the name that a schema has for it. */
+/** The conversions from JSON to other types, keyed by the type name that schemas report. */
 const CONVERSIONS = new Map(
   /** @type {[string, (bare: any) => unknown][]} */ ([
     ["date", dateArgument],
@@ -30,28 +30,34 @@ const CONVERSIONS = new Map(
 );
 
 /**
- * Converts the parts of a value for which a schema has missed a type such as `Date`. Answers whether there were any.
+ * Converts the values for which a schema expected a type such as `Date`. Returns whether anything changed.
  * @type {(root: { value: unknown }, issues: any[], outer: unknown[]) => boolean}
  */
-function converted(root, issues, outer) {
+function convertForIssues(root, issues, outer) {
   let hasChanged = false;
   /** @type {Map<Set<unknown> | Map<unknown, unknown>, Map<unknown, unknown>>} New items of sets and keys of maps. */
   const renamed = new Map();
   for (const { expected, path = [], errors } of issues) {
     const steps = [...outer, ...Array.from(path, (/** @type {any} */ step) => step?.key ?? step)];
-    // The alternatives of a union. The first that wants a conversion gets it.
-    if (Array.isArray(errors) && errors.some((it) => Array.isArray(it) && converted(root, it, steps))) hasChanged = true;
+    // `errors` lists the alternatives of a union. Only the first applicable conversion is made.
+    if (
+      Array.isArray(errors) &&
+      errors.some((issues) => Array.isArray(issues) && convertForIssues(root, issues, steps))
+    ) {
+      hasChanged = true;
+    }
     const convert = CONVERSIONS.get(String(expected).toLowerCase().replace(/^an? /, ""));
     const last = path.at(-1);
     if (convert && (last?.type === "set" || (last?.type === "map" && last.origin === "key"))) {
       const bare = last.type === "set" ? last.value : last.key;
-      const value = tried(convert, bare);
+      const value = tryConvert(convert, bare);
       if (value !== bare) renamed.set(last.input, (renamed.get(last.input) ?? new Map()).set(bare, value));
       continue;
     }
     const key = steps.pop();
     /** @type {(holder: any, key: any) => any} */
-    const part = (holder, key) => (holder instanceof Map ? holder.get(key) : Object.hasOwn(Object(holder), key) ? holder[key] : undefined);
+    const part = (holder, key) =>
+      holder instanceof Map ? holder.get(key) : Object.hasOwn(Object(holder), key) ? holder[key] : undefined;
     // In valibot, a step into a set has the item in place of a key.
     const holder = steps.reduce((holder, step) => (step?.type === "set" ? step.value : part(holder, step)), root);
     const bare = part(holder, key);
@@ -63,7 +69,7 @@ function converted(root, issues, outer) {
       else holder[key] = value;
       hasChanged ||= value !== bare;
     } catch (error) {
-      // The schema says what it wants.
+      // The next validation reports the invalid value.
       if (!(error instanceof Misfit)) throw error;
     }
   }
@@ -82,8 +88,11 @@ function replaceKeys(replacements, collection) {
   }
 }
 
-/** @type {(convert: (bare: any) => unknown, bare: unknown) => unknown} Converts a value. One that does not fit stays, and the schema says what it wants. */
-function tried(convert, bare) {
+/**
+ * Converts a value. An invalid value is returned unchanged, for the schema to report.
+ * @type {(convert: (bare: any) => unknown, bare: unknown) => unknown}
+ */
+function tryConvert(convert, bare) {
   try {
     return convert(bare);
   } catch (error) {
@@ -93,8 +102,8 @@ function tried(convert, bare) {
 }
 
 /**
- * A copy of a value with the types that a schema of zod wants. Its issues would tell neither a map's key from its value,
- * nor which item of a set or which alternative is meant.
+ * Returns a copy of a value, converted to the types that a zod schema expects. The schema is walked directly, because
+ * zod's issues do not identify a map's key, a set's item or a union's alternative.
  * @type {(schema: any, bare: any) => unknown}
  */
 function forZod(schema, bare) {
@@ -102,16 +111,18 @@ function forZod(schema, bare) {
   const { def, bag, innerType } = schema._zod;
   switch (def.type) {
     case "date":
-      return def.coerce ? bare : tried(dateArgument, bare);
+      return def.coerce ? bare : tryConvert(dateArgument, bare);
     case "bigint":
-      return tried(toBigInt, bare);
+      return tryConvert(toBigInt, bare);
     case "literal":
-      return def.values.includes(bare) || typeof def.values[0] !== "bigint" ? bare : tried(toBigInt, bare);
+      return def.values.includes(bare) || typeof def.values[0] !== "bigint" ? bare : tryConvert(toBigInt, bare);
     case "custom":
-      return bag.Class === Uint8Array ? tried(bytesArgument, bare) : bare;
+      return bag.Class === Uint8Array ? tryConvert(bytesArgument, bare) : bare;
     case "array":
     case "tuple":
-      return Array.isArray(bare) ? bare.map((item, at) => forZod(def.element ?? def.items[at] ?? def.rest, item)) : bare;
+      return Array.isArray(bare)
+        ? bare.map((item, at) => forZod(def.element ?? def.items[at] ?? def.rest, item))
+        : bare;
     case "set":
       return Array.isArray(bare) ? new Set(bare.map((item) => forZod(def.valueType, item))) : bare;
     case "map":
@@ -119,13 +130,15 @@ function forZod(schema, bare) {
     case "object":
     case "record":
       if (!isPlain(bare)) return bare;
-      return Object.fromEntries(Object.entries(bare).map(([key, item]) => [key, forZod(def.valueType ?? def.shape[key] ?? def.catchall, item)]));
+      return Object.fromEntries(
+        Object.entries(bare).map(([key, item]) => [key, forZod(def.valueType ?? def.shape[key] ?? def.catchall, item)]),
+      );
     case "union":
       return alternativeForZod(schema, bare);
     case "intersection":
       return forZod(def.right, forZod(def.left, bare));
     case "catch":
-      // A `catch` has no issues, so what it gets must not depend on those of its neighbours.
+      // A `catch` schema never reports issues, so its input must not change just because another field has issues.
       return bare;
     default:
       return forZod(def.in ?? def.innerType ?? innerType, bare);
@@ -134,8 +147,8 @@ function forZod(schema, bare) {
 
 /** @type {(def: { keyType: unknown, valueType: unknown }, bare: any) => unknown} */
 function mapForZod({ keyType, valueType }, bare) {
-  /** @type {(text: string) => unknown} An object has numbers as keys only as text. */
-  const keyOf = (text) => (validate(keyType, forZod(keyType, text)).issues ? tried(parseExact, text) : text);
+  /** @type {(text: string) => unknown} Numeric keys arrive as strings in a JSON object. */
+  const keyOf = (text) => (validate(keyType, forZod(keyType, text)).issues ? tryConvert(parseExact, text) : text);
   const pairs = isPlain(bare) ? Object.entries(bare).map(([key, item]) => [keyOf(key), item]) : bare;
   if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2)) return bare;
   return new Map(pairs.map(([key, item]) => [forZod(keyType, key), forZod(valueType, item)]));
@@ -144,7 +157,12 @@ function mapForZod({ keyType, valueType }, bare) {
 /** @type {(union: any, bare: any) => unknown} */
 function alternativeForZod(union, bare) {
   const { options, discriminator: name } = union._zod.def;
-  if (name) return forZod(options.find((/** @type {any} */ it) => it._zod.propValues?.[name]?.has(bare?.[name])), bare);
+  if (name) {
+    return forZod(
+      options.find((/** @type {any} */ option) => option._zod.propValues?.[name]?.has(bare?.[name])),
+      bare,
+    );
+  }
   if (!validate(union, bare).issues) return bare;
   for (const option of options) {
     const value = forZod(option, bare);
@@ -157,7 +175,7 @@ function alternativeForZod(union, bare) {
 export const takesAbsence = (schema) => !validate(schema, undefined).issues;
 
 /**
- * What a schema makes of a value. Throws a Misfit if it objects, rounds, or leaves a field out without looking at it.
+ * Returns a schema's output. Throws a Misfit if the schema rejects the value, rounds an integer or ignores a field.
  * @param {any} schema
  * @param {unknown} bare
  * @param {boolean} isOpen The author allows unknown fields.
@@ -166,30 +184,36 @@ export function validated(schema, bare, isOpen) {
   const given = { value: bare };
   let result = validate(schema, bare);
   if (result.issues && schema._zod) result = validate(schema, (given.value = forZod(schema, bare)));
-  for (let round = 0; result.issues && round < MAX_ROUNDS && converted(given, result.issues, ["value"]); round++) {
+  for (
+    let round = 0;
+    result.issues && round < MAX_ROUNDS && convertForIssues(given, result.issues, ["value"]);
+    round++
+  ) {
     result = validate(schema, given.value);
   }
   // In a plugin, every promise is an `Eventual`.
-  if (result instanceof Promise) throw new TypeError("a harness cannot wait for a schema: move its async check into the method");
+  if (result instanceof Promise) {
+    throw new TypeError("a harness cannot wait for a schema: move its async check into the method");
+  }
   const { issues, value } = result;
   const input = given.value;
   if (issues) {
     /** @type {(issue: { message: string, path?: any[] }) => string} */
-    const said = ({ message, path = [] }) => {
+    const formatIssue = ({ message, path = [] }) => {
       const named = path.filter((step) => step?.key !== null);
       return [...named.map((step) => String(step?.key ?? step)), message].join(": ");
     };
-    throw new Misfit(issues.map(said).join("; "));
+    throw new Misfit(issues.map(formatIssue).join("; "));
   }
   /** @type {Suspect[]} */
   const lost = [];
   compare(input, value, "", lost);
   if (lost.length === 0) return value;
-  const asked = new Set();
+  const probed = new Set();
   for (const suspect of lost) {
     const kind = suspect.path.replace(/\b\d+: /g, "");
-    if (isOpen || asked.has(kind) || asked.size >= MAX_PROBES) continue;
-    asked.add(kind);
+    if (isOpen || probed.has(kind) || probed.size >= MAX_PROBES) continue;
+    probed.add(kind);
     if (isIgnored(schema, input, suspect)) throw new Misfit(`${suspect.path}unknown field`, true);
   }
   return value;
@@ -205,7 +229,8 @@ function compare(input, output, path, lost) {
     const isAlike = (output instanceof Map || output instanceof Set) && output.size === input.size;
     return compare([...input], isAlike ? [...output] : undefined, path, lost);
   }
-  const kept = output instanceof Map ? Object.fromEntries(output) : output instanceof Set ? [...output] : Object(output);
+  const kept =
+    output instanceof Map ? Object.fromEntries(output) : output instanceof Set ? [...output] : Object(output);
   for (const key of Object.keys(input)) {
     const item = input[key];
     if (item === kept[key]) continue;
@@ -216,7 +241,7 @@ function compare(input, output, path, lost) {
 }
 
 /**
- * A transformation may have used a field under another name. Then another value in its place makes a difference.
+ * Returns whether the schema ignores a field, as opposed to renaming it. Substituting a sentinel reveals any use.
  * @param {any} schema
  * @param {unknown} input
  * @param {Suspect} suspect

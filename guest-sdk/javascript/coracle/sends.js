@@ -1,4 +1,4 @@
-// How a command sends a message to another machine or to a hook.
+// Sends messages from a command to another machine or to a webhook.
 
 import { Misfit, isPlain } from "./bare.js";
 import { SHORT, number, toLetters } from "./bytes.js";
@@ -9,21 +9,29 @@ import { byCodePoints, canonical, outside, running, shownName } from "./effects.
 
 const MAX_MESSAGE_BYTES = 256 << 10;
 
-/** Most names that each of the next two remembers. To check and sort names anew would cost more than the rest of a send. */
+/** The capacity of the link and call format caches. Validating and sorting names would dominate the cost of a send. */
 const MAX_REMEMBERED = 64;
 
 /** @type {Set<string>} */
-const soundLinks = new Set();
+const validLinks = new Set();
 
-/** @type {Map<string, { keys: string[], sorted: string[], heads: string[] }>} How each method's last call was written. */
-const spellings = new Map();
+/**
+ * The format of the last call to each method.
+ * @type {Map<string, { keys: string[], sorted: string[], heads: string[] }>}
+ */
+const callFormats = new Map();
 
-/** @param {string} link @param {string} method @param {Fields} [args] @param {{ then?: Callback, bounced?: Callback }} [options] */
+/**
+ * @param {string} link
+ * @param {string} method
+ * @param {Fields} [args]
+ * @param {{ then?: Callback, bounced?: Callback }} [options]
+ */
 export function send(link, method, args = {}, options) {
   const { reply } = running;
   if (!reply) return outside("send");
-  if (!soundLinks.has(link)) checkLink(link);
-  const command = spelledCall(method, args);
+  if (!validLinks.has(link)) checkLink(link);
+  const command = encodeCall(method, args);
   const size = SHORT[command.length] ?? checkedSize(command);
   let when = "\0";
   let callback = "";
@@ -37,7 +45,7 @@ export function send(link, method, args = {}, options) {
       if (given === undefined) continue;
       if (callback) throw wrongOption("both");
       when = key === "then" ? "\x02" : "\x01";
-      callback = Array.isArray(given) ? spelledCallback(given[0], given[1]) : spelledCallback(given);
+      callback = Array.isArray(given) ? encodeCallback(given[0], given[1]) : encodeCallback(given);
     }
   }
   const callbackSize = callback && (SHORT[callback.length] ?? checkedSize(callback));
@@ -46,50 +54,63 @@ export function send(link, method, args = {}, options) {
 }
 
 /** @param {string} given */
-const wrongOption = (given) => new TypeError(`send() expects { then: [method, args] } or { bounced: [method, args] }, not ${given}`);
+const wrongOption = (given) =>
+  new TypeError(`send() expects { then: [method, args] } or { bounced: [method, args] }, not ${given}`);
 
 /** @param {string} link */
 function checkLink(link) {
   if (typeof link !== "string" || !/^[\w.-]{1,64}$/.test(link)) {
-    throw new TypeError(`${shownName(link)} is not a valid link name: expected 1 to 64 characters from a-z, A-Z, 0-9, "_", "-" and "."`);
+    throw new TypeError(
+      `${shownName(link)} is not a valid link name: expected 1 to 64 characters from a-z, A-Z, 0-9, "_", "-" and "."`,
+    );
   }
-  if (soundLinks.size === MAX_REMEMBERED) soundLinks.clear();
-  soundLinks.add(link);
+  if (validLinks.size === MAX_REMEMBERED) validLinks.clear();
+  validLinks.add(link);
 }
 
 /** @param {string} call */
 function checkedSize(call) {
-  // A letter takes at most three bytes.
+  // A UTF-16 code unit takes at most three bytes in UTF-8.
   const bytes = call.length * 3 > MAX_MESSAGE_BYTES ? toLetters(call).length : 0;
-  if (bytes > MAX_MESSAGE_BYTES) throw new RangeError(`a message has ${bytes} bytes, which exceeds the limit of ${MAX_MESSAGE_BYTES}: send it in parts`);
+  if (bytes > MAX_MESSAGE_BYTES) {
+    throw new RangeError(
+      `a message has ${bytes} bytes, which exceeds the limit of ${MAX_MESSAGE_BYTES}: send it in parts`,
+    );
+  }
   return number(call.length);
 }
 
 /** @param {string} method @param {string[]} keys */
-function learnSpelling(method, keys) {
+function cacheCallFormat(method, keys) {
   if (typeof method !== "string" || !/^[A-Za-z_]\w{0,63}$/.test(method)) {
-    throw new TypeError(`a message cannot call ${shownName(method)}: expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit`);
+    throw new TypeError(
+      `a message cannot call ${shownName(method)}: ` +
+        "expected 1 to 64 characters from a-z, A-Z, 0-9 and _, not starting with a digit",
+    );
   }
   const sorted = [...keys].sort(byCodePoints);
-  const spelling = { keys, sorted, heads: sorted.map((key, at) => `${at ? "," : `${method} {`}${JSON.stringify(key)}:`) };
-  if (spellings.size === MAX_REMEMBERED) spellings.clear();
-  spellings.set(method, spelling);
-  return spelling;
+  const format = { keys, sorted, heads: sorted.map((key, at) => `${at ? "," : `${method} {`}${JSON.stringify(key)}:`) };
+  if (callFormats.size === MAX_REMEMBERED) callFormats.clear();
+  callFormats.set(method, format);
+  return format;
 }
 
-/** @type {(method: string, args: Fields) => string} Spells a call as `anyCall` does, but fast if its keys are those of the last one. */
-function spelledCall(method, args) {
+/**
+ * Encodes a call as canonical text. It is fast if the keys match those of the method's previous call.
+ * @type {(method: string, args: Fields) => string}
+ */
+function encodeCall(method, args) {
   const keys = isPlain(args) ? Object.keys(args) : [];
   const count = keys.length;
-  let spelling = spellings.get(method);
-  if (spelling?.keys.length !== count) spelling = learnSpelling(method, keys);
-  for (let at = 0; at < count; at++) if (keys[at] !== spelling.keys[at]) spelling = learnSpelling(method, keys);
-  if (count === 0) return anyCall(method, args);
-  const { sorted, heads } = spelling;
+  let format = callFormats.get(method);
+  if (format?.keys.length !== count) format = cacheCallFormat(method, keys);
+  for (let at = 0; at < count; at++) if (keys[at] !== format.keys[at]) format = cacheCallFormat(method, keys);
+  if (count === 0) return encodeAnyCall(method, args);
+  const { sorted, heads } = format;
   let text = "";
   for (let at = 0; at < count; at++) {
     const value = args[sorted[at]];
-    if (value === undefined) return anyCall(method, args);
+    if (value === undefined) return encodeAnyCall(method, args);
     if (typeof value === "string") text += heads[at] + JSON.stringify(value);
     else text += heads[at] + (Number.isSafeInteger(value) ? value : canonical(value, true));
   }
@@ -97,22 +118,28 @@ function spelledCall(method, args) {
 }
 
 /** @type {(method: string, args: Fields) => string} */
-function anyCall(method, args) {
+function encodeAnyCall(method, args) {
   const json = canonical(args, true);
-  if (json[0] !== "{") throw new TypeError(`the arguments of ${method} are ${json.slice(0, 40)}: expected an object of named arguments`);
+  if (json[0] !== "{") {
+    throw new TypeError(`the arguments of ${method} are ${json.slice(0, 40)}: expected an object of named arguments`);
+  }
   return `${method} ${json}`;
 }
 
 /** @param {string} name @param {Fields} [args] */
-function spelledCallback(name, args = {}) {
+function encodeCallback(name, args = {}) {
   const callback = running.method(name)?.callback;
   if (!callback) {
-    throw new TypeError(`${shownName(name)} cannot take an answer: expected a name from \`static timers\` that takes { answer: Answer }`);
+    throw new TypeError(
+      `${shownName(name)} cannot take an answer: expected a name from \`static timers\` that takes { answer: Answer }`,
+    );
   }
-  const call = spelledCall(name, args);
+  const call = encodeCall(name, args);
   if (callback.surelyFits(args)) return call;
   const json = call.slice(name.length + 1);
-  if (Object.hasOwn(JSON.parse(json), "answer")) throw new TypeError(`the host gives ${name} its \`answer\`: omit that argument`);
+  if (Object.hasOwn(JSON.parse(json), "answer")) {
+    throw new TypeError(`the host gives ${name} its \`answer\`: omit that argument`);
+  }
   try {
     callback.read(json);
   } catch (error) {

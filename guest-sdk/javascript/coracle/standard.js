@@ -1,4 +1,4 @@
-// What a Standard Schema says of itself, in the part of JSON Schema that the host knows.
+// Converts a Standard Schema to the subset of JSON Schema that the host supports.
 
 import { isPlain } from "./bare.js";
 import { titles } from "./classes.js";
@@ -9,22 +9,22 @@ import { titles } from "./classes.js";
 /** The formats for which generated clients have types. */
 const FORMATS = ["date-time", "date", "duration", "uuid", "byte", "bigint"];
 
-/** How often schemas may lie within sets, maps and references. Recursion ends there, and is anything. */
+/** The maximum nesting of sets, maps and references. Deeper schemas are described as accepting any value. */
 const MAX_NESTING = 8;
 
 export const TIME = { type: "string", format: "date-time", "x-fraction-digits": 3 };
 
 /** @type {(side: Side) => object} */
-const whole = (side) => ({ type: side === "input" ? ["integer", "string"] : "integer", format: "bigint" });
+const bigIntSchema = (side) => ({ type: side === "input" ? ["integer", "string"] : "integer", format: "bigint" });
 
 /** @type {(schema: any, side: Side) => Described} */
 export function standardDescribed(schema, side) {
   const json = jsonOf(schema, side, []);
-  return reduced(json, json, []);
+  return toHostSchema(json, json, []);
 }
 
 /**
- * Libraries give up at the first part that JSON Schema has no word for, unless they are told what to do.
+ * Returns a library's JSON Schema. The options keep the library from failing on types that JSON Schema lacks.
  * @type {(schema: any, side: Side, outer: unknown[]) => any}
  */
 function jsonOf(schema, side, outer) {
@@ -32,19 +32,26 @@ function jsonOf(schema, side, outer) {
   /** @type {(part: unknown) => Described} */
   const inner = (part) => {
     const json = jsonOf(part, side, [...outer, schema]);
-    return reduced(json, json, []);
+    return toHostSchema(json, json, []);
   };
   /** @type {Record<string, object>} */
   const options = {
-    zod: { unrepresentable: "any", override: (/** @type {any} */ it) => Object.assign(it.jsonSchema, ofZod(it.zodSchema, side, inner)) },
-    valibot: { errorMode: "ignore", overrideSchema: (/** @type {any} */ it) => (it.valibotSchema.type === "date" ? TIME : undefined) },
-    arktype: { fallback: { date: () => TIME, default: (/** @type {any} */ it) => it.base } },
+    zod: {
+      unrepresentable: "any",
+      override: (/** @type {any} */ context) =>
+        Object.assign(context.jsonSchema, describeZodType(context.zodSchema, side, inner)),
+    },
+    valibot: {
+      errorMode: "ignore",
+      overrideSchema: (/** @type {any} */ context) => (context.valibotSchema.type === "date" ? TIME : undefined),
+    },
+    arktype: { fallback: { date: () => TIME, default: (/** @type {any} */ context) => context.base } },
   };
   try {
     const { jsonSchema, vendor } = schema["~standard"];
     return jsonSchema[side]({ target: "draft-2020-12", libraryOptions: options[vendor] });
   } catch {
-    // The schema cannot say what it takes, so only the machine checks.
+    // The schema cannot describe itself, so only the machine validates the value.
     return {};
   }
 }
@@ -53,18 +60,18 @@ function jsonOf(schema, side, outer) {
  * Describes a part that zod leaves open, as the SDK reads and writes it.
  * @type {(schema: any, side: Side, inner: (part: unknown) => Described) => object | undefined}
  */
-function ofZod(schema, side, inner) {
+function describeZodType(schema, side, inner) {
   const { def, bag } = schema._zod;
   switch (def.type) {
     case "date":
       return TIME;
     case "bigint":
-      return whole(side);
+      return bigIntSchema(side);
     case "set":
       return { type: "array", items: inner(def.valueType), "x-set": true };
     case "map": {
       const keys = inner(def.keyType);
-      // With other keys it is a list of pairs, unless it is empty.
+      // A map with other keys has no fixed JSON type: it is a list of pairs, or an object if it is empty.
       if (keys.type !== "string" || def.keyType._zod.def.type === "date") return {};
       return { type: "object", additionalProperties: inner(def.valueType), "x-keys": keys };
     }
@@ -76,22 +83,36 @@ function ofZod(schema, side, inner) {
 }
 
 /**
- * Leaves out what the host does not know. That takes more values, never fewer.
+ * Removes the keywords that the host does not support. The result may accept more values, but never fewer.
  * @param {any} schema
- * @param {any} root Where its references lead from.
- * @param {string[]} followed The references on the way to it.
+ * @param {any} root The document against which references are resolved.
+ * @param {string[]} followed The references followed so far.
  * @returns {Described}
  */
-function reduced(schema, root, followed) {
+function toHostSchema(schema, root, followed) {
   if (!isPlain(schema)) return {};
-  const { $ref: reference, type, title, minimum, maximum, items, prefixItems, properties, required, additionalProperties: others } = schema;
+  const {
+    $ref: reference,
+    type,
+    title,
+    minimum,
+    maximum,
+    items,
+    prefixItems,
+    properties,
+    required,
+    additionalProperties: others,
+  } = schema;
   if (typeof reference === "string") {
     if (followed.includes(reference) || followed.length > MAX_NESTING || reference === "#") return {};
-    const target = reference.split("/").slice(1).reduce((outer, key) => outer?.[key], root);
-    return reduced(target, root, [...followed, reference]);
+    const target = reference
+      .split("/")
+      .slice(1)
+      .reduce((outer, key) => outer?.[key], root);
+    return toHostSchema(target, root, [...followed, reference]);
   }
   /** @type {(part: unknown) => Described} */
-  const inner = (part) => reduced(part, root, followed);
+  const inner = (part) => toHostSchema(part, root, followed);
   if (Array.isArray(type)) return { anyOf: type.map((type) => inner({ ...schema, type })) };
   const format = schema.contentEncoding === "base64" ? "byte" : schema.format;
   return {
@@ -104,7 +125,8 @@ function reduced(schema, root, followed) {
     maximum: typeof maximum === "number" ? maximum : undefined,
     // A tuple of JSON Schema may be shorter or longer than its items.
     items: items && !prefixItems ? inner(items) : undefined,
-    properties: properties && Object.fromEntries(Object.entries(properties).map(([name, it]) => [name, inner(it)])),
+    properties:
+      properties && Object.fromEntries(Object.entries(properties).map(([name, property]) => [name, inner(property)])),
     required,
     additionalProperties: others && !schema.patternProperties ? inner(others) : undefined,
     "x-keys": schema["x-keys"],

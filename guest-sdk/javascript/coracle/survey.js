@@ -1,17 +1,17 @@
-// The first of two looks at a state: which objects are reached twice, and which fields `JSON.stringify` can write.
+// The first pass of saving a state: finds shared objects, and the fields that `JSON.stringify` can write directly.
 
 import { Foreign, MAX_SAFE } from "./bare.js";
 import { NARROW, tuples } from "./narrow.js";
 
 /** @import { Root } from "./classes.js" */
 
-/** How deep `JSON.stringify` is trusted with the stack. */
+/** The maximum depth that `JSON.stringify` can handle without overflowing the stack. */
 const MAX_PLAIN_DEPTH = 3_800;
 
 /** Up to this length it is cheaper to list the keys of an array than to count them. */
 const MAX_LISTED = 4_096;
 
-/** The items of a list that are looked at before their parts are, which wait in memory meanwhile. */
+/** The number of list items that are visited before their children. This bounds the memory of pending work. */
 const SLICE = 256;
 
 const { getPrototypeOf, isExtensible, keys, values } = Object;
@@ -19,10 +19,7 @@ const { ownKeys } = Reflect;
 const PLAIN = Object.prototype;
 const LIST = Array.prototype;
 
-/**
- * Whether an array has holes, or properties beside its items.
- * @param {unknown[]} list
- */
+/** Returns whether an array has holes, or properties beside its items. @param {unknown[]} list */
 export function isIrregularArray(list) {
   const { length } = list;
   if (length <= MAX_LISTED) {
@@ -36,7 +33,7 @@ export function isIrregularArray(list) {
 }
 
 /**
- * Whether a typed array has properties beside its items. To list the keys of millions of bytes would take too long.
+ * Returns whether a typed array has extra properties. Long arrays are not checked, because that is too slow.
  * @param {any} view
  */
 export const isIrregularView = (view) => view.length <= MAX_LISTED && ownKeys(view).length !== view.length;
@@ -44,22 +41,25 @@ export const isIrregularView = (view) => view.length <= MAX_LISTED && ownKeys(vi
 /** @type {(object: object, names: string[]) => boolean} True if an object has only these keys, and none is a getter. */
 export const hasOnlyData = (object, names) => ownKeys(object).length === names.length && !names.some(getterOf, object);
 
-/** The number of the field that is looked through. It counts on from one survey to the next. */
+/** The ID of the field being traversed. IDs keep increasing across traversals, so old marks need no reset. */
 let current = 0;
 
-/** A constructor that gives an object back, so that a derived class puts its private field on that. @param {object} object */
-function Given(object) {
+/**
+ * A constructor that returns its argument, so that a derived class adds its private field to that object.
+ * @param {object} object
+ */
+function ReturnArgument(object) {
   return object;
 }
 
-/** Notes in an object, where no other code sees it, in which field it was met. A large Set of objects is slow in QuickJS. */
-class Stamped extends /** @type {new (object: object) => object} */ (/** @type {unknown} */ (Given)) {
+/** Marks visited objects with a private field, because a large Set of objects is slow in QuickJS. */
+class VisitMarker extends /** @type {new (object: object) => object} */ (/** @type {unknown} */ (ReturnArgument)) {
   #field = current;
 
-  /** @param {object} object @returns {number} The field in which it was met before, or 0. */
+  /** @param {object} object @returns {number} The ID of the field in which the object was last visited, or 0. */
   static met(object) {
     if (!(#field in object)) {
-      new Stamped(object);
+      new VisitMarker(object);
       return 0;
     }
     const field = object.#field;
@@ -69,7 +69,7 @@ class Stamped extends /** @type {new (object: object) => object} */ (/** @type {
 }
 
 export class Survey {
-  /** @type {Map<object, number>} Objects that get no stamp, and their fields. */
+  /** @type {Map<object, number>} The field IDs of the visited objects that are not marked with a private field. */
   #seen = new Map();
   /** @type {Map<number, string>} */
   #fields = new Map();
@@ -78,7 +78,7 @@ export class Survey {
   shared = new Set();
   /** @type {Set<string>} The fields that have more than plain data. */
   special = new Set();
-  /** @type {Map<object, unknown>} What hooks have made. */
+  /** @type {Map<object, unknown>} The results of `save` hooks, by object. */
   saved = new Map();
   /** @type {Map<ArrayBufferLike, ArrayBufferView[]>} */
   views = new Map();
@@ -90,21 +90,21 @@ export class Survey {
   }
 
   /**
-   * Looks through a field. Each step here is paid for each value of the state.
+   * Traverses one field of the state. The loop is optimized, because it runs for every value.
    * @param {string} field
    * @param {any} value
-   * @param {boolean} isBare It is a Map or a Set that can be written as an object or a list.
+   * @param {boolean} isBare True for a Map or a Set that can be written as a plain object or array.
    */
   add(field, value, isBare) {
     const seen = this.#seen;
     const first = this.#first;
-    const { met } = Stamped;
+    const { met } = VisitMarker;
     const { names: constants } = this.classes;
     const max = MAX_SAFE;
     const min = -max;
     let isPlain = true;
     this.#fields.set(++current, field);
-    /** @type {any[]} By threes: a list, how many of its items are left, and their depth. */
+    /** @type {any[]} A stack of triples: a list, the number of remaining items, and their depth. */
     const open = [[value], 1, 0];
     while (open.length > 0) {
       const depth = open.pop();
@@ -138,7 +138,7 @@ export class Survey {
             open.push(item, item.length, depth + 1);
           } else {
             if (depth > 0 || !isBare || ownKeys(item).length > 0 || !isExtensible(item)) isPlain = false;
-            // Objects that have a name, or cannot change, may be written twice.
+            // Foreign values and frozen constants are immutable, so they may be written twice.
             if (item instanceof Foreign || (constants.has(item) && Object.isFrozen(item))) continue;
             seen.set(item, current);
             for (const parts of this.#parts(item, prototype)) open.push(parts, parts.length, depth + 1);
@@ -150,7 +150,7 @@ export class Survey {
   }
 
   /**
-   * What an object holds that is not plain.
+   * Returns the children of an object that is not plain data.
    * @param {any} object
    * @param {any} prototype
    * @returns {any[][]}
@@ -179,11 +179,13 @@ export class Survey {
     return [own];
   }
 
-  /** Call it behind the last field. Finds bytes that are reached in two ways. */
+  /** Finds the buffers that are shared or have overlapping views. Must be called after the last `add`. */
   finish() {
     for (const [buffer, views] of this.views) {
       views.sort((a, b) => a.byteOffset - b.byteOffset);
-      const overlap = views.some((view, at) => at > 0 && view.byteOffset < views[at - 1].byteOffset + views[at - 1].byteLength);
+      const overlap = views.some(
+        (view, at) => at > 0 && view.byteOffset < views[at - 1].byteOffset + views[at - 1].byteLength,
+      );
       if (overlap || this.#seen.has(buffer)) this.shared.add(buffer);
     }
     this.#seen.clear();
@@ -193,12 +195,9 @@ export class Survey {
 /** @type {(this: object, key: PropertyKey) => unknown} */
 const getterOf = /** @type {any} */ (PLAIN).__lookupGetter__;
 
-/**
- * Whether `JSON.stringify` writes a number so that every reader gets it back.
- * @param {number} number
- */
+/** Returns whether `JSON.stringify` writes a number so that every reader gets it back. @param {number} number */
 export function isJsonNumber(number) {
   const size = Math.abs(number);
-  // From 1e21 on it has an exponent, and is not taken for a whole number.
+  // From 1e21, a number is written with an exponent, so readers do not mistake it for an integer.
   return size <= MAX_SAFE ? !Object.is(number, -0) : size >= 1e21 && size < Infinity;
 }

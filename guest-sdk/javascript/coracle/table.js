@@ -1,4 +1,4 @@
-// What an author sees of a table. It imports no code, so a machine without tables gets none of `tables/`.
+// The public Table API. This module imports no code, so a machine without tables does not bundle `tables/`.
 
 /** @import { Rows } from "./tables/rows.js" */
 /** @import { Range } from "./tables/ranges.js" */
@@ -12,12 +12,15 @@
  * @property {(row: unknown, version: number) => unknown} [migrate]
  */
 
-/** @typedef {{ key: unknown, row: unknown, options: Options, rows?: Rows }} Declaration `rows` is set once the machine has started. */
+/**
+ * @typedef {{ key: unknown, row: unknown, options: Options, rows?: Rows }} Declaration `rows` is set once the
+ *   machine has started.
+ */
 
 /** @type {WeakMap<object, Declaration>} */
 export const declarations = new WeakMap();
 
-/** build.js knows by this text that a bundle has tables. */
+/** The error for a misplaced Table. build.js searches the bundle for this text to detect the use of tables. */
 const MISPLACED = "a Table must be the first value of a public field of a machine with methods";
 
 /** @param {Table} table */

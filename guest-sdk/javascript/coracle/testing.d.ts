@@ -6,30 +6,30 @@
 //   queue.advance(10);
 //   expect(queue.stats().ready).toBe(1);
 
-/** There is no such method, or the arguments do not fit it. The method has not run. */
+/** Thrown if the method does not exist or the arguments are invalid. The method has not run. */
 export class BadCall extends Error {}
 
-/** The machine has a bug, which is the `cause` of this. The call is undone. */
+/** Thrown if the machine fails with an unexpected error, which is in `cause`. The call is undone. */
 export class Trap extends Error {}
 
 export interface Options {
   /** The settings, as from `coracle fsm create --config`. */
   config?: Record<string, string>;
-  /** When the machine begins: a Date, or milliseconds as from `Date.now()`. */
+  /** The machine's initial time: a Date, or milliseconds as returned by `Date.now()`. */
   now?: Date | number;
   /**
-   * Upgrades: takes over a copy of this one's state, tables, timers, messages, settings and time, or throws why it
-   * cannot. Classes in the state must be named in `fieldTypes` or `stateClasses`.
+   * Simulates an upgrade from another harness. The new harness copies its state, tables, timers, messages, settings and
+   * time, or throws if they are incompatible. Classes in the state must be named in `fieldTypes` or `stateClasses`.
    *
    * Dormant timers and answers fire again: before `onStart` and `onMembers` if the machine has either, and otherwise in
-   * `advance`. The next `advance` throws a bug in any of these.
+   * `advance`. If one of these calls traps, the next `advance` throws the error.
    */
   from?: Controls<object>;
 }
 
 export interface Event {
   topic: string;
-  /** Plain JSON. */
+  /** The method's arguments, as parsed JSON. */
   data: unknown;
 }
 
@@ -38,15 +38,18 @@ export interface Timer {
   /** Plain JSON. */
   arguments: Record<string, unknown>;
   due: Date;
-  /** A dormant timer waits for an upgrade, because its method has had a bug or has not taken an answer. */
+  /** True if the timer is suspended until an upgrade, because its method trapped or rejected an answer. */
   dormant: boolean;
 }
 
-/** A call throws `Refusal`, `Wait`, `BadCall` or `Trap`. If it reaches an `async` method, it returns a promise. */
+/**
+ * The methods and properties that every harness has. A call can throw `Refusal`, `Wait`, `BadCall` or `Trap`, and
+ * returns a promise if it runs an `async` method.
+ */
 export interface Controls<Machine> {
-  /** The name of the access token with which calls come. */
+  /** The name of the access token that the machine sees as the caller. */
   caller: string | undefined;
-  /** The machine itself, to look at. */
+  /** The machine instance, for inspection. */
   readonly state: Machine;
   /** The timers that are set, in the order in which they fire. */
   readonly timers: Timer[];
@@ -54,15 +57,15 @@ export interface Controls<Machine> {
   readonly now: Date;
   /** Calls a command or query as a client does. */
   call<Result = unknown>(method: string, args?: unknown): Result;
-  /** Calls a method as a timer would that is due now. The timers that are set stay. */
+  /** Calls a method as if a timer had fired now. Existing timers remain set. */
   fire(method: string, args?: object): void | Promise<void>;
-  /** Lets so many seconds pass, and fires each timer at its time. Throws the first `Trap` at the end. */
+  /** Advances the clock and fires each timer at its due time. If timers trap, throws the first `Trap` at the end. */
   advance(seconds: number): void | Promise<void>;
-  /** The events since this was last asked, in their order. */
+  /** Returns the events emitted since the previous `takeEvents` call, in order. */
   takeEvents(): Event[];
 }
 
-/** A result as it arrives through JSON. */
+/** The type of a result after a round trip through JSON. */
 export type Sent<T> =
   T extends Promise<infer Value> ? Promise<Sent<Value>>
   : T extends undefined | void ? null
@@ -74,13 +77,17 @@ export type Sent<T> =
   : T extends object ? { [Key in keyof T]: Sent<T[Key]> }
   : T;
 
-/** The machine's methods, and the controls, which win where both have a name. */
+/** The machine's methods combined with `Controls`. If a name occurs in both, `Controls` takes precedence. */
 export type Harness<Machine> = Controls<Machine> & {
-  [Name in Exclude<keyof Machine, keyof Controls<Machine>> as Machine[Name] extends (args: never) => unknown ? Name : never]:
+  [Name in Exclude<keyof Machine, keyof Controls<Machine>>
+    as Machine[Name] extends (args: never) => unknown ? Name : never]:
     Machine[Name] extends (args: never) => infer Result ? (args?: unknown) => Sent<Result> : never;
 };
 
-/** A new machine with its settings, clock, timers and events. Its `onStart` and `onMembers` have run. Time passes only in `advance`. */
+/**
+ * Creates a machine with its own settings, clock, timers and events, and runs its `onStart` and `onMembers`. Time
+ * passes only in `advance`.
+ */
 export const Harness: new <Machine extends object>(machine: new () => Machine, options?: Options) => Harness<Machine>;
 
 export interface Message {
@@ -90,28 +97,37 @@ export interface Message {
   arguments: Record<string, unknown>;
 }
 
-/** The messages that have no answer yet, the oldest first. */
+/** Returns the unanswered messages, oldest first. */
 export function sent(harness: Controls<object>): Message[];
 
-/** While a queue is full, a call that sends on its link is undone and throws `Wait`, and a timer is dormant. */
+/**
+ * Marks a link's queue as full or not full. While the queue is full, a call that sends on the link is undone and throws
+ * `Wait`, and a timer that sends on the link becomes dormant.
+ */
 export function setQueueFull(harness: Controls<object>, link: string, full?: boolean): void;
 
-/** Answers the oldest message on a link. Throws what the callback throws, and the answer then stays as a dormant timer. */
+/**
+ * Answers the oldest message on a link. If the callback throws, the error is rethrown and the answer is kept as a
+ * dormant timer.
+ */
 export function answer(
   harness: Controls<object>,
   link: string,
   outcome?: "ok" | "refused" | "failed" | "unknown",
-  told?: { result?: unknown; reason?: string },
+  details?: { result?: unknown; reason?: string },
 ): void | Promise<void>;
 
-/** Answers the oldest message on a link with the last response of a hook's server. Throws as `answer` does. */
+/** Answers the oldest message on a link with a webhook server's final response. Throws as `answer` does. */
 export function respond(harness: Controls<object>, link: string, status: number, body?: string): void | Promise<void>;
 
-/** Harnesses by the names of their fsms. Each keeps its own clock and its own queues. */
+/** A set of harnesses that can exchange messages, keyed by fsm name. Each has its own clock and queues. */
 export class Network<Name extends string = string> {
   constructor(machines: Record<Name, Controls<object>>);
-  /** Leads the sender's link of this name to the receiver. */
+  /** Connects the sender's named link to the receiver. */
   link(sender: Name, link: string, receiver: Name): void;
-  /** Carries messages and answers until its links are quiet, and counts the messages. Throws as `answer` does, or beyond the limit (10,000). */
+  /**
+   * Delivers messages and answers until the linked queues are empty, and returns the number of messages. Throws if a
+   * callback throws, or if there are more than `limit` messages (10,000 by default).
+   */
   deliver(limit?: number): number | Promise<number>;
 }

@@ -25,8 +25,8 @@ import { checkUpgrade, transferState } from "./testing/upgrade.js";
 
 export { Network, answer, respond, sent, setQueueFull } from "./testing/network.js";
 
-/** Where `coracle test` begins too, in milliseconds. */
-const BEGIN = 1_700_000_000_000;
+/** The default start time in milliseconds, which is the same as in `coracle test`. */
+const DEFAULT_START_TIME = 1_700_000_000_000;
 
 const MILLISECOND = 1_000_000n;
 
@@ -63,15 +63,20 @@ export class Harness {
   #events = [];
   /** @type {Outbox} */
   #outbox = { queue: [], count: 0, fullLinks: new Set() };
-  /** @type {unknown} The first bug in a timer that `advance` has not thrown yet. */
-  #bug;
+  /** @type {unknown} The first timer failure that `advance` has not thrown yet. */
+  #timerFailure;
 
   /**
    * @param {MachineClass & (new () => object)} Machine
    * @param {{ config?: Record<string, string>, now?: Date | number, from?: Harness }} [options]
    */
-  constructor(Machine, { from, config = from ? Object.fromEntries(from.#config) : {}, now = from?.now ?? BEGIN } = {}) {
-    if (!(Number(now) >= 1 && Number(now) < Infinity)) throw new RangeError(`a machine cannot start at ${now}: expected a time after 1970`);
+  constructor(
+    Machine,
+    { from, config = from ? Object.fromEntries(from.#config) : {}, now = from?.now ?? DEFAULT_START_TIME } = {},
+  ) {
+    if (!(Number(now) >= 1 && Number(now) < Infinity)) {
+      throw new RangeError(`a machine cannot start at ${now}: expected a time after 1970`);
+    }
     this.#definition = definitionOf(Machine);
     this.#config = new Map(Object.entries(config).map(([name, value]) => [name, String(value)]));
     this.#time = BigInt(Math.floor(Number(now))) * MILLISECOND;
@@ -108,7 +113,7 @@ export class Harness {
       receive: (command, caller) => this.#receive(command, caller),
       ring: (command) => this.#answer(command),
     });
-    inTurn(from ? this.#fireThrough((command) => startCalls.includes(command)) : this.#ringNow(...startCalls));
+    inTurn(from ? this.#fireThrough((command) => startCalls.includes(command)) : this.#runTimersNow(...startCalls));
   }
 
   /** Restores a snapshot of another machine, as an upgrade does. @param {Harness} from */
@@ -137,8 +142,12 @@ export class Harness {
 
   /** @param {number} seconds */
   advance(seconds) {
-    if (!Number.isFinite(seconds) || seconds < 0) throw new RangeError(`time cannot advance by ${seconds}: expected 0 or more seconds`);
-    return inTurn(this.#advance(BigInt(Math.floor(seconds)) * 1_000_000_000n + BigInt(Math.round((seconds % 1) * 1e9))));
+    if (!Number.isFinite(seconds) || seconds < 0) {
+      throw new RangeError(`time cannot advance by ${seconds}: expected 0 or more seconds`);
+    }
+    return inTurn(
+      this.#advance(BigInt(Math.floor(seconds)) * 1_000_000_000n + BigInt(Math.round((seconds % 1) * 1e9))),
+    );
   }
 
   takeEvents() {
@@ -159,22 +168,23 @@ export class Harness {
   /** @type {(name: string, what: string, kinds: string[]) => Callable} */
   #find(name, what, kinds) {
     const reached = [...this.#definition.callables.values()].filter(({ kind }) => kinds.includes(kind));
-    const found = reached.find((it) => it.name === wireName(name));
+    const found = reached.find((callable) => callable.name === wireName(name));
     if (found) return found;
-    throw new BadCall(`there is no ${what} ${JSON.stringify(name)}; there are ${reached.map((it) => it.name).join(", ") || "none"}`);
+    const names = reached.map((callable) => callable.name).join(", ") || "none";
+    throw new BadCall(`there is no ${what} ${JSON.stringify(name)}; there are ${names}`);
   }
 
   /** @param {string[]} commands @returns {Steps<void>} */
-  *#ringNow(...commands) {
+  *#runTimersNow(...commands) {
     const timer = { ready: this.#time, due: this.#time, chained: 0, dormant: false };
-    for (const command of commands) yield* this.#ring({ ...timer, command });
+    for (const command of commands) yield* this.#runTimer({ ...timer, command });
   }
 
   /** @param {string} command @returns {Steps<void>} */
   *#answer(command) {
     // Older answers that an upgrade has made due again come first.
     yield* this.#fireThrough(isAnswer);
-    yield* this.#ringNow(command);
+    yield* this.#runTimersNow(command);
   }
 
   /** @param {bigint} delay @returns {Steps<void>} */
@@ -185,8 +195,8 @@ export class Harness {
       yield* this.#fireTimer(timer);
     }
     this.#time = end;
-    const bug = this.#bug;
-    this.#bug = undefined;
+    const bug = this.#timerFailure;
+    this.#timerFailure = undefined;
     if (bug) throw bug;
   }
 
@@ -206,26 +216,28 @@ export class Harness {
   /** @param {Pending} timer @returns {Steps<void>} */
   *#fireTimer(timer) {
     try {
-      yield* this.#ring(timer);
+      yield* this.#runTimer(timer);
     } catch (error) {
       if (error instanceof OtherSdkError) throw error;
-      if (!(error instanceof Refusal || error instanceof Wait)) this.#bug ??= error;
+      if (!(error instanceof Refusal || error instanceof Wait)) this.#timerFailure ??= error;
     }
   }
 
   /** @param {Pending} timer @returns {Steps<void>} */
-  *#ring(timer) {
+  *#runTimer(timer) {
     const [name, json] = partsOf(timer.command);
     try {
       yield* this.#run(this.#find(name, "method for timers", ["command", "timer"]), json, undefined, timer);
     } catch (error) {
-      if (isAnswer(timer.command) || !(error instanceof Refusal || error instanceof Wait)) this.#timers.keepDormant(timer);
+      if (isAnswer(timer.command) || !(error instanceof Refusal || error instanceof Wait)) {
+        this.#timers.keepDormant(timer);
+      }
       if (error instanceof QueueFull) this.#timers.keepDormant(timer, error.link);
       throw error;
     }
   }
 
-  /** @param {string} command Of a message. @param {string} caller @returns {Steps<Told>} */
+  /** @param {string} command The text of the message. @param {string} caller @returns {Steps<Told>} */
   *#receive(command, caller) {
     const [name, json] = partsOf(command);
     try {
@@ -242,7 +254,7 @@ export class Harness {
   }
 
   /**
-   * Undoes what a node would undo. A query runs on a copy there.
+   * Runs a method, and undoes its changes where a node would. A query is always undone, as a node runs it on a copy.
    * @param {Callable} callable
    * @param {string | Uint8Array} given
    * @param {string | undefined} caller
@@ -280,7 +292,7 @@ export class Harness {
       if (error instanceof Wait && this.#definition.hasMethods) error.message = `not yet: waiting for ${error.topic}`;
       else if (!(error instanceof Refusal)) throw new Trap(`${name} has a bug: ${error}`, { cause: error });
       isKept = checksFirst && !(error instanceof QueueFull) && !this.#tables.mustUndo(error);
-      // The SDK spares a refusal its stack, which tells a test where it has failed.
+      // Refusals are created without a stack trace, but a test needs one to locate a failure.
       Error.captureStackTrace(error);
       throw error;
     } finally {
@@ -292,7 +304,14 @@ export class Harness {
 
   /** @type {(caller: string | undefined, timer: Firing | undefined, hasEffects: boolean) => () => void} */
   #enter(caller, timer, hasEffects) {
-    const call = { time: this.#time, index: this.#index, due: timer?.due ?? 0n, caller, config: this.#config, hasEffects };
+    const call = {
+      time: this.#time,
+      index: this.#index,
+      due: timer?.due ?? 0n,
+      caller,
+      config: this.#config,
+      hasEffects,
+    };
     return hosted(this.#definition, call);
   }
 }

@@ -1,27 +1,27 @@
-// What an author declares in `takes`, `gives`, `static command`, `static query` and `static fieldTypes`.
+// Parses the type declarations in `takes`, `gives`, `static command`, `static query` and `static fieldTypes`.
 
 import { ANSWER_TYPE, answerOf } from "./answered.js";
 import { Misfit, fromBase64, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
 
 /**
- * A declaration, taken apart. Where any value will do, there is none.
+ * A parsed type declaration. An undefined Type accepts any value. A "shape" is an object with declared fields.
  * @typedef {object} Type
  * @property {"value" | "check" | "schema" | "list" | "set" | "map" | "shape" | "class" | "tuple" | "nullable"} kind
- * @property {string} want What is wanted, in words.
- * @property {(value: any) => boolean} holds Whether a value is of the type, whatever its parts are.
- * @property {any} [declared] What the author has written.
- * @property {(bare: any) => unknown} [convert] Makes a value of a bare form that it does not hold, or throws a Misfit.
- * @property {Type} [key] Of a map.
- * @property {Type} [item] Of a list, a set or a map, and of the other fields of an open shape.
- * @property {(Type | undefined)[]} [parts] Of a tuple, and the one of a nullable.
- * @property {unknown[]} [values] All that a check takes, if they are known.
- * @property {Map<string, { type?: Type, isOptional: boolean }>} [fields] Of a shape.
- * @property {boolean} [isOpen] A shape that takes other fields.
- * @property {boolean} [isGuess] It is not declared, but follows from a first value. What does not fit stays as it is.
- * @property {boolean} [isTagged] A guess that is too weak to leave a tag out.
+ * @property {string} want The description of the type in error messages.
+ * @property {(value: any) => boolean} holds Tests a value, but not its children.
+ * @property {any} [declared] The original declaration.
+ * @property {(bare: any) => unknown} [convert] Converts plain JSON to the type, or throws a Misfit.
+ * @property {Type} [key] The key type of a map.
+ * @property {Type} [item] The item type of a list, set or map, or the type of an open shape's other fields.
+ * @property {(Type | undefined)[]} [parts] The item types of a tuple, or the inner type of a nullable.
+ * @property {unknown[]} [values] The values that a `oneOf` allows.
+ * @property {Map<string, { type?: Type, isOptional: boolean }>} [fields] The fields of a shape.
+ * @property {boolean} [isOpen] True for a shape that accepts undeclared fields.
+ * @property {boolean} [isGuess] True if inferred from an initial value. Other values are then kept unconverted.
+ * @property {boolean} [isTagged] True if the inference is uncertain, so values are saved with a type tag.
  */
 
-/** The key in a shape for all other fields. */
+/** The key that declares the type of all other fields of a shape. */
 export const OTHERS = "...";
 
 /** @param {unknown} value */
@@ -95,12 +95,15 @@ const VALUES = [
 
 /** @type {Map<unknown, Type>} */
 const BUILT_IN = new Map().set(Set, SET).set(Map, MAP);
-for (const [declared, want, holds, convert] of VALUES) BUILT_IN.set(declared, { kind: "value", declared, want, holds, convert });
+for (const [declared, want, holds, convert] of VALUES) {
+  BUILT_IN.set(declared, { kind: "value", declared, want, holds, convert });
+}
 
 const DATE = BUILT_IN.get(Date);
 
 /** @type {(value: unknown) => boolean} */
-export const isClass = (value) => typeof value === "function" && /^class\b/.test(Function.prototype.toString.call(value));
+export const isClass = (value) =>
+  typeof value === "function" && /^class\b/.test(Function.prototype.toString.call(value));
 
 /** @type {(Class: Function) => Type} */
 export const classType = (Class) => ({
@@ -112,7 +115,7 @@ export const classType = (Class) => ({
 
 /**
  * @typedef {object} Context
- * @property {string[]} faults Gets what is wrong with a declaration.
+ * @property {string[]} faults Collects declaration errors.
  * @property {(Class: Function) => boolean} isHooked
  * @property {boolean} [isState]
  * @property {boolean} [isMethod]
@@ -120,9 +123,9 @@ export const classType = (Class) => ({
 
 /**
  * @param {any} declared
- * @param {string} where Its name, for a fault.
+ * @param {string} where The path of the declaration, for error messages.
  * @param {Context} context
- * @param {unknown[]} outer The declarations that it is a part of.
+ * @param {unknown[]} outer The enclosing declarations, to detect recursion.
  * @returns {Type | undefined}
  */
 export function typeOf(declared, where, context, outer = []) {
@@ -133,7 +136,9 @@ export function typeOf(declared, where, context, outer = []) {
   const inner = (part, step) => typeOf(part, where + step, context, [...outer, declared]);
   if (BUILT_IN.has(declared)) return BUILT_IN.get(declared);
   if (declared === ANSWER_TYPE) {
-    if (!context.isMethod) return fault("is an Answer, which only a timer can take: to store an answer, declare Object");
+    if (!context.isMethod) {
+      return fault("is an Answer, which only a timer can take: to store an answer, declare Object");
+    }
     return { kind: "value", declared, want: "an Answer", holds: () => false, convert: answerOf };
   }
   // Within a Harness, a constructor that declares a table sees a stand-in for Date.
@@ -143,17 +148,26 @@ export function typeOf(declared, where, context, outer = []) {
   const isSchema = typeof declared?.["~standard"]?.validate === "function";
   if (!isSchema && (isClass(declared) || context.isHooked(declared))) return classType(declared);
   if (isSchema || typeof declared === "function") {
-    if (context.isState) return fault("is a schema or a function, which only a command can have: declare a type or Object");
-    return { kind: isSchema ? "schema" : "check", declared, want: declared.name, holds: isSchema ? () => false : declared };
+    if (context.isState) {
+      return fault("is a schema or a function, which only a command can have: declare a type or Object");
+    }
+    return {
+      kind: isSchema ? "schema" : "check",
+      declared,
+      want: declared.name,
+      holds: isSchema ? () => false : declared,
+    };
   }
   if (declared instanceof Compound) {
     const { kind, parts } = declared;
     // A state may have null anywhere.
-    if (context.isState) return kind === "nullable" ? inner(parts[0], "") : fault(`is a ${kind}, which only a command can have`);
+    if (context.isState) {
+      return kind === "nullable" ? inner(parts[0], "") : fault(`is a ${kind}, which only a command can have`);
+    }
     if (kind === "oneOf") {
-      const isSound = parts.length > 0 && parts.every((it) => typeof it === "string" || Number.isFinite(it));
-      if (!isSound) return fault("is a oneOf, which requires one or more strings or numbers");
-      const want = parts.map((it) => JSON.stringify(it)).join(" or ");
+      const isValid = parts.length > 0 && parts.every((part) => typeof part === "string" || Number.isFinite(part));
+      if (!isValid) return fault("is a oneOf, which requires one or more strings or numbers");
+      const want = parts.map((part) => JSON.stringify(part)).join(" or ");
       return { kind: "check", declared, want, holds: (value) => parts.includes(value), values: parts };
     }
     const types = parts.map((part, at) => inner(part, kind === "tuple" ? `[${at}]` : ""));
@@ -163,7 +177,9 @@ export function typeOf(declared, where, context, outer = []) {
     const item = inner(declared.item, "[]");
     return declared.key.length > 0 ? { ...MAP, key: inner(declared.key[0], "[key]"), item } : { ...SET, item };
   }
-  if (Array.isArray(declared)) return { kind: "list", want: "a list", holds: isExactly(Array), item: inner(declared[0], "[]") };
+  if (Array.isArray(declared)) {
+    return { kind: "list", want: "a list", holds: isExactly(Array), item: inner(declared[0], "[]") };
+  }
   if (!isPlain(declared)) return fault("is not a type: see the table in coracle.d.ts");
 
   /** @type {NonNullable<Type["fields"]>} */
@@ -188,11 +204,7 @@ export function typeOf(declared, where, context, outer = []) {
   };
 }
 
-/**
- * What a field is taken for that has this first value.
- * @param {any} first
- * @returns {Type | undefined}
- */
+/** Infers a field's type from its initial value. @param {any} first @returns {Type | undefined} */
 export function guessed(first) {
   if (typeof first !== "bigint" && (typeof first !== "object" || first === null)) return undefined;
   const Class = Object.getPrototypeOf(first)?.constructor;
@@ -200,11 +212,7 @@ export function guessed(first) {
   return type && { ...type, isGuess: true, isTagged: type !== MAP && type !== SET };
 }
 
-/**
- * The value of a bare form, for a type without parts.
- * @param {Type} type
- * @param {unknown} bare
- */
+/** Converts plain JSON to a scalar type, or throws a Misfit. @param {Type} type @param {unknown} bare */
 export function valueOf(type, bare) {
   if (type.holds(bare)) return bare;
   if (!type.convert) throw new Misfit(`want ${type.want}`);
@@ -212,7 +220,7 @@ export function valueOf(type, bare) {
 }
 
 /**
- * The bare form of a key of a map that has come as an object, where every key is a text.
+ * Parses the key of a map that arrived as a JSON object, where every key is a string.
  * @param {string} text
  * @param {Type | undefined} type
  */

@@ -1,4 +1,4 @@
-// Gives QuickJS what authors and packages know from browsers and Node.js. The build runs this before all other code.
+// Installs the web APIs that QuickJS lacks. The build runs this module before all other code.
 
 import { structuredClone } from "./web/clone.js";
 import { LOCALE_METHODS } from "./web/locale.js";
@@ -9,5 +9,7 @@ import { URL } from "./web/url.js";
 Object.assign(globalThis, { structuredClone, TextDecoder, TextEncoder, URL, URLSearchParams });
 
 for (const [prototype, methods] of LOCALE_METHODS) {
-  for (const [name, value] of Object.entries(methods)) Object.defineProperty(prototype, name, { value, writable: true, configurable: true });
+  for (const [name, value] of Object.entries(methods)) {
+    Object.defineProperty(prototype, name, { value, writable: true, configurable: true });
+  }
 }

@@ -1,6 +1,6 @@
-// What a machine may ask of whoever runs it: a node, or a `Harness`.
+// The machine's access to its environment, which is a node or a `Harness`.
 
-/** As it is here, nobody runs the machine: a test calls its methods as they are. */
+/** The environment. These defaults apply when a test calls a machine's methods directly. */
 export const world = {
   isHosted: false,
   index: () => 0,

@@ -3,12 +3,12 @@ import { emit, index, Integer, nullable, Refusal } from "./coracle.js";
 const Entry = { key: String, value: nullable(String), version: Integer };
 
 /**
- * A restore brings an old count back, but the log's index and the microseconds go on.
+ * Returns a new version. A restore resets `last`, but the log index and the clock keep increasing.
  * @param {number} last
  */
 const nextVersion = (last) => Math.max(last + 1, index() + Date.now() * 1000);
 
-/** Settings that clients watch. Each change has a larger version. */
+/** A store of settings that clients can watch. Every change gets a higher version. */
 export default class Config {
   static commands = {
     set: { takes: { key: String, value: String, "if_version?": Integer }, gives: Integer, checksFirst: true },
@@ -24,7 +24,7 @@ export default class Config {
   version = 0;
 
   /**
-   * Sets a key, and answers its new version. With `if_version`, only if it has that one; 0 means that it is absent.
+   * Sets a key and returns its new version. `if_version` must match the current version, or be 0 for a new key.
    * @param {{ key: string, value: string, if_version?: number }} args
    */
   set({ key, value, if_version }) {
@@ -41,10 +41,7 @@ export default class Config {
     return entry.version;
   }
 
-  /**
-   * Removes a key, and answers whether it was there.
-   * @param {{ key: string }} args
-   */
+  /** Removes a key and returns whether it existed. @param {{ key: string }} args */
   remove({ key }) {
     if (!this.values.delete(key)) return false;
     this.version = nextVersion(this.version);
@@ -52,15 +49,12 @@ export default class Config {
     return true;
   }
 
-  /**
-   * The entry of a key.
-   * @param {{ key: string }} args
-   */
+  /** Returns the entry for a key, or null. @param {{ key: string }} args */
   get({ key }) {
     return this.values.get(key) ?? null;
   }
 
-  /** The entries whose keys begin so, sorted by key. */
+  /** Returns the entries whose keys start with `prefix`, sorted by key. */
   entries({ prefix = "" }) {
     const found = [...this.values.values()].filter(({ key }) => key.startsWith(prefix));
     return found.sort((a, b) => (a.key < b.key ? -1 : 1));

@@ -2,10 +2,10 @@ import { emit, index, Integer, nullable, Refusal, type Wanted } from "./coracle.
 
 const Entry = { key: String, value: nullable(String), version: Integer };
 
-/** A restore brings an old count back, but the log's index and the microseconds go on. */
+/** Returns a new version. A restore resets `last`, but the log index and the clock keep increasing. */
 const nextVersion = (last: number) => Math.max(last + 1, index() + Date.now() * 1000);
 
-/** Settings that clients watch. Each change has a larger version. */
+/** A store of settings that clients can watch. Every change gets a higher version. */
 export default class Config {
   static commands = {
     set: { takes: { key: String, value: String, "if_version?": Integer }, gives: Integer, checksFirst: true },
@@ -20,7 +20,7 @@ export default class Config {
   values = new Map<string, Wanted<typeof Entry>>();
   version = 0;
 
-  /** Sets a key, and answers its new version. With `if_version`, only if it has that one; 0 means that it is absent. */
+  /** Sets a key and returns its new version. `if_version` must match the current version, or be 0 for a new key. */
   set({ key, value, if_version }: Wanted<typeof Config.commands.set.takes>): number {
     // The key becomes part of a topic.
     if (new TextEncoder().encode(key).length > 200 || [...key].some((c) => c < " " || c === "\x7f")) {
@@ -35,7 +35,7 @@ export default class Config {
     return entry.version;
   }
 
-  /** Removes a key, and answers whether it was there. */
+  /** Removes a key and returns whether it existed. */
   remove({ key }: { key: string }): boolean {
     if (!this.values.delete(key)) return false;
     this.version = nextVersion(this.version);
@@ -43,12 +43,12 @@ export default class Config {
     return true;
   }
 
-  /** The entry of a key. */
+  /** Returns the entry for a key, or null. */
   get({ key }: { key: string }): Wanted<typeof Entry> | null {
     return this.values.get(key) ?? null;
   }
 
-  /** The entries whose keys begin so, sorted by key. */
+  /** Returns the entries whose keys start with `prefix`, sorted by key. */
   entries({ prefix = "" }): Wanted<typeof Entry>[] {
     const found = [...this.values.values()].filter(({ key }) => key.startsWith(prefix));
     return found.sort((a, b) => (a.key < b.key ? -1 : 1));

@@ -5,12 +5,12 @@ import { after, Answer, cancel, emit, Integer, Refusal, send, Table } from "./co
 const Stock = { count: Integer };
 const Order = { id: Integer, customer: String, item: String, count: Integer, paid: Boolean };
 
-/** Most orders in one answer. */
+/** The maximum number of orders in one page. */
 const MAX_PAGE = 100;
 
 const SECONDS_TO_PAY = 900;
 
-/** A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back. */
+/** A shop that keeps its stock and orders in tables. An order that is not paid in time releases its stock. */
 export default class Shop {
   static commands = {
     restock: { takes: { item: String, count: Integer }, gives: Integer, checksFirst: true },
@@ -33,10 +33,7 @@ export default class Shop {
   /** @type {number[]} */
   charging = [];
 
-  /**
-   * Adds to the stock of an item, and answers how many there are.
-   * @param {{ item: string, count: number }} args
-   */
+  /** Adds to the stock of an item and returns the new count. @param {{ item: string, count: number }} args */
   restock({ item, count }) {
     if (count <= 0) throw new Refusal("count must be positive");
     const total = this.available({ item }) + count;
@@ -45,7 +42,7 @@ export default class Shop {
   }
 
   /**
-   * Sets items aside for so many seconds. Answers the id of the order.
+   * Reserves items for `seconds` and returns the id of the new order.
    * @param {Wanted<typeof Shop.commands.reserve.takes>} args
    */
   reserve({ customer, item, count, seconds = SECONDS_TO_PAY }) {
@@ -60,7 +57,7 @@ export default class Shop {
   }
 
   /**
-   * Charges for an order, which does not expire until the answer.
+   * Requests payment for an order. The order does not expire while the request is pending.
    * @param {{ id: number }} args
    */
   checkout({ id }) {
@@ -75,43 +72,34 @@ export default class Shop {
     send("billing", "charge", { order: id, customer, item, count }, { then: ["charged", { id }] });
   }
 
-  /**
-   * Takes the answer to a charge.
-   * @param {{ id: number, answer: Answer }} args
-   */
+  /** Handles the billing webhook's answer to a charge. @param {{ id: number, answer: Answer }} args */
   charged({ id, answer }) {
     const order = this.orders.get(id);
     if (!order || order.paid) return;
     if (answer.ok) {
       this.pay({ id });
     } else if (answer.notApplied) {
-      this.charging = this.charging.filter((it) => it !== id);
+      this.charging = this.charging.filter((other) => other !== id);
       after(SECONDS_TO_PAY, "expire", { id });
       emit("declined", id);
     } else {
-      // The customer may have been charged. A person finds out, and calls `pay`.
+      // The customer may have been charged. An operator must check, and call `pay` if so.
       emit("unsettled", id);
     }
   }
 
-  /**
-   * Makes an order final.
-   * @param {{ id: number }} args
-   */
+  /** Marks an order as paid. @param {{ id: number }} args */
   pay({ id }) {
     const order = this.orders.get(id);
     if (!order) throw new Refusal("no such order");
     if (order.paid) throw new Refusal("already paid");
     order.paid = true;
-    this.charging = this.charging.filter((it) => it !== id);
+    this.charging = this.charging.filter((other) => other !== id);
     cancel("expire", { id });
     emit("paid", id);
   }
 
-  /**
-   * Deletes an unpaid order, and gives its items back.
-   * @param {{ id: number }} args
-   */
+  /** Deletes an unpaid order and returns its items to the stock. @param {{ id: number }} args */
   expire({ id }) {
     const order = this.orders.get(id);
     if (!order || order.paid) return;
@@ -120,31 +108,25 @@ export default class Shop {
     emit("expired", id);
   }
 
-  /**
-   * How many of an item can be reserved.
-   * @param {{ item: string }} args
-   */
+  /** Returns the quantity of an item that can be reserved. @param {{ item: string }} args */
   available({ item }) {
     return this.stock.get(item)?.count ?? 0;
   }
 
   /**
-   * A customer's orders, the oldest first. For the next page, give the last id as `after`.
+   * Returns a customer's orders, oldest first. For the next page, pass the last id as `after`.
    * @param {Wanted<typeof Shop.queries.orders_of.takes>} args
    */
   orders_of({ customer, after, limit = 20 }) {
     return [...this.orders.by("customer", customer).values({ after, limit: Math.min(limit, MAX_PAGE) })];
   }
 
-  /**
-   * The newest orders.
-   * @param {{ limit?: number }} args
-   */
+  /** Returns the newest orders. @param {{ limit?: number }} args */
   latest({ limit = 20 }) {
     return [...this.orders.values({ reverse: true, limit: Math.min(limit, MAX_PAGE) })];
   }
 
-  /** How many items and orders there are. */
+  /** Returns the number of items and orders. */
   stats() {
     return { items: this.stock.size, orders: this.orders.size };
   }

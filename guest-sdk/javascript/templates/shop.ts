@@ -3,12 +3,12 @@ import { after, Answer, cancel, emit, Integer, Refusal, send, Table, type Wanted
 const Stock = { count: Integer };
 const Order = { id: Integer, customer: String, item: String, count: Integer, paid: Boolean };
 
-/** Most orders in one answer. */
+/** The maximum number of orders in one page. */
 const MAX_PAGE = 100;
 
 const SECONDS_TO_PAY = 900;
 
-/** A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back. */
+/** A shop that keeps its stock and orders in tables. An order that is not paid in time releases its stock. */
 export default class Shop {
   static commands = {
     restock: { takes: { item: String, count: Integer }, gives: Integer, checksFirst: true },
@@ -30,7 +30,7 @@ export default class Shop {
   last = 0;
   charging: number[] = [];
 
-  /** Adds to the stock of an item, and answers how many there are. */
+  /** Adds to the stock of an item and returns the new count. */
   restock({ item, count }: { item: string; count: number }): number {
     if (count <= 0) throw new Refusal("count must be positive");
     const total = this.available({ item }) + count;
@@ -38,7 +38,7 @@ export default class Shop {
     return total;
   }
 
-  /** Sets items aside for so many seconds. Answers the id of the order. */
+  /** Reserves items for `seconds` and returns the id of the new order. */
   reserve({ customer, item, count, seconds = SECONDS_TO_PAY }: Wanted<typeof Shop.commands.reserve.takes>): number {
     if (count <= 0) throw new Refusal("count must be positive");
     const stock = this.stock.get(item);
@@ -50,7 +50,7 @@ export default class Shop {
     return id;
   }
 
-  /** Charges for an order, which does not expire until the answer. */
+  /** Requests payment for an order. The order does not expire while the request is pending. */
   checkout({ id }: { id: number }): void {
     const order = this.orders.get(id);
     if (!order) throw new Refusal("no such order");
@@ -63,34 +63,34 @@ export default class Shop {
     send("billing", "charge", { order: id, customer, item, count }, { then: ["charged", { id }] });
   }
 
-  /** Takes the answer to a charge. */
+  /** Handles the billing webhook's answer to a charge. */
   charged({ id, answer }: { id: number; answer: Answer }): void {
     const order = this.orders.get(id);
     if (!order || order.paid) return;
     if (answer.ok) {
       this.pay({ id });
     } else if (answer.notApplied) {
-      this.charging = this.charging.filter((it) => it !== id);
+      this.charging = this.charging.filter((other) => other !== id);
       after(SECONDS_TO_PAY, "expire", { id });
       emit("declined", id);
     } else {
-      // The customer may have been charged. A person finds out, and calls `pay`.
+      // The customer may have been charged. An operator must check, and call `pay` if so.
       emit("unsettled", id);
     }
   }
 
-  /** Makes an order final. */
+  /** Marks an order as paid. */
   pay({ id }: { id: number }): void {
     const order = this.orders.get(id);
     if (!order) throw new Refusal("no such order");
     if (order.paid) throw new Refusal("already paid");
     order.paid = true;
-    this.charging = this.charging.filter((it) => it !== id);
+    this.charging = this.charging.filter((other) => other !== id);
     cancel("expire", { id });
     emit("paid", id);
   }
 
-  /** Deletes an unpaid order, and gives its items back. */
+  /** Deletes an unpaid order and returns its items to the stock. */
   expire({ id }: { id: number }): void {
     const order = this.orders.get(id);
     if (!order || order.paid) return;
@@ -99,22 +99,22 @@ export default class Shop {
     emit("expired", id);
   }
 
-  /** How many of an item can be reserved. */
+  /** Returns the quantity of an item that can be reserved. */
   available({ item }: { item: string }): number {
     return this.stock.get(item)?.count ?? 0;
   }
 
-  /** A customer's orders, the oldest first. For the next page, give the last id as `after`. */
+  /** Returns a customer's orders, oldest first. For the next page, pass the last id as `after`. */
   orders_of({ customer, after, limit = 20 }: Wanted<typeof Shop.queries.orders_of.takes>): Wanted<typeof Order>[] {
     return [...this.orders.by("customer", customer).values({ after, limit: Math.min(limit, MAX_PAGE) })];
   }
 
-  /** The newest orders. */
+  /** Returns the newest orders. */
   latest({ limit = 20 }: { limit?: number }): Wanted<typeof Order>[] {
     return [...this.orders.values({ reverse: true, limit: Math.min(limit, MAX_PAGE) })];
   }
 
-  /** How many items and orders there are. */
+  /** Returns the number of items and orders. */
   stats(): { items: number; orders: number } {
     return { items: this.stock.size, orders: this.orders.size };
   }

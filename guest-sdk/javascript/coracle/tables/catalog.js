@@ -21,7 +21,7 @@ export const CATALOG = ".catalog";
 export const FIXED_DECLARATIONS =
   "A node reads the declarations of tables without the fsm's settings, so only `migrate` may depend on config()";
 
-/** A table's item in the schema. @param {Rows} rows */
+/** Returns a table's item in the schema. @param {Rows} rows */
 export function declarationOf(rows) {
   return {
     name: rows.name,
@@ -39,7 +39,10 @@ export function catalogEntry({ store, name }) {
   return stored && JSON.parse(toText(stored.value));
 }
 
-/** Gives a table its layouts. Throws a StateError if the host has prepared a different table. @param {Rows} rows */
+/**
+ * Loads a table's layouts from the catalog. Throws a StateError if the catalog differs from the declaration.
+ * @param {Rows} rows
+ */
 export function readLayouts(rows) {
   const entry = catalogEntry(rows);
   if (!entry?.layouts[entry.current]) {

@@ -50,7 +50,7 @@ function membersJoiner(declared) {
 }
 
 export class RowCodec {
-  /** The type has parts that JSON lacks. save.js keeps the sharing of objects in such a row, and refuses getters. */
+  /** True if the type has non-JSON parts. For such rows, save.js preserves shared objects and rejects getters. */
   hasConversions = false;
   /** @type {Set<object>} The objects of the row that is being written. */
   #written = new Set();
@@ -88,8 +88,9 @@ export class RowCodec {
   }
 
   /**
-   * The fields of a shape, or of a class whose instances consist of public fields alone.
-   * @param {Type} type @param {unknown[]} outer The declarations that contain the type.
+   * Returns the fields of a shape, or of a class whose instances consist of public fields alone.
+   * @param {Type} type
+   * @param {unknown[]} outer The declarations that contain the type.
    */
   #recordFields(type, outer) {
     const fields = type.isOpen || outer.includes(type.declared) ? undefined : this.fieldsOf(type);

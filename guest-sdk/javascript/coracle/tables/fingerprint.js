@@ -1,4 +1,4 @@
-// Summarizes what decides how a table is read, but does not show in its row type or in the kinds of its key.
+// Hashes the declarations that affect how a table is read, but do not appear in its row type or key kinds.
 //
 // The fingerprint is part of the declared type, so the host converts, and thereby validates, all rows when it changes.
 
@@ -9,7 +9,10 @@ import { hasMethods } from "../kind.js";
 
 const [FNV_OFFSET, FNV_PRIME] = [0xcbf29ce484222325n, 0x100000001b3n];
 
-/** @type {(rows: Rows) => string | undefined} Undefined if the row type and the key's kinds are complete. */
+/**
+ * Returns the fingerprint, or undefined if the row type and the key kinds describe the table completely.
+ * @type {(rows: Rows) => string | undefined}
+ */
 export function readerFingerprint({ keys, values }) {
   const { classes } = values;
   /** @type {Set<string>} */

@@ -1,11 +1,12 @@
-// The types of rows as the schema and the catalog have them.
+// Helpers for row types in JSON Schema form, as stored in the schema and the catalog.
 
 import { isPlain } from "../bare.js";
 
 /**
- * `x-optional` marks a field that a row may lack. One that only has a default is always written.
+ * `x-optional` marks a field that a row may lack. A field that merely has a default is always written.
  * @typedef {{
- *   type?: string, title?: string, format?: string, enum?: unknown[], anyOf?: Form[], items?: Form, prefixItems?: Form[],
+ *   type?: string, title?: string, format?: string, enum?: unknown[], anyOf?: Form[], items?: Form, prefixItems?:
+ *   Form[],
  *   properties?: Record<string, Form>, required?: string[], additionalProperties?: Form, propertyNames?: Form,
  *   "x-optional"?: boolean, "x-opaque"?: boolean,
  * }} Form
@@ -13,10 +14,10 @@ import { isPlain } from "../bare.js";
 
 const IGNORED = ["title", "description", "doc", "x-enum-varnames", "x-reader"];
 
-/** Lists whose order means nothing. */
+/** The keywords whose lists are unordered. */
 const SETS = ["required", "enum", "anyOf"];
 
-/** @type {(value: any, member?: string) => string} A text that equal types have in common. */
+/** @type {(value: any, member?: string) => string} Returns a canonical string, which is the same for equal types. */
 export function canonical(value, member = "") {
   if (Array.isArray(value)) {
     const items = value.map((item) => canonical(item));
@@ -33,7 +34,9 @@ export function canonical(value, member = "") {
 const kindOf = (value) => (value === null ? "null" : Number.isInteger(value) ? "integer" : typeof value);
 
 /** @type {(form: Form) => Form[]} */
-export const alternatives = (form) => form.anyOf?.flatMap(alternatives) ?? form.enum?.map((it) => ({ type: kindOf(it), enum: [it] })) ?? [form];
+export const alternatives = (form) =>
+  form.anyOf?.flatMap(alternatives) ?? form.enum?.map((value) => ({ type: kindOf(value), enum: [value] })) ?? [form];
 
 /** @type {(form: Form, field: string) => boolean} True if the field always holds a primitive value. */
-export const hasPlainField = ({ properties = {}, required }, field) => Boolean(required?.includes(field) && properties[field].type && !properties[field].format);
+export const hasPlainField = ({ properties = {}, required }, field) =>
+  Boolean(required?.includes(field) && properties[field].type && !properties[field].format);

@@ -1,4 +1,4 @@
-// The entries of one index.
+// Encodes and maintains the entries of a secondary index.
 
 import { Foreign, toBase64 } from "../bare.js";
 import { hasPlainField } from "./forms.js";
@@ -10,7 +10,7 @@ import { HostTable } from "./store.js";
 /** @import { Rows } from "./rows.js" */
 /** @import { UnbuiltIndex } from "./unbuilt.js" */
 
-/** @type {(value: unknown) => unknown} The primitive by which a field is indexed. */
+/** @type {(value: unknown) => unknown} Returns the primitive by which a field is indexed. */
 export function partOf(value) {
   if (typeof value !== "object" || value === null) return value ?? null;
   if (value instanceof Date) {
@@ -23,7 +23,7 @@ export function partOf(value) {
 }
 
 export class Index {
-  /** @type {Set<string>} The values that rows have got in this command, if it is unique. */
+  /** @type {Set<string>} For a unique index, the values written by the current command. */
   claimed = new Set();
   /** @type {UnbuiltIndex | undefined} Replaces the host's entries while an upgrade builds them. */
   unbuilt;
@@ -35,7 +35,7 @@ export class Index {
     this.name = fields.join();
     this.fullName = `${rows.name}.${this.name}`;
     this.host = new HostTable(rows.store, this.fullName);
-    /** Where its fields are among all that the table's indexes have. */
+    /** The positions of this index's fields in `rows.indexed`. */
     this.positions = fields.map((name) => rows.indexed.indexOf(name));
     this.types = fields.map((name) => new FieldType(rows.values.form.properties?.[name] ?? {}));
     this.selection = { table: this.fullName, fields: fields.length };
@@ -44,18 +44,20 @@ export class Index {
     this.encoding = this.types.some((type) => type.isDate || type.words.has(undefined)) ? "javascript-2" : "javascript";
   }
 
-  /** @param {string} key Of a row. @param {unknown[]} parts Its indexed fields. */
+  /** @param {string} key The row's encoded key. @param {unknown[]} parts The values of the row's indexed fields. */
   entry(key, parts) {
     let entry = key;
-    for (let at = this.positions.length; at--; ) entry = this.types[at].encode(parts[this.positions[at]]) + entry;
+    for (let at = this.positions.length; at--;) entry = this.types[at].encode(parts[this.positions[at]]) + entry;
     if (entry.length <= MAX_KEY_BYTES) return entry;
-    throw new TableRefusal(`a key of the index ${this.fullName} would have ${entry.length} bytes: want at most ${MAX_KEY_BYTES}`);
+    throw new TableRefusal(
+      `a key of the index ${this.fullName} would have ${entry.length} bytes: want at most ${MAX_KEY_BYTES}`,
+    );
   }
 
   /**
-   * Encodes what is sought in the first fields.
-   * @param {unknown[]} values Those of `by`.
-   * @param {unknown[]} [bound] For the next fields.
+   * Encodes the lookup values for the leading fields of the index.
+   * @param {unknown[]} values The values passed to `by`.
+   * @param {unknown[]} [bound] A range bound for the following fields.
    * @param {string} [role] The name of the bound.
    */
   sought(values, bound = [], role = "prefix") {
@@ -78,8 +80,9 @@ export class Index {
   }
 
   /**
-   * Without an assignment a field can only vanish, or change within an object. Most lookups cannot meet such a row.
-   * @param {unknown[]} values Those of `by`.
+   * Returns whether a lookup could match a row that changed without an assignment, through `delete` or a mutation
+   * inside an object such as a Date.
+   * @param {unknown[]} values The values passed to `by`.
    */
   mayMeetUnassigned(values) {
     const { form } = this.rows.values;
@@ -119,7 +122,7 @@ export class Index {
   /** Refuses duplicates. It runs at the end of a command, so that two rows can swap their values. */
   checkUnique() {
     for (const start of this.claimed) {
-      const entries = Array.from(this.host.scan({ start, end: start + ABOVE }), (it) => it.key);
+      const entries = Array.from(this.host.scan({ start, end: start + ABOVE }), (entry) => entry.key);
       if (entries.length < 2 || entries.filter((entry) => this.rows.behind(this, entry)).length < 2) continue;
       throw new TableRefusal(`${this.fullName} must be unique, and two rows have ${shownKey(start)}`);
     }

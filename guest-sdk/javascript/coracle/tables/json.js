@@ -1,4 +1,4 @@
-// Tells which rows and row types need nothing but JSON.
+// Determines which rows and row types can be stored as plain JSON.
 
 import { isPlain } from "../bare.js";
 import { isJsonNumber } from "../survey.js";
@@ -6,11 +6,11 @@ import { Integer } from "../types.js";
 
 /** @import { Type } from "../types.js" */
 
-/** A deeper value may be a cycle, and is left to the writer of states. */
+/** The maximum depth to check. A deeper value may be cyclic, and is left to save.js. */
 const MAX_PLAIN_DEPTH = 32;
 
 /**
- * True if a value fits its type, and JSON alone keeps it.
+ * Returns whether a value matches its type and survives a JSON round trip.
  * @type {(value: any, type: Type | undefined, depth: number) => boolean}
  */
 export function isJson(value, type, depth) {

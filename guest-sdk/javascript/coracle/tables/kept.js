@@ -1,6 +1,7 @@
-// Reports changes to those parts of earlier calls' rows that JavaScript cannot freeze, such as bytes.
+// Warns if a machine keeps part of a row after a call and changes it. This covers objects that JavaScript cannot
+// freeze, such as byte arrays.
 
-/** The most characters of copies that are held for comparison. Beyond this limit, the oldest parts are forgotten. */
+/** The maximum total length of the copies kept for comparison. Beyond this limit, the oldest are dropped. */
 const MAX_CHARACTERS = 1 << 20;
 
 /** The characters that count for each part in addition to its copy. */

@@ -28,7 +28,7 @@ function kindOf(type) {
 /** @type {(number: number, length: number) => string} */
 const padded = (number, length) => String(number).padStart(length, "0");
 
-/** @type {(date: Date) => string} The text that all SDKs store for a time. It sorts chronologically. */
+/** @type {(date: Date) => string} Returns the text that all SDKs store for a time. It sorts chronologically. */
 export function instantText(date) {
   const year = date.getUTCFullYear();
   const rest = `${date.toISOString().slice(-"-01-01T00:00:00.000Z".length, -1)}000000Z`;
@@ -45,7 +45,7 @@ function parseInstant(text) {
   return isNaN(+date) ? undefined : date;
 }
 
-/** The keys of one table. */
+/** Validates, encodes and decodes the keys of one table. */
 export class KeyType {
   /** @param {string} table @param {Type | undefined} type @param {string[]} faults */
   constructor(table, type, faults) {

@@ -1,4 +1,4 @@
-// The rows that a query has read from one table, so that a key gives the same object each time.
+// Tracks the rows that the current query has read from one table, so that a key always yields the same object.
 
 import { KEY_SEPARATOR } from "./scans.js";
 
@@ -6,7 +6,10 @@ export class QueriedRows {
   isEmpty = true;
   /** @type {Map<string, unknown>} */
   #byKey = new Map();
-  /** @type {unknown[] | undefined} Most queries read a single page, so its rows are filed only for another read. */
+  /**
+   * The first page. Most queries read nothing else, so its rows are indexed by key only on demand.
+   * @type {unknown[] | undefined}
+   */
   #page;
   #pageKeys = "";
 
@@ -26,7 +29,11 @@ export class QueriedRows {
     this.#byKey.set(key, row);
   }
 
-  /** Only for the first read. @param {string} keys As in a page. @param {unknown[]} rows */
+  /**
+   * Records a whole page. Valid only as a query's first read.
+   * @param {string} keys The page's `storedKeys`.
+   * @param {unknown[]} rows
+   */
   setPage(keys, rows) {
     this.isEmpty = false;
     this.#pageKeys = keys;

@@ -1,9 +1,12 @@
-// Makes the bounds of a scan out of an author's range.
+// Converts the range options of a scan into encoded key bounds.
 
 import { isPlain } from "../bare.js";
 import { ABOVE, TableRefusal, shown } from "./keys.js";
 
-/** @typedef {{ start?: unknown, end?: unknown, after?: unknown, prefix?: unknown, reverse?: boolean, limit?: number }} Range */
+/**
+ * @typedef {{ start?: unknown, end?: unknown, after?: unknown, prefix?: unknown, reverse?: boolean, limit?:
+ *   number }} Range
+ */
 /** @typedef {{ start: string, end: string, reverse: boolean, limit: number }} Span */
 
 const KEYS = ["start", "end", "after", "prefix", "reverse", "limit"];
@@ -14,7 +17,7 @@ const isUnknown = (key) => !KEYS.includes(key);
 /** @type {(bound: unknown, role: string, encode: (bound: unknown, role: string) => string) => string | undefined} */
 const boundOf = (bound, role, encode) => (bound === undefined || bound === null ? undefined : encode(bound, role));
 
-/** @type {(prefix: string) => string} An upper bound for the keys that start with these bytes. */
+/** @type {(prefix: string) => string} Returns an upper bound for the keys that start with these bytes. */
 function prefixEnd(prefix) {
   let last = prefix.length - 1;
   while (prefix[last] === ABOVE) last--;
@@ -23,8 +26,8 @@ function prefixEnd(prefix) {
 
 /**
  * @param {Range} range
- * @param {string} base What all keys begin with.
- * @param {(bound: unknown, role: string) => string} encode Gives the whole key of a bound.
+ * @param {string} base The prefix of all keys in the scan.
+ * @param {(bound: unknown, role: string) => string} encode Encodes a bound, including `base`.
  * @returns {Span}
  */
 export function spanOf(range, base, encode) {
@@ -32,8 +35,10 @@ export function spanOf(range, base, encode) {
   if (unknown) throw new TypeError(`a range must be an object with any of ${KEYS.join(", ")}, and not ${unknown}`);
   const limit = range.limit ?? Infinity;
   const reverse = Boolean(range.reverse);
-  // A limit mostly comes from a client, so a wrong one is a refusal.
-  if (limit < 0 || Math.floor(limit) !== limit) throw new TableRefusal(`a limit must be a whole number from 0, not ${shown(limit)}`);
+  // A limit usually comes from a client, so an invalid limit is a refusal instead of a trap.
+  if (limit < 0 || Math.floor(limit) !== limit) {
+    throw new TableRefusal(`a limit must be a whole number from 0, not ${shown(limit)}`);
+  }
   const from = boundOf(range.start, "start", encode);
   const to = boundOf(range.end, "end", encode);
   const after = boundOf(range.after, "after", encode);

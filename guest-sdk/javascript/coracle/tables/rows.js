@@ -1,7 +1,7 @@
-// One table while a call runs: the rows that it has handed out, and their way back to the host.
+// Tracks the rows of one table that a call has read or inserted, and writes changes back to the host.
 //
-// `set` and `delete` reach the host at once, so that it always knows which keys there are. Changes within a row follow
-// when the command succeeds, or when an index is read.
+// `set` and `delete` reach the host immediately, so the host always knows which keys exist. Changes within a row are
+// written when the command succeeds, or before an index is read.
 
 import { toBytes, toText } from "../bytes.js";
 import { MARK } from "./codecs.js";
@@ -26,23 +26,26 @@ import { unwatch, unwatchAll, unwatchChanged, watch } from "./watches.js";
  * @typedef {object} Held A row that the call has fetched or inserted.
  * @property {string} key
  * @property {any} row
- * @property {string} text Its encoding as long as it equals the stored row. The mark may be missing.
- * @property {unknown[]} parts Its indexed fields, as the indexes have them.
+ * @property {string} text The stored encoding, used to detect changes. The header line may be missing.
+ * @property {unknown[]} parts The values of the indexed fields, as currently stored in the indexes.
  * @property {Set<object>} [fetched] The objects that were read for its key, unless they were plain JSON.
  */
 
-/** So many rows are cheaper to compare at each read of an index than to watch. */
+/** Up to this many rows, comparing them before each index read is cheaper than watching for assignments. */
 const MAX_UNWATCHED = 16;
 
 /** @type {(error: unknown) => string} */
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 
 export class Rows {
-  /** The number under which this build writes. */
+  /** The catalog's number for the row layout that this build writes. */
   layout = 0;
   /** @type {Record<string, { version: number, type: Form }>} */
   layouts = {};
-  /** @type {Map<string, Held | null>} Null if there is no such row, whatever an earlier page says. */
+  /**
+   * The tracked rows by key. Null marks a deleted row, which an earlier page may still contain.
+   * @type {Map<string, Held | null>}
+   */
   #held = new Map();
   /** @type {Set<Held>} The rows whose indexed fields may have changed. */
   #unwatched = new Set();
@@ -71,7 +74,7 @@ export class Rows {
 
   /** @param {unknown} given */
   get(given) {
-    const key = this.#possible(given);
+    const key = this.#lookupKey(given);
     if (key === undefined) return undefined;
     if (this.store.call?.tracksRows !== false) return this.fetch(key)?.row;
     let row = this.queried.get(key);
@@ -81,7 +84,7 @@ export class Rows {
 
   /** @param {unknown} given */
   has(given) {
-    const key = this.#possible(given);
+    const key = this.#lookupKey(given);
     return key !== undefined && Boolean(this.#held.has(key) ? this.#held.get(key) : this.host.get(key));
   }
 
@@ -89,20 +92,22 @@ export class Rows {
   set(given, row) {
     this.#checkWrite();
     const key = this.keys.encode(given);
-    if (key.length > MAX_KEY_BYTES) throw new TableRefusal(`a key of the table ${this.name} has ${key.length} bytes: want at most ${MAX_KEY_BYTES}`);
+    if (key.length > MAX_KEY_BYTES) {
+      throw new TableRefusal(`a key of the table ${this.name} has ${key.length} bytes: want at most ${MAX_KEY_BYTES}`);
+    }
     const text = this.#encode(key, row);
-    // A row of an earlier call is frozen, but what `get` gives must take changes.
+    // Copy a frozen row from an earlier call, because `get` must return a mutable row.
     if (typeof row === "object" && Object.isFrozen(row)) row = this.values.decode(text).row;
-    const old = this.#outgoing(key);
+    const old = this.#previousRow(key);
     this.#hold({ key, row, text, parts: this.#put(key, row, text, old?.parts), fetched: this.#held.get(key)?.fetched });
   }
 
   /** @param {unknown} given */
   delete(given) {
     this.#checkWrite();
-    const key = this.#possible(given);
+    const key = this.#lookupKey(given);
     if (key === undefined) return false;
-    const old = this.#outgoing(key);
+    const old = this.#previousRow(key);
     if (old) for (const index of this.indexes) index.remove(key, old.parts);
     this.#held.set(key, null);
     return this.host.remove(key);
@@ -124,7 +129,7 @@ export class Rows {
 
   /** @param {string} name @param {unknown[]} values @param {Range} range @param {Yielded} yielded */
   scanIndex(name, values, range, yielded) {
-    const index = this.indexes.find((it) => it.name === name);
+    const index = this.indexes.find((candidate) => candidate.name === name);
     if (!index) throw new TypeError(`the table ${this.name} has no index by ${name}: add it to \`indexes\``);
     const left = index.fields.length - values.length;
     if (left < 0) throw new TypeError(`the index ${index.fullName} has fewer fields than ${values.length}`);
@@ -137,8 +142,11 @@ export class Rows {
   }
 
   /**
-   * The row of an entry, unless it has moved or gone since that was read.
-   * @param {Index} index @param {string} entry @param {string} [key] @param {string} [text] From the same page.
+   * Returns the row for an index entry, or null if the row has since moved in the index or been deleted.
+   * @param {Index} index
+   * @param {string} entry
+   * @param {string} [key]
+   * @param {string} [text] The row's text, if a page has already supplied it.
    */
   behind(index, entry, key = index.rowKey(entry), text = undefined) {
     const earlier = this.#held.get(key);
@@ -147,7 +155,7 @@ export class Rows {
     return held && index.entry(key, held.parts) === entry ? held : null;
   }
 
-  /** Decodes and validates a row of any layout, and keeps nothing. @param {Stored} stored */
+  /** Decodes and validates a row of any layout, without tracking it. @param {Stored} stored */
   read({ key, layout, value }) {
     try {
       return this.#decode(key, this.layouts[layout].version, value, false);
@@ -162,7 +170,10 @@ export class Rows {
     return new TypeError(`${problem}: ${messageOf(cause)}`, { cause });
   }
 
-  /** A row without its mark. Null if there is no row, and empty if only `read` can decode it. @param {string} key */
+  /**
+   * Returns a row's text without its header: null if there is no row, or "" if only `read` can decode the row.
+   * @param {string} key
+   */
   #storedText(key) {
     const text = this.store.imports.getText(this.name, key, this.layout);
     return text?.startsWith(MARK) ? text.slice(MARK.length) : text;
@@ -211,14 +222,17 @@ export class Rows {
     return parts;
   }
 
-  /** Writes the rows that have changed. Throws a Refusal if they break a rule. */
+  /** Writes the changed rows. Throws a Refusal if they violate a size limit or a unique index. */
   commit() {
     if (this.#held.size === 0) return;
     this.#held.forEach(this.#writeBack, this);
     for (let at = 0; at < this.uniqueIndexes.length; at++) this.uniqueIndexes[at].checkUnique();
   }
 
-  /** Forgets all rows. From now on a change to one would not count, so they are frozen. @param {boolean} mayBeKept */
+  /**
+   * Stops tracking all rows. Rows that the state may keep are frozen, because later changes would be lost.
+   * @param {boolean} mayBeKept
+   */
   release(mayBeKept) {
     if (this.#held.size === 0 && !this.store.hasWritten) return;
     if (mayBeKept) this.#held.forEach(this.#freeze, this);
@@ -233,11 +247,13 @@ export class Rows {
   }
 
   #checkWrite() {
-    if (!this.store.call?.canWrite) throw new TypeError(`only a command can change the table ${this.name} or its rows. A query may change a copy`);
+    if (!this.store.call?.canWrite) {
+      throw new TypeError(`only a command can change the table ${this.name} or its rows. A query may change a copy`);
+    }
   }
 
-  /** A key, unless no row can have it. @param {unknown} given */
-  #possible(given) {
+  /** Encodes a key for a lookup. Returns undefined if no row can have the key. @param {unknown} given */
+  #lookupKey(given) {
     try {
       const key = this.keys.encode(given);
       return key.length > MAX_KEY_BYTES ? undefined : key;
@@ -247,7 +263,11 @@ export class Rows {
     }
   }
 
-  /** Reads a row whose changes are tracked. @param {string} key @param {string | null} [text] From a page. */
+  /**
+   * Reads a row whose changes are tracked.
+   * @param {string} key
+   * @param {string | null} [text] The row's text, if a page has already supplied it.
+   */
   fetch(key, text) {
     const known = this.#held.get(key);
     if (known !== undefined) return known;
@@ -262,10 +282,10 @@ export class Rows {
       if (!stored) return null;
       ({ row, text, isJson } = this.read(stored));
     } else if (this.store.call?.canWrite === false) {
-      // Another build may have spelled the row differently, which must not be reported as a change.
+      // Another build may have encoded the row differently, which must not be reported as a change.
       text = this.#encode(key, row);
     }
-    // A query cannot keep anything.
+    // A read-only call cannot keep parts of a row, so they need no tracking.
     const fetched = isJson || this.store.call?.canWrite === false ? undefined : this.values.partsOf(row);
     /** @type {Held} */
     const held = { key, row, text, parts: this.#partsOf(row), fetched };
@@ -274,8 +294,8 @@ export class Rows {
     return held;
   }
 
-  /** The row that is about to be replaced or deleted. It is read only to find its entries. @param {string} key */
-  #outgoing(key) {
+  /** Reads a row that is about to be replaced or deleted, in order to remove its index entries. @param {string} key */
+  #previousRow(key) {
     if (this.indexes.length === 0) return null;
     try {
       return this.fetch(key);
@@ -299,9 +319,11 @@ export class Rows {
     try {
       return this.values.codec.write(row) ?? this.values.encode(row);
     } catch (cause) {
-      // The row may contain another one, whose accessors cannot be saved.
+      // The row may contain another watched row, whose accessors cannot be saved.
       if (unwatchAll()) return this.#encode(key, row);
-      throw new TypeError(`the row ${shownKey(key)} of the table ${this.name} cannot be stored: ${messageOf(cause)}`, { cause });
+      throw new TypeError(`the row ${shownKey(key)} of the table ${this.name} cannot be stored: ${messageOf(cause)}`, {
+        cause,
+      });
     }
   }
 
@@ -319,18 +341,23 @@ export class Rows {
   #valueOf(key, text) {
     const value = toBytes(text);
     if (value.length > MAX_VALUE_BYTES) {
-      throw new TableRefusal(`the row ${shownKey(key)} of the table ${this.name} has ${value.length} bytes: want at most ${MAX_VALUE_BYTES}`);
+      throw new TableRefusal(
+        `the row ${shownKey(key)} of the table ${this.name} has ${value.length} bytes: want at most ${MAX_VALUE_BYTES}`,
+      );
     }
     return value;
   }
 
-  /** @type {(key: string, row: any, text: string, before?: unknown[]) => unknown[]} Returns the indexed fields. */
+  /**
+   * Stores a row and its index entries. Returns the values of the indexed fields.
+   * @type {(key: string, row: any, text: string, before?: unknown[]) => unknown[]}
+   */
   #put(key, row, text, before) {
-    // No character takes more than three bytes.
+    // A UTF-16 code unit takes at most three bytes in UTF-8.
     if (text.length * 3 > MAX_VALUE_BYTES) this.#valueOf(key, text);
     const { indexes } = this;
     const parts = this.#partsOf(row);
-    // The author may catch a refusal, so all come before the first write.
+    // Encode all entries before the first write, because the author may catch a refusal.
     const entries = [];
     for (let at = 0; at < indexes.length; at++) {
       entries.push(!before || indexes[at].hasMoved(before, parts) ? indexes[at].entry(key, parts) : "");
@@ -356,7 +383,9 @@ export class Rows {
     for (const held of [...this.#unwatched]) {
       const isCurrent = this.#held.get(held.key) === held;
       if (isCurrent) this.#updateEntries(held);
-      if (!isCurrent || (areMany && watch(held.row, this.indexed, () => this.#unwatched.add(held)))) this.#unwatched.delete(held);
+      if (!isCurrent || (areMany && watch(held.row, this.indexed, () => this.#unwatched.add(held)))) {
+        this.#unwatched.delete(held);
+      }
     }
   }
 }

@@ -11,13 +11,13 @@ import { FIRST_PAGE, MAX_PAGE } from "./store.js";
 /** A loop with a limit usually reads that many rows, so its first page may be this large. */
 const MAX_FIRST_PAGE = 128;
 
-/** A query parses a page of up to so many characters in one call, although its loop may end early. */
+/** The maximum length of a page that a query parses at once. The work is wasted if the loop ends early. */
 const MAX_PARSED_AHEAD = 16_384;
 
 export const [ROW_SEPARATOR, KEY_SEPARATOR] = [",\n", "\u0100"];
 
 /** @type {(rows: Rows) => TypeError} */
-const ended = ({ name }) =>
+const scanEndedError = ({ name }) =>
   new TypeError(`a scan of the table ${name} ends with its call: keep the last key, and use \`after\``);
 
 /**
@@ -31,15 +31,15 @@ const ended = ({ name }) =>
  */
 export function* scan(rows, { start, end, reverse, limit }, yielded, call, index, sought) {
   const { store, host, queried } = rows;
-  if (call !== store.call) throw ended(rows);
+  if (call !== store.call) throw scanEndedError(rows);
   if (limit === 0) return;
   if (sought && call?.canWrite) rows.updateIndexes(index?.mayMeetUnassigned(sought));
   const { clearings } = host;
   const isQuery = call?.tracksRows === false;
   const needsKeys = yielded !== "values";
   const selection = { table: rows.name, version: rows.layout, index: index?.selection ?? null };
-  // A row that the loop moves ahead in the index would come again, and so for ever.
-  const given = index && !isQuery ? new Set() : undefined;
+  // Remember the yielded keys. Otherwise a row that the loop moves forward in the index would repeat forever.
+  const visitedKeys = index && !isQuery ? new Set() : undefined;
   let size = Math.min(limit, limit === Infinity ? FIRST_PAGE : MAX_FIRST_PAGE);
   while (start < end) {
     /** @type {Page} */
@@ -58,7 +58,7 @@ export function* scan(rows, { start, end, reverse, limit }, yielded, call, index
     }
     const texts = page.values.slice(1, -1).split(ROW_SEPARATOR);
     const keys = page.storedKeys.split(KEY_SEPARATOR);
-    const entries = given && page.entries.split(KEY_SEPARATOR);
+    const entries = visitedKeys && page.entries.split(KEY_SEPARATOR);
     const decoded = needsKeys && rows.keys.isJson ? JSON.parse(page.keys) : undefined;
     for (let at = 0; at < keys.length; at++) {
       const key = keys[at];
@@ -67,9 +67,9 @@ export function* scan(rows, { start, end, reverse, limit }, yielded, call, index
       if (isQuery) {
         row = queried.get(key);
         if (row === undefined) queried.set(key, (row = isJson && text ? JSON.parse(text) : rows.load(key, text)));
-      } else if (!given?.has(key)) {
+      } else if (!visitedKeys?.has(key)) {
         row = (index && entries ? rows.behind(index, entries[at], key, text) : rows.fetch(key, text))?.row;
-        if (row !== undefined) given?.add(key);
+        if (row !== undefined) visitedKeys?.add(key);
       }
       if (row === undefined) continue;
       if (needsKeys) {
@@ -77,7 +77,7 @@ export function* scan(rows, { start, end, reverse, limit }, yielded, call, index
         yield yielded === "keys" ? decodedKey : [decodedKey, row];
       } else yield row;
       if (--limit === 0) return;
-      if (call !== store.call) throw ended(rows);
+      if (call !== store.call) throw scanEndedError(rows);
       if (clearings !== host.clearings) return;
     }
     if (!page.last) return;

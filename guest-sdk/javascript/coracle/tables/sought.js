@@ -1,4 +1,4 @@
-// Checks what is sought in the fields of an index, because a part of another type would find wrong rows in silence.
+// Validates the values of an index lookup, because a value of the wrong type would silently match the wrong rows.
 
 import { Misfit, toDate } from "../bare.js";
 import { alternatives } from "./forms.js";
@@ -8,11 +8,14 @@ import { encodedPart } from "./keys.js";
 
 const ZERO_TIME = "0000-00-00T00:00:00.000Z";
 
-/** The catalog's words for the types of parts, where `typeof` has another. */
-const WORDS = new Map().set("number", "integer").set("bigint", "integer");
+/** The catalog's type names, where they differ from `typeof`. */
+const CATALOG_TYPE_NAMES = new Map().set("number", "integer").set("bigint", "integer");
 
-/** @type {(text: string) => boolean} True for a bound such as "2026-01", also with a high letter behind it. */
-const beginsTime = (text) => ZERO_TIME.startsWith(text.replace(/[~-\uffff]$/, "").replace(/\d/g, "0"));
+/**
+ * Returns whether a bound is a timestamp prefix such as "2026-01", optionally followed by "~" or above.
+ * @type {(text: string) => boolean}
+ */
+const isTimestampPrefix = (text) => ZERO_TIME.startsWith(text.replace(/[~-\uffff]$/, "").replace(/\d/g, "0"));
 
 /** @param {string} text */
 function timeOf(text) {
@@ -24,27 +27,27 @@ function timeOf(text) {
   }
 }
 
-/** The parts that one indexed field can have. */
+/** The type of one indexed field. */
 export class FieldType {
   /** @param {Form} form */
   constructor(form) {
-    const forms = alternatives(form).filter((it) => it.type !== "null");
-    /** @type {Set<string | undefined>} Undefined stands for any. */
-    this.words = new Set(forms.map((it) => it.type));
+    const forms = alternatives(form).filter((option) => option.type !== "null");
+    /** @type {Set<string | undefined>} The allowed type names. Undefined allows any type. */
+    this.words = new Set(forms.map((option) => option.type));
     this.isDate = forms[0]?.format === "date-time";
     this.want = this.isDate ? "a Date" : `the type ${[...this.words].join(" or ")}`;
   }
 
   /**
-   * The part or the Date that it stands for, or undefined if it does not fit.
+   * Returns the lookup value, converted to a Date if necessary, or undefined if it has the wrong type.
    * @param {unknown} part
-   * @param {boolean} isBound Rows need not be equal to it.
+   * @param {boolean} isBound True for a range bound, which may be a partial timestamp.
    */
   fitted(part, isBound) {
     if (part === null || this.words.has(undefined)) return part;
-    if (!this.words.has(WORDS.get(typeof part) ?? typeof part)) return undefined;
+    if (!this.words.has(CATALOG_TYPE_NAMES.get(typeof part) ?? typeof part)) return undefined;
     if (!this.isDate || typeof part !== "string") return part;
-    return isBound && beginsTime(part) ? part : timeOf(part);
+    return isBound && isTimestampPrefix(part) ? part : timeOf(part);
   }
 
   /** Encodes a part or a bound. A declared Date gets the nine decimals that all SDKs write. @param {unknown} part */

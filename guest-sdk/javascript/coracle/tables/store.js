@@ -1,4 +1,4 @@
-// The host's interfaces `store` and `rows`, with their answers taken apart and with keys as letters.
+// Wraps the host's `store` and `rows` interfaces: decodes their responses, and passes keys as binary strings.
 
 import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 
@@ -7,7 +7,8 @@ import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
  * @property {(table: Uint8Array, key: Uint8Array) => Uint8Array} get
  * @property {(table: Uint8Array, key: Uint8Array, version: number, value: Uint8Array) => void} put
  * @property {(table: Uint8Array, key: Uint8Array) => boolean} remove
- * @property {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} scan
+ * @property {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, limit: number) =>
+ *   Uint8Array} scan
  * @property {(table: Uint8Array) => bigint | number} count
  * @property {(table: Uint8Array) => void} clear
  * @property {(table: string, key: string, version: number) => string | null} getText
@@ -34,13 +35,13 @@ import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 
 export const [MAX_NAME_BYTES, MAX_VALUE_BYTES, MAX_TABLES] = [128, 1 << 20, 256];
 
-/** Rows in a page. Many loops end early, so pages begin small, and double. */
+/** The initial and maximum number of rows per page. Many loops end early, so pages start small and double. */
 export const [FIRST_PAGE, MAX_PAGE] = [16, 512];
 
-/** The host has not cut an answer short that has fewer bytes, however it counts them. */
+/** A scan response below this size cannot have been truncated by the host's byte limit. */
 const UNCUT_BYTES = 1 << 19;
 
-/** @type {(letters: string) => string} Bytes with their length, as `Packed` reads them. */
+/** @type {(letters: string) => string} Prefixes a binary string with its length, as `Packed` expects. */
 export const sized = (letters) => number(letters.length) + letters;
 
 export class Packed {
@@ -62,9 +63,12 @@ export class Packed {
   }
 }
 
-/** All tables of the host, and what the running call may do and has done with them. */
+/** The host's table functions, and the current call's access to them. */
 export class Store {
-  /** @type {Call | undefined} Each call has an object of its own. */
+  /**
+   * The current call. Each call has a new object, so scans can detect that their call has ended.
+   * @type {Call | undefined}
+   */
   call;
   hasWritten = false;
 
@@ -76,7 +80,7 @@ export class Store {
 
 /** One table of the host. */
 export class HostTable {
-  /** How often it was cleared, which spoils the pages that were fetched before. */
+  /** The number of `clear` calls. A change invalidates the pages fetched earlier. */
   clearings = 0;
 
   /** @param {Store} store @param {string} name */
@@ -121,19 +125,19 @@ export class HostTable {
   }
 
   /**
-   * The rows from `start` to below `end`, each as it was when its page was fetched.
+   * Yields the rows from `start` up to but excluding `end`, as they were when their page was fetched.
    * @param {{ start?: string, end?: string, reverse?: boolean }} span
    * @returns {Generator<Stored>}
    */
   *scan({ start = "", end = "", reverse = false }) {
-    for (let most = FIRST_PAGE; end === "" || start < end; most = Math.min(most * 2, MAX_PAGE)) {
-      const page = new Packed(this.store.imports.scan(this.name, fromLetters(start), fromLetters(end), reverse, most));
+    for (let limit = FIRST_PAGE; end === "" || start < end; limit = Math.min(limit * 2, MAX_PAGE)) {
+      const page = new Packed(this.store.imports.scan(this.name, fromLetters(start), fromLetters(end), reverse, limit));
       let [count, key] = [0, ""];
       for (; page.at < page.all.length; count++) {
         key = toLetters(page.bytes());
         yield { key, layout: page.number(), value: page.bytes() };
       }
-      if (count < most && page.at < UNCUT_BYTES) return;
+      if (count < limit && page.at < UNCUT_BYTES) return;
       if (reverse) end = key;
       else start = `${key}\0`;
     }

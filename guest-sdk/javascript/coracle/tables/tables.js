@@ -1,4 +1,4 @@
-// All tables of a machine, from its beginning and around each call.
+// Manages a machine's tables: initialization, row conversion, and the start and end of each call.
 
 import { Misfit } from "../bare.js";
 import { fromLetters, toLetters, toText } from "../bytes.js";
@@ -16,7 +16,7 @@ import { unwatchAll } from "./watches.js";
 /** @import { Rows } from "./rows.js" */
 /** @import { Imports } from "./store.js" */
 
-/** The command with which the host has a row converted (docs/reference/contract-tables.md). */
+/** The command that the host sends to convert a row (docs/reference/contract-tables.md). */
 const CONVERT = "coracle_convert";
 
 /** The flag of a conversion for a rollback. */
@@ -27,7 +27,10 @@ export class Tables {
   all = [];
   /** @type {string[]} */
   dropped = [];
-  /** @type {[Rows, unknown][] | undefined} While a state is loaded, what it has under the names of tables. */
+  /**
+   * During a restore, the snapshot fields that must move into tables of the same name.
+   * @type {[Rows, unknown][] | undefined}
+   */
   #maps;
 
   /** @param {Imports} imports */
@@ -51,9 +54,9 @@ export class Tables {
   }
 
   /**
-   * Gives the attached machine the host's rows. Throws a StateError if they do not fit.
+   * Connects the attached machine to the stored rows. Throws a StateError if they are incompatible.
    * @param {Root} root
-   * @param {() => void} [load] Gives it the rest of its state.
+   * @param {() => void} [load] Restores the rest of the state.
    */
   start(root, load) {
     this.all.forEach(readLayouts);
@@ -125,12 +128,15 @@ export class Tables {
     for (let at = 0; at < all.length; at++) all[at].commit();
   }
 
-  /** True if a refused command must be undone even if it checks first. @param {unknown} refusal */
+  /** Returns whether a refused command must be undone despite `checksFirst`. @param {unknown} refusal */
   mustUndo(refusal) {
     return this.store.hasWritten || refusal instanceof TableRefusal;
   }
 
-  /** Ends a call, however it went. @param {boolean} isKept The state stays as it is, and may hold rows. */
+  /**
+   * Ends a call, whether it succeeded or failed.
+   * @param {boolean} isKept True if the call is not undone, so the state may still refer to rows.
+   */
   end(isKept) {
     unwatchAll();
     const { all } = this;
@@ -161,10 +167,12 @@ export class Tables {
 
   /** @param {Rows} rows @param {unknown} map */
   #move(rows, map) {
-    // Go writes an empty map so.
+    // Go writes an empty map as null.
     if (map === null || map === undefined) return;
     if (rows.version > 1 && map instanceof Map && map.size > 0) {
-      throw new StateError(`the entries of the state's ${rows.name} have no version. Move them into a table of version 1 first`);
+      throw new StateError(
+        `the entries of the state's ${rows.name} have no version. Move them into a table of version 1 first`,
+      );
     }
     const { isTuple, parts } = rows.keys;
     try {
@@ -179,7 +187,9 @@ export class Tables {
       }
     } catch (error) {
       const reason = error instanceof Misfit ? error.reason : messageOf(error);
-      throw new StateError(`the state's ${rows.name} cannot move into the table: ${reason}. \`static formerFields\` can convert it`);
+      throw new StateError(
+        `the state's ${rows.name} cannot move into the table: ${reason}. \`static formerFields\` can convert it`,
+      );
     }
   }
 }

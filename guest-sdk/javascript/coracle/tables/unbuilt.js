@@ -5,10 +5,10 @@ import { KEY_SEPARATOR, ROW_SEPARATOR } from "./scans.js";
 /** @import { Index } from "./indexes.js" */
 /** @import { Page } from "./store.js" */
 
-/** Each step of an upgrade reads the whole table again, with the fuel of one call. */
+/** The maximum table size. Each step of an upgrade reads the whole table again, with the fuel of one call. */
 const MAX_ROWS = 2000;
 
-/** The entries stay valid, because no row changes in an instance that converts rows. */
+/** An index computed in memory. It stays valid, because no row changes in an instance that converts rows. */
 export class UnbuiltIndex {
   /** @type {string[] | undefined} */
   #entries;
@@ -19,7 +19,10 @@ export class UnbuiltIndex {
     this.index = index;
   }
 
-  /** @type {(start: string, end: string, reverse: boolean) => Page} All entries of a range, without their rows. */
+  /**
+   * Returns all entries of a range, without their rows.
+   * @type {(start: string, end: string, reverse: boolean) => Page}
+   */
   page(start, end, reverse) {
     const entries = (this.#entries ??= this.#compute());
     const found = entries.slice(countBelow(entries, start), countBelow(entries, end));

@@ -1,4 +1,4 @@
-// Writes and reads rows. Unlike a state, a row must be of its declared type, because the catalog vouches for that.
+// Encodes and decodes rows. Unlike the state, a row must match its declared type, which the catalog guarantees.
 
 import { Foreign, LOCKED, isPlain } from "../bare.js";
 import { described } from "../described.js";
@@ -18,17 +18,23 @@ import { MapOrder } from "./map-order.js";
 /** @typedef {Map<string, { type?: Type, isOptional: boolean, hasDefault?: boolean }>} Fields */
 
 /** @type {(declared: unknown, where: string, classes: Classes) => Type | undefined} */
-export const typed = (declared, where, classes) => typeOf(declared, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes) });
+export const typed = (declared, where, classes) =>
+  typeOf(declared, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes) });
 
-/** @type {(type: Type | undefined) => Type | undefined} A type with only the kinds that a state knows. */
+/**
+ * Reduces a type to the kinds that save.js and load.js support.
+ * @type {(type: Type | undefined) => Type | undefined}
+ */
 function forState(type) {
   if (!type || type.kind === "check" || type.kind === "tuple") return undefined;
   if (type.kind === "nullable") return forState(type.parts?.[0]);
-  const fields = type.fields && new Map(Array.from(type.fields, ([name, it]) => [name, { ...it, type: forState(it.type) }]));
+  const fields =
+    type.fields &&
+    new Map(Array.from(type.fields, ([name, field]) => [name, { ...field, type: forState(field.type) }]));
   return { ...type, key: forState(type.key), item: forState(type.item), fields };
 }
 
-/** The rows of one table. */
+/** The row type of one table. */
 export class RowType {
   /** @type {Map<Function, Fields>} */
   #ofClasses = new Map();
@@ -44,7 +50,7 @@ export class RowType {
     this.codec = new RowCodec(this.type, classes, (type) => this.fieldsOf(type));
     this.isJson = isJsonType(this.type);
     const fields = [...(this.type?.fields?.values() ?? [{ type: this.type }])];
-    /** A row contains no objects. */
+    /** True if rows contain no nested objects. */
     this.isFlat = this.isJson && fields.every(({ type }) => isPrimitiveType(type));
   }
 
@@ -53,7 +59,10 @@ export class RowType {
     return loadRow(text, this.inState, this.table, this.classes, {});
   }
 
-  /** Writes any row, or throws why it does not fit. `codec` is faster for ordinary rows. @param {unknown} row */
+  /**
+   * Encodes any row, or throws if it does not match the type. `codec` is faster for ordinary rows.
+   * @param {unknown} row
+   */
   encode(row) {
     if (isJson(row, this.type, 0)) return JSON.stringify(row);
     if (row === undefined) throw new TypeError("undefined is not a valid row: use delete()");
@@ -62,7 +71,7 @@ export class RowType {
   }
 
   /**
-   * A row, and the text that it has until it is changed. Another build may have spelled it otherwise.
+   * Decodes and validates a row. Also returns this build's encoding, which may differ from the stored text.
    * @param {string} text
    * @param {boolean} [dropsUnknown] Ignores the fields that the row type lacks.
    * @returns {{ row: unknown, text: string, isJson?: boolean }}
@@ -81,7 +90,8 @@ export class RowType {
   }
 
   /**
-   * Returns a text to be read like a stored row, so a migration may return bare forms, or a plain object for a class.
+   * Runs a migration and returns the encoded result. The result is then decoded like a stored row, so a migration may
+   * return plain JSON in place of a Date or a class instance.
    * @param {string} text
    * @param {(old: unknown) => unknown} migrate
    */
@@ -97,12 +107,15 @@ export class RowType {
     return JSON.stringify(row, (_, value) => order.ordered(value));
   }
 
-  /** The objects of a row, without the author's constants and the contents of hooked classes. @param {unknown} row */
+  /**
+   * Returns the objects of a row, without the author's constants and the contents of hooked classes.
+   * @param {unknown} row
+   */
   partsOf(row) {
     const { names, layouts, hooks } = this.classes;
     /** @type {Set<object>} */
     const parts = new Set();
-    for (const open = [row]; open.length > 0; ) {
+    for (const open = [row]; open.length > 0;) {
       const value = open.pop();
       if (typeof value !== "object" || value === null || parts.has(value) || names.has(value)) continue;
       const prototype = Object.getPrototypeOf(value);
@@ -123,7 +136,8 @@ export class RowType {
   /**
    * Makes it an error to change a row, as far as JavaScript can.
    * @param {unknown} row
-   * @param {Set<object>} [fetched] Its parts when it was read. A Map, a Set or a Date that the machine has added stays the machine's.
+   * @param {Set<object>} [fetched] The objects that the row had when it was read. A Map, a Set or a Date that the
+   *   machine added later stays mutable.
    */
   freeze(row, fetched) {
     if (this.isFlat) return void Object.freeze(row);
@@ -146,7 +160,7 @@ export class RowType {
     const { classes } = this;
     /** @type {Set<object> | undefined} */
     let seen;
-    for (const open = [row]; open.length > 0; ) {
+    for (const open = [row]; open.length > 0;) {
       const value = open.pop();
       if (typeof value !== "object" || value === null) continue;
       const prototype = Object.getPrototypeOf(value);
@@ -172,7 +186,9 @@ export class RowType {
     this.#ofClasses.set(type.declared, (fields = new Map()));
     const layout = this.classes.layout(type.declared);
     // The layout's own types have lost `nullable`.
-    const [types, added] = ["fieldTypes", "addedFields"].map((name) => Object.assign(Object.create(null), ...layout.chain.map((Part) => Part[name])));
+    const [types, added] = ["fieldTypes", "addedFields"].map((name) =>
+      Object.assign(Object.create(null), ...layout.chain.map((Part) => Part[name])),
+    );
     for (const name of new Set([...layout.expected, ...layout.types.keys()])) {
       if (name === OTHERS || layout.methods.has(name)) continue;
       fields.set(name, {
@@ -194,13 +210,17 @@ export class RowType {
       for (const name of Object.keys(value)) if (!type.fields?.has(name)) delete value[name];
     }
     if (type.kind === "tuple" ? !Array.isArray(value) || value.length !== type.parts?.length : !type.holds(value)) {
-      throw new TypeError(`${path} is ${isPlain(value) ? `{${Object.keys(value).join(", ")}}` : shown(value)}: want ${type.want}`);
+      throw new TypeError(
+        `${path} is ${isPlain(value) ? `{${Object.keys(value).join(", ")}}` : shown(value)}: want ${type.want}`,
+      );
     }
     if (type.kind === "value" || type.kind === "check" || seen.has(value)) return;
     if (type.kind === "class") seen.add(value);
     const fields = this.fieldsOf(type);
     for (const [name, field] of fields ?? []) {
-      if (field.hasDefault && name[0] !== "#" && !(name in value)) throw new TypeError(`${path}.${name} is missing, and its default would come back: assign to it`);
+      if (field.hasDefault && name[0] !== "#" && !(name in value)) {
+        throw new TypeError(`${path}.${name} is missing, and its default would come back: assign to it`);
+      }
       const isAbsent = value[name] === undefined || (name in Object.prototype && !Object.hasOwn(value, name));
       const isLeftOut = isAbsent && (field.isOptional || name[0] === "#");
       if (!isLeftOut) this.#check(value[name], field.type, `${path}.${name}`, seen, drops);
@@ -212,7 +232,10 @@ export class RowType {
     }
   }
 
-  /** @type {(type: Type | undefined, outer: unknown[]) => Form} Unlike the type of a result, it has all fields of a class. */
+  /**
+   * Returns the JSON Schema of a row type. Unlike a result's schema, it includes all fields of a class.
+   * @type {(type: Type | undefined, outer: unknown[]) => Form}
+   */
   #formOf(type, outer) {
     /** @type {(part: Type | undefined) => Form} */
     const inner = (part) => this.#formOf(part, type?.kind === "class" ? [...outer, type.declared] : outer);
@@ -220,7 +243,9 @@ export class RowType {
     if (type?.kind === "class" && this.classes.isHooked(type.declared)) return { "x-opaque": true };
     switch (type?.kind) {
       case "schema":
-        this.classes.faults.push(`a row of ${this.table} has a schema, which only a command can have: declare a type or Object`);
+        this.classes.faults.push(
+          `a row of ${this.table} has a schema, which only a command can have: declare a type or Object`,
+        );
         return {};
       case "value":
       case "check":
@@ -240,8 +265,10 @@ export class RowType {
     const all = [...fields];
     return {
       type: "object",
-      properties: Object.fromEntries(all.map(([name, it]) => [name, { ...inner(it.type), "x-optional": it.isOptional || undefined }])),
-      required: all.filter(([, it]) => !it.isOptional && !it.hasDefault).map(([name]) => name),
+      properties: Object.fromEntries(
+        all.map(([name, field]) => [name, { ...inner(field.type), "x-optional": field.isOptional || undefined }]),
+      ),
+      required: all.filter(([, field]) => !field.isOptional && !field.hasDefault).map(([name]) => name),
       additionalProperties: type?.isOpen ? inner(type.item) : undefined,
     };
   }

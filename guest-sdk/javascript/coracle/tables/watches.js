@@ -1,23 +1,29 @@
-// Tells when an indexed field of a row is assigned, so that a loop of lookups need not compare all rows each time.
+// Detects assignments to the indexed fields of rows, so that repeated lookups need not compare every row.
 //
-// A proxy would be another object than the one that the author has inserted. So the fields become accessors for a while.
+// The fields temporarily become accessors. A proxy would not work, because the author holds the original object.
 
 import { define } from "../bare.js";
 
-/** @type {Map<unknown, { end: () => void, hasChanged: () => boolean }>} The watches by their rows. There are none between calls. */
+/** @type {Map<unknown, { end: () => void, hasChanged: () => boolean }>} By row. Empty between calls. */
 const watched = new Map();
 
 /**
- * Answers whether the row can be watched.
+ * Starts watching a row. Returns false if the row cannot be watched.
  * @param {object} row
  * @param {string[]} fields
- * @param {() => void} tell It is called once, when the watch ends.
+ * @param {() => void} onEnd Called once, when the watch ends.
  */
-export function watch(row, fields, tell) {
+export function watch(row, fields, onEnd) {
   const found = fields.map((name) => Object.getOwnPropertyDescriptor(row, name));
   if (watched.has(row) || !Object.isExtensible(row)) return false;
-  if (!found.every((it, at) => (it ? it.writable && it.configurable : !(fields[at] in row)))) return false;
-  if (found.some((it) => it?.value instanceof Uint8Array)) return false;
+  if (
+    !found.every((descriptor, at) =>
+      descriptor ? descriptor.writable && descriptor.configurable : !(fields[at] in row),
+    )
+  ) {
+    return false;
+  }
+  if (found.some((descriptor) => descriptor?.value instanceof Uint8Array)) return false;
   const getters = fields.map((name, at) => {
     const value = found[at]?.value;
     const get = () => value;
@@ -34,9 +40,9 @@ export function watch(row, fields, tell) {
       if (found[at]) Reflect.defineProperty(row, name, found[at]);
       else Reflect.deleteProperty(row, name);
     });
-    tell();
+    onEnd();
   };
-  const times = found.map((it) => it?.value instanceof Date && it.value.getTime());
+  const times = found.map((descriptor) => descriptor?.value instanceof Date && descriptor.value.getTime());
   const hasChanged = () => {
     for (let at = 0; at < fields.length; at++) {
       if (!(fields[at] in row) || (times[at] !== false && times[at] !== found[at]?.value.getTime())) return true;
@@ -55,12 +61,12 @@ export function unwatch(row) {
   end();
 }
 
-/** Finds what no accessor notices: the operator `delete`, and a change within a Date. */
+/** Ends the watches of rows with changes that accessors miss: a deleted field or a mutated Date. */
 export function unwatchChanged() {
   watched.forEach(({ hasChanged }, row) => hasChanged() && unwatch(row));
 }
 
-/** Answers whether any row was watched. */
+/** Ends all watches. Returns whether any row was watched. */
 export function unwatchAll() {
   if (watched.size === 0) return false;
   for (const { end } of watched.values()) end();

@@ -1,4 +1,4 @@
-// Plays the host's part in an upgrade of tables: the checks, the catalog and the conversion of rows.
+// Simulates the host's part in an upgrade of tables: the checks, the catalog and the conversion of rows.
 
 import { fromUtf8, toBytes, toLetters, toText } from "../bytes.js";
 import { StateError } from "../places.js";
@@ -29,7 +29,7 @@ export function startTables(tables, store, root, load) {
   if (changed.length === 0) return;
   const state = stateOf(root);
   const native = globalThis.structuredClone;
-  // Unlike the function of a plugin, that of Node.js rejects the proxies that keep maps in order.
+  // Use the plugin's `structuredClone`, because the Node.js version rejects the proxies that keep maps in order.
   Object.assign(globalThis, { structuredClone });
   try {
     const converted = changed.map((rows) => convertAll(tables, rows));
@@ -47,7 +47,10 @@ export function startTables(tables, store, root, load) {
   }
 }
 
-/** Undefined if the state has a class that only a plugin can save. @param {Root} root */
+/**
+ * Returns a snapshot for comparison, or undefined if the state has a class that only a plugin can save.
+ * @param {Root} root
+ */
 function stateOf(root) {
   try {
     return Buffer.concat(snapshotOf(root)).toString("latin1");

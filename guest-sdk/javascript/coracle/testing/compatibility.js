@@ -18,7 +18,7 @@ export function obstacleOf(rows, key, { version, type }) {
 }
 
 /**
- * Names what this build would lose or misread of a value of the old type, if anything.
+ * Describes the data that the new type would lose or misread in a value of the old type, if any.
  * @type {(old: Form, now: Form, path: string) => string | undefined}
  */
 function lossOf(old, now, path) {
@@ -28,7 +28,10 @@ function lossOf(old, now, path) {
   }
 }
 
-/** @type {typeof lossOf} Types of this SDK have no `minimum` or `maximum`. */
+/**
+ * Compares two types without alternatives. This SDK never declares a `minimum` or a `maximum`.
+ * @type {typeof lossOf}
+ */
 function lossOfOne(old, now, path) {
   if (!now.type || old["x-opaque"]) return undefined;
   const fewer = `${path} takes fewer values than before`;

@@ -1,4 +1,4 @@
-// What can be called of a machine, with the readers and writers that its plugin has.
+// Describes a machine's methods for the harness, using the same parsers and serializers as the plugin.
 
 import "./engine.js";
 import { answerWriter } from "../answers.js";
@@ -17,19 +17,19 @@ import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
 
 /**
  * @typedef {object} Callable
- * @property {string} name As the host knows it.
+ * @property {string} name The method's name in the schema.
  * @property {string} kind
  * @property {boolean} checksFirst
- * @property {(args: unknown) => string | Uint8Array} spell What a client sends.
+ * @property {(args: unknown) => string | Uint8Array} spell Encodes arguments as a client does.
  * @property {(given: string | Uint8Array) => unknown} read
  * @property {(args: unknown) => unknown} code
- * @property {(outcome: unknown) => unknown} answer What a client gets.
+ * @property {(outcome: unknown) => unknown} answer Converts a result to the value that a client receives.
  */
 
 /**
  * @typedef {object} Definition
  * @property {boolean} hasMethods
- * @property {Map<string, Callable>} callables By their names in the class.
+ * @property {Map<string, Callable>} callables The methods, keyed by their names in the class.
  * @property {(name: string) => Method | undefined} method
  * @property {(value: unknown, hasFloats?: boolean) => string} toJson
  * @property {(topic: string, json: string) => void} [checkEvent] Throws if the data does not have the declared type.
@@ -57,7 +57,9 @@ function withMethods(Machine, classes, toJson) {
   const { methods, events } = declared(Machine, classes, {});
   const callables = new Map();
   for (const method of methods.values()) {
-    const name = ["onStart", "onMembers"].find((it) => wireName(it) === method.name && it in Machine.prototype) ?? method.name;
+    const name =
+      ["onStart", "onMembers"].find((hook) => wireName(hook) === method.name && hook in Machine.prototype) ??
+      method.name;
     const type = resultType(method);
     /** @type {Callable["answer"]} */
     const answer = (outcome) => checkedOutput(type, parseExact(toJson(outcome, method.givesFloats)), "result");
@@ -112,7 +114,8 @@ function textOf(given) {
 }
 
 /**
- * The SDK reads the fields of a class from its source, which a build indents by two spaces. Test runners do otherwise.
+ * Runs `read` with class sources reindented to two spaces. The SDK parses fields from the source as the build formats
+ * it, and test runners indent differently.
  * @template T
  * @param {() => T} read
  */

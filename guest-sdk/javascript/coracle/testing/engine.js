@@ -1,4 +1,4 @@
-// Gives older releases of Node.js what the SDK uses of QuickJS.
+// Polyfills the QuickJS features that the SDK uses and older Node.js releases lack.
 
 import v8 from "node:v8";
 import vm from "node:vm";

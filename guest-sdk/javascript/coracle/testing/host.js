@@ -1,4 +1,4 @@
-// Stands in for the node during one call: for its clock, its answers to the SDK, and its reading of effects.
+// Simulates the node during one call: provides the clock and the host functions, and decodes the effects.
 
 import { encoded } from "../bytes.js";
 import { running } from "../effects.js";
@@ -42,26 +42,26 @@ export function hosted({ method, toJson }, { time, due, index, caller, config, h
 
 /** @param {number} millis */
 function stopClock(millis) {
-  const [Usual, zone] = [Date, process.env.TZ];
+  const [RealDate, zone] = [Date, process.env.TZ];
   const now = () => millis;
-  globalThis.Date = new Proxy(Usual, {
-    apply: () => new Usual(millis).toString(),
-    construct: (_, given, Class) => Reflect.construct(Usual, given.length > 0 ? given : [millis], Class),
-    get: (_, name) => (name === "now" ? now : Reflect.get(Usual, name)),
+  globalThis.Date = new Proxy(RealDate, {
+    apply: () => new RealDate(millis).toString(),
+    construct: (_, given, Class) => Reflect.construct(RealDate, given.length > 0 ? given : [millis], Class),
+    get: (_, name) => (name === "now" ? now : Reflect.get(RealDate, name)),
   });
-  Usual.prototype.constructor = Date;
-  // A plugin's local time is UTC. Half a year on, summer time has begun or ended.
-  const isElsewhere = [0, 183].some((days) => new Usual(millis + days * 86_400_000).getTimezoneOffset() !== 0);
+  RealDate.prototype.constructor = Date;
+  // A plugin's time zone is UTC. Also check half a year ahead, to detect daylight saving time.
+  const isElsewhere = [0, 183].some((days) => new RealDate(millis + days * 86_400_000).getTimezoneOffset() !== 0);
   if (isElsewhere) process.env.TZ = "UTC";
   return () => {
-    globalThis.Date = Usual.prototype.constructor = Usual;
+    globalThis.Date = RealDate.prototype.constructor = RealDate;
     if (isElsewhere && zone === undefined) delete process.env.TZ;
     else if (isElsewhere) process.env.TZ = zone;
   };
 }
 
 /**
- * The effects of the running command, which docs/reference/contract.md spells.
+ * Decodes the effects of the current command (docs/reference/contract.md).
  * @returns {({ topic: string, json: string } | { send: Send } | { command: string, due?: bigint })[]}
  */
 export function effectsOf() {

@@ -1,5 +1,5 @@
-// Answers the messages of a harness, by hand or by another harness.
-// None of this is a member of `Harness`, where it would hide a machine's method of the same name.
+// Answers the messages that a harness sends, either manually or through another harness.
+// These functions are not members of `Harness`, where they would hide a machine's methods of the same name.
 
 import { parseExact } from "../bare.js";
 import { Wait } from "../endings.js";
@@ -12,7 +12,7 @@ import { inTurn } from "./turns.js";
 /** @typedef {{ outcome?: string, result?: unknown, reason?: string, status?: number, body?: string }} Told */
 
 /**
- * @typedef {object} End What a link needs of a harness.
+ * @typedef {object} End The interface of a harness at one end of a link.
  * @property {Outbox} outbox
  * @property {(link: string) => void} unblock
  * @property {boolean} hasMethods
@@ -21,13 +21,13 @@ import { inTurn } from "./turns.js";
  * @property {(timer: string) => Steps<void>} ring
  */
 
-/** Machines that are not quiet after so many messages are taken to send in a circle. */
+/** The default message limit, beyond which the machines are assumed to be in an endless loop. */
 const MAX_DELIVERIES = 10_000;
 
 const MAX_ANSWER_BYTES = 64 << 10;
 const MAX_RESULT_DEPTH = 125;
 
-/** The statuses from 400 to 499 that are no refusal. */
+/** The 4xx statuses that do not count as a refusal. */
 const UNDECIDED = [401, 403, 408, 409, 425, 429];
 
 const OUTCOMES = ["ok", "refused", "failed", "unknown"];
@@ -71,13 +71,22 @@ export function setQueueFull(harness, link, full = true) {
   else if (outbox.fullLinks.delete(link)) unblock(link);
 }
 
-/** @param {object} harness @param {string} link @param {string} [outcome] @param {Told} [told] */
-export function answer(harness, link, outcome = "ok", told = {}) {
-  if (!OUTCOMES.includes(outcome)) throw new RangeError(`${JSON.stringify(outcome)} is not a valid outcome: expected one of ${OUTCOMES.join(", ")}`);
-  for (const [name, text = ""] of [["reason", told.reason], ["body", told.body]]) {
-    if (typeof text !== "string") throw new TypeError(`the ${name} of an answer is of type ${typeof text}: expected a string, as from JSON.stringify`);
+/** @param {object} harness @param {string} link @param {string} [outcome] @param {Told} [details] */
+export function answer(harness, link, outcome = "ok", details = {}) {
+  if (!OUTCOMES.includes(outcome)) {
+    throw new RangeError(`${JSON.stringify(outcome)} is not a valid outcome: expected one of ${OUTCOMES.join(", ")}`);
   }
-  return inTurn(settle(endOf(harness), link, { ...told, outcome }));
+  for (const [name, text = ""] of [
+    ["reason", details.reason],
+    ["body", details.body],
+  ]) {
+    if (typeof text !== "string") {
+      throw new TypeError(
+        `the ${name} of an answer is of type ${typeof text}: expected a string, as from JSON.stringify`,
+      );
+    }
+  }
+  return inTurn(settle(endOf(harness), link, { ...details, outcome }));
 }
 
 /** @param {object} harness @param {string} link @param {number} status @param {string} [body] */
@@ -88,8 +97,12 @@ export function respond(harness, link, status, body) {
 }
 
 /** @param {End} end @param {string} link @param {Told} told @returns {Steps<void>} */
-function* settle({ outbox, toJson, ring }, link, { outcome = "ok", result = null, reason = "", status = 0, body = "" }) {
-  const at = outbox.queue.findIndex((it) => it.link === link);
+function* settle(
+  { outbox, toJson, ring },
+  link,
+  { outcome = "ok", result = null, reason = "", status = 0, body = "" },
+) {
+  const at = outbox.queue.findIndex((queued) => queued.link === link);
   if (at < 0) throw new RangeError(`no message is pending on the link ${JSON.stringify(link)}: see sent()`);
   const [{ number, when, callback }] = outbox.queue.splice(at, 1);
   if (!callback || (when === BOUNCED && outcome === "ok")) return;
@@ -128,7 +141,9 @@ export class Network {
   link(sender, link, receiver) {
     const [from, to] = [sender, receiver].map((name) => {
       if (Object.hasOwn(this.#machines, name)) return endOf(this.#machines[name]);
-      throw new RangeError(`the network has no machine ${JSON.stringify(name)}; it has ${Object.keys(this.#machines).join(", ")}`);
+      throw new RangeError(
+        `the network has no machine ${JSON.stringify(name)}; it has ${Object.keys(this.#machines).join(", ")}`,
+      );
     });
     if (!from.hasMethods || !to.hasMethods) {
       const name = from.hasMethods ? receiver : sender;
@@ -144,12 +159,16 @@ export class Network {
   /** @param {number} limit @returns {Steps<number>} */
   *#deliver(limit) {
     let count = 0;
-    for (let before = -1; count > before; ) {
+    for (let before = -1; count > before;) {
       before = count;
       for (const { sender, link, from, to } of this.#links.values()) {
-        const message = from.outbox.queue.find((it) => it.link === link);
+        const message = from.outbox.queue.find((queued) => queued.link === link);
         if (!message) continue;
-        if (count++ >= limit) throw new RangeError(`${sender} still sends on ${link} after ${limit} messages: break the loop, or pass a higher limit`);
+        if (count++ >= limit) {
+          throw new RangeError(
+            `${sender} still sends on ${link} after ${limit} messages: break the loop, or pass a higher limit`,
+          );
+        }
         yield* settle(from, link, yield* to.receive(message.command, `fsm:${sender}`));
       }
     }

@@ -1,10 +1,13 @@
-// Reaches fields such as `#count` from outside of their class, as the debugger's console does. A build adds accessors for that.
+// Accesses private fields such as `#count` through the Node.js inspector. Plugins use generated accessors instead.
 
 import { Session } from "node:inspector";
 
-/** The global through which objects get to the console. */
-const DESK = "coracleDesk";
-const [OBJECT, VALUE] = [`${DESK}.objects[${DESK}.at]`, `${DESK}.values[${DESK}.at]`];
+/** The name of the global that passes objects to the inspector. */
+const INSPECTOR_GLOBAL = "coracleDesk";
+const [OBJECT, VALUE] = [
+  `${INSPECTOR_GLOBAL}.objects[${INSPECTOR_GLOBAL}.at]`,
+  `${INSPECTOR_GLOBAL}.values[${INSPECTOR_GLOBAL}.at]`,
+];
 
 /** @type {WeakMap<object, string[]>} The names of private fields, by prototype. */
 const known = new WeakMap();
@@ -12,14 +15,11 @@ const known = new WeakMap();
 /** @type {Session | undefined} */
 let session;
 
-/**
- * The names of an object's private fields.
- * @param {object} object
- */
+/** Returns the names of an object's private fields. @param {object} object */
 export function privateFields(object) {
   const prototype = Object.getPrototypeOf(object);
   if (!prototype) return [];
-  const fields = known.get(prototype) ?? (mayHavePrivates(prototype) ? listed(object) : []);
+  const fields = known.get(prototype) ?? (mayHavePrivates(prototype) ? listPrivateFields(object) : []);
   known.set(prototype, fields);
   return fields;
 }
@@ -46,45 +46,54 @@ export function revealPrivateFields(machine, layout) {
 
 /** @type {(prototype: object | null) => boolean} */
 const mayHavePrivates = (prototype) =>
-  prototype !== null && (String(prototype.constructor).includes("#") || mayHavePrivates(Object.getPrototypeOf(prototype)));
+  prototype !== null &&
+  (String(prototype.constructor).includes("#") || mayHavePrivates(Object.getPrototypeOf(prototype)));
 
 /** @param {object} object */
-function listed(object) {
+function listPrivateFields(object) {
   /** @type {string[]} */
   let fields = [];
-  withDesk(object, (session) => {
-    session.post("Runtime.evaluate", { expression: DESK, objectGroup: DESK }, (_, { result }) => {
-      session.post("Runtime.getProperties", { objectId: result.objectId, ownProperties: true }, (_, all) => {
-        /** @type {{ name: string, value?: unknown }[]} */
-        const members = Reflect.get(all ?? {}, "privateProperties") ?? [];
-        fields = members.filter((it) => "value" in it).map((it) => it.name);
-      });
-    });
-    session.post("Runtime.releaseObjectGroup", { objectGroup: DESK });
+  withInspector(object, (session) => {
+    session.post(
+      "Runtime.evaluate",
+      { expression: INSPECTOR_GLOBAL, objectGroup: INSPECTOR_GLOBAL },
+      (_, { result }) => {
+        session.post("Runtime.getProperties", { objectId: result.objectId, ownProperties: true }, (_, all) => {
+          /** @type {{ name: string, value?: unknown }[]} */
+          const members = Reflect.get(all ?? {}, "privateProperties") ?? [];
+          fields = members.filter((member) => "value" in member).map((member) => member.name);
+        });
+      },
+    );
+    session.post("Runtime.releaseObjectGroup", { objectGroup: INSPECTOR_GLOBAL });
   });
   return fields;
 }
 
 /** @type {(objects: object[], values: unknown[], statement: string) => unknown[]} */
 function forEach(objects, values, statement) {
-  const desk = { objects, values, at: 0 };
-  // The console reaches private fields only from its outermost scope, so this declares nothing and catches nothing.
-  const expression = `for (; ${DESK}.at < ${objects.length}; ${DESK}.at++) void (${statement});`;
-  withDesk(desk, (session) => session.post("Runtime.evaluate", { expression, replMode: true }));
-  if (desk.at === objects.length) return values;
+  const exposed = { objects, values, at: 0 };
+  // The inspector can access private fields only in the outermost scope, so the code has no declaration or `try`.
+  const position = `${INSPECTOR_GLOBAL}.at`;
+  const expression = `for (; ${position} < ${objects.length}; ${position}++) void (${statement});`;
+  withInspector(exposed, (session) => session.post("Runtime.evaluate", { expression, replMode: true }));
+  if (exposed.at === objects.length) return values;
   throw new TypeError(
-    `a Harness cannot reach a private field of ${objects[desk.at].constructor.name}, to undo its changes. ` +
+    `a Harness cannot reach a private field of ${objects[exposed.at].constructor.name}, to undo its changes. ` +
       "If the class and an ancestor have private fields with the same name, rename one of them",
   );
 }
 
-/** @type {(desk: object, use: (session: Session) => void) => void} The session is of this thread, so it works at once. */
-function withDesk(desk, use) {
+/**
+ * Runs `use` with an object exposed to the inspector. A session on the same thread responds synchronously.
+ * @type {(desk: object, use: (session: Session) => void) => void}
+ */
+function withInspector(exposed, use) {
   if (!session) (session = new Session()).connect();
-  Reflect.set(globalThis, DESK, desk);
+  Reflect.set(globalThis, INSPECTOR_GLOBAL, exposed);
   try {
     use(session);
   } finally {
-    Reflect.deleteProperty(globalThis, DESK);
+    Reflect.deleteProperty(globalThis, INSPECTOR_GLOBAL);
   }
 }

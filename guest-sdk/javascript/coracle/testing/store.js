@@ -1,4 +1,4 @@
-// Stands in for the host's interfaces `store` and `rows`, with their limits and undo.
+// An in-memory implementation of the host's `store` and `rows` interfaces, with their limits and undo.
 
 import { fromLetters, fromUtf8, number, toBytes, toLetters } from "../bytes.js";
 import { MARK } from "../tables/codecs.js";
@@ -9,11 +9,11 @@ import { MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES, sized } from "../tables/st
 /** @import { Imports } from "../tables/store.js" */
 /** @typedef {{ key: string, version: number, value: string }} Row */
 
-/** A scan ends once it has so many bytes. */
+/** The response size at which a scan stops. */
 const SCAN_BYTES = 1 << 20;
 
-/** @type {(rows: Row[], key: string) => number} How many rows lie below a key. */
-function below(rows, key) {
+/** @type {(rows: Row[], key: string) => number} Returns the number of rows whose keys are less than `key`. */
+function countBelow(rows, key) {
   let [low, high] = [0, rows.length];
   while (low < high) {
     const middle = (low + high) >> 1;
@@ -23,7 +23,7 @@ function below(rows, key) {
   return low;
 }
 
-/** @type {(row: Row, version: number) => string} Empty if the row can only be read as bytes. */
+/** @type {(row: Row, version: number) => string} Returns a row's text, or "" if the row can only be read as bytes. */
 function textOf(row, version) {
   try {
     return row.version === version ? fromUtf8(row.value) : "";
@@ -55,7 +55,10 @@ export class MemoryStore {
     return copy;
   }
 
-  /** @type {(table: Uint8Array, layout: string, replace: () => void) => void} Keeps the rows that are replaced. */
+  /**
+   * Runs `replace`, and keeps the previous rows for a rollback.
+   * @type {(table: Uint8Array, layout: string, replace: () => void) => void}
+   */
   retain(table, layout, replace) {
     const before = [...this.#rows(table)];
     replace();
@@ -77,7 +80,11 @@ export class MemoryStore {
   /** Returns the function that undoes all writes from now until the next checkpoint. */
   checkpoint() {
     this.#undos = [];
-    return () => this.#undos.splice(0).reverse().forEach((undo) => undo());
+    return () =>
+      this.#undos
+        .splice(0)
+        .reverse()
+        .forEach((undo) => undo());
   }
 
   /** @param {Uint8Array} table @param {Uint8Array} key */
@@ -106,20 +113,22 @@ export class MemoryStore {
     return true;
   }
 
-  /** @type {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} */
-  scan(table, start, end, reverse, most) {
+  /** @type {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, limit: number) => Uint8Array} */
+  scan(table, start, end, reverse, limit) {
     let answer = "";
-    for (const { key, version, value } of this.#range(table, toLetters(start), toLetters(end), reverse, most)) {
+    for (const { key, version, value } of this.#range(table, toLetters(start), toLetters(end), reverse, limit)) {
       if (answer.length < SCAN_BYTES) answer += sized(key) + number(version) + sized(value);
     }
     return fromLetters(answer);
   }
 
-  /** @type {(table: Uint8Array, start: string, end: string, reverse: boolean, most: number) => Row[]} */
-  #range(table, start, end, reverse, most) {
+  /** @type {(table: Uint8Array, start: string, end: string, reverse: boolean, limit: number) => Row[]} */
+  #range(table, start, end, reverse, limit) {
     const rows = this.#rows(table);
-    const [from, to] = [below(rows, start), end ? below(rows, end) : rows.length];
-    return reverse ? rows.slice(Math.max(from, to - most), to).reverse() : rows.slice(from, Math.min(to, from + most));
+    const [from, to] = [countBelow(rows, start), end ? countBelow(rows, end) : rows.length];
+    return reverse
+      ? rows.slice(Math.max(from, to - limit), to).reverse()
+      : rows.slice(from, Math.min(to, from + limit));
   }
 
   /** @type {Imports["getText"]} */
@@ -167,9 +176,11 @@ export class MemoryStore {
     this.#undos.push(() => this.#tables.set(name, rows));
   }
 
-  /** The tables and indexes that have rows, without the host's own. */
+  /** Returns the tables and indexes that have rows, without the host's own. */
   names() {
-    return this.#filled().map(([name]) => fromUtf8(name)).filter((name) => !name.startsWith("."));
+    return this.#filled()
+      .map(([name]) => fromUtf8(name))
+      .filter((name) => !name.startsWith("."));
   }
 
   #filled() {
@@ -187,7 +198,7 @@ export class MemoryStore {
   /** @param {Uint8Array} table @param {Uint8Array} bytes */
   #find(table, bytes) {
     const [rows, key] = [this.#rows(table), toLetters(bytes)];
-    const at = below(rows, key);
+    const at = countBelow(rows, key);
     return { rows, at, row: rows[at]?.key === key ? rows[at] : undefined };
   }
 }

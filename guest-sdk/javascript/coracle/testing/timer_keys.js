@@ -8,7 +8,7 @@ import { mismatch, partOf } from "../outputs.js";
 
 const INSTANT = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
 
-/** @type {(method: Method, json: string) => string} Equal for the arguments of the same timer. */
+/** @type {(method: Method, json: string) => string} Returns a key that is equal for equivalent timer arguments. */
 export function timerKey({ params = [] }, json) {
   const properties = Object.fromEntries(params.map(({ name, type }) => [name, type]));
   return comparable({ properties }, parseExact(json));

@@ -7,13 +7,16 @@ import { timerKey } from "./timer_keys.js";
 /**
  * @typedef {object} Firing
  * @property {bigint} due In nanoseconds.
- * @property {number} chained How many timers have set each other for at once, up to this one.
+ * @property {number} chained The length of the chain of immediately due timers that led to this timer.
  * @property {string} [blockedBy] The link whose full queue has made the timer dormant.
  */
 
-/** @typedef {Firing & { command: string, ready: bigint, dormant: boolean }} Pending A timer, which fires at the time `ready`. */
+/**
+ * @typedef {Firing & { command: string, ready: bigint, dormant: boolean }} Pending A timer, which fires at the
+ *   time `ready`.
+ */
 
-/** So many timers may set each other for at once before a second passes. On a node, time passes by itself. */
+/** The maximum chain of immediately due timers. The next is delayed by a second, as time would pass on a node. */
 const MAX_CHAINED = 100;
 
 const SECOND = 1_000_000_000n;
@@ -22,7 +25,7 @@ const SECOND = 1_000_000_000n;
 const byTime = (a, b) => Number(a.ready - b.ready || a.due - b.due);
 
 export class Timers {
-  /** @type {Map<string, Pending>} In the order in which they were set. */
+  /** @type {Map<string, Pending>} The timers by command, in the order in which they were set. */
   #byCommand = new Map();
   /** @type {WeakMap<Pending, string>} */
   #keys = new WeakMap();
@@ -32,7 +35,7 @@ export class Timers {
     const chained = by && due <= now ? by.chained + 1 : 0;
     const ready = chained === MAX_CHAINED ? now + SECOND : due > now ? due : now;
     this.cancel(command);
-    // A due time of 0 would mean that no timer calls.
+    // A due time of 0 is reserved for calls that do not come from a timer.
     this.#byCommand.set(command, { command, ready, due: due || 1n, chained: chained % MAX_CHAINED, dormant: false });
   }
 
@@ -68,21 +71,18 @@ export class Timers {
     return [...this.#byCommand.values()].some((timer) => !timer.dormant && matches(timer.command));
   }
 
-  /** A copy in which the dormant timers are due again, in their original order. */
+  /** Returns a copy in which the dormant timers are due again, in their original order. */
   revived() {
     const copy = new Timers();
     for (const [command, timer] of this.#byCommand) copy.#byCommand.set(command, { ...timer, dormant: false });
     return copy;
   }
 
-  /**
-   * Removes the first one, if it fires by this time.
-   * @param {bigint} until
-   */
+  /** Removes and returns the earliest timer that fires at or before `until`. @param {bigint} until */
   pop(until) {
     let first;
-    for (const it of this.#byCommand.values()) {
-      if (!it.dormant && it.ready <= until && (!first || byTime(it, first) < 0)) first = it;
+    for (const timer of this.#byCommand.values()) {
+      if (!timer.dormant && timer.ready <= until && (!first || byTime(timer, first) < 0)) first = timer;
     }
     if (first) this.cancel(first.command);
     return first;
@@ -103,7 +103,7 @@ export class Timers {
   }
 }
 
-/** @param {string} command Of a timer or a message. */
+/** @param {string} command The text of a timer or a message, to split into method and arguments. */
 export function partsOf(command) {
   const space = command.indexOf(" ");
   return space < 0 ? [command, "{}"] : [command.slice(0, space), command.slice(space + 1)];

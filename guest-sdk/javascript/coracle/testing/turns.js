@@ -1,12 +1,12 @@
-// Runs calls one at a time: at once, unless one has reached an `async` method.
+// Runs harness calls one at a time. Calls are synchronous unless an `async` method is involved.
 
 /**
- * Yields what a method returns, and gets what that comes to.
+ * Yields a method's return value, and resumes with the awaited value.
  * @template [Result=unknown]
  * @typedef {Generator<unknown, Result, unknown>} Steps
  */
 
-/** @type {Promise<void> | undefined} The end of the last call that has had to wait. */
+/** @type {Promise<void> | undefined} Resolves when the last asynchronous call has finished. */
 let last;
 
 /** @param {Steps} steps */
@@ -18,7 +18,7 @@ export function inTurn(steps) {
   };
   const ended = outcome.then(end, end);
   last = ended;
-  // A promise of its own, so that a rejection is reported if nobody awaits it.
+  // Return a new promise, so that a rejection is reported if the test does not await it.
   return outcome.then();
 }
 

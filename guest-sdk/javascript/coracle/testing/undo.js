@@ -1,11 +1,8 @@
-// Puts a state back as it was, in the same objects. A node does that with the whole memory.
+// Rolls back a state in place. A node achieves the same by restoring the whole memory.
 
 import { privateFields, readPrivate, writePrivate } from "./privates.js";
 
-/**
- * Notes all that the state reaches, and returns the function that brings it back.
- * @param {object} state
- */
+/** Records every object reachable from the state, and returns a function that restores them. @param {object} state */
 export function checkpoint(state) {
   /** @type {(() => void)[]} */
   const undos = [];
@@ -17,11 +14,11 @@ export function checkpoint(state) {
     if (typeof value === "object" && value !== null && !seen.has(value)) todo.push((seen.add(value), value));
   };
   while (todo.length > 0) {
-    // One question to the engine for many objects costs little more than for one.
+    // Read private fields in batches, because an inspector request costs about the same for one object or many.
     /** @type {Map<string, object[]>} */
     const holders = new Map();
     for (let object = todo.pop(); object; object = todo.pop()) {
-      undos.push(noted(object, reach));
+      undos.push(recordObject(object, reach));
       for (const field of privateFields(object)) {
         if (!holders.has(field)) holders.set(field, []);
         holders.get(field)?.push(object);
@@ -37,7 +34,7 @@ export function checkpoint(state) {
 }
 
 /** @type {(object: object, reach: (value: unknown) => void) => () => void} */
-function noted(object, reach) {
+function recordObject(object, reach) {
   if (ArrayBuffer.isView(object)) {
     reach(object.buffer);
     return () => {};
@@ -45,7 +42,7 @@ function noted(object, reach) {
   const keys = Reflect.ownKeys(object);
   const properties = keys.map((key) => Reflect.getOwnPropertyDescriptor(object, key) ?? {});
   for (const { value } of properties) reach(value);
-  const undoContents = notedContents(object, reach);
+  const undoContents = recordContents(object, reach);
   return () => {
     const present = Reflect.ownKeys(object);
     // The order of keys is part of the state.
@@ -57,9 +54,12 @@ function noted(object, reach) {
   };
 }
 
-/** @type {(object: object, reach: (value: unknown) => void) => (() => void) | undefined} Notes what a built-in object holds. */
-function notedContents(object, reach) {
-  // The methods are taken from the prototypes, so that none of a subclass runs.
+/**
+ * Records the contents of a built-in object, and returns a function that restores them.
+ * @type {(object: object, reach: (value: unknown) => void) => (() => void) | undefined}
+ */
+function recordContents(object, reach) {
+  // Use the prototype methods, so that no subclass override runs.
   if (object instanceof Map) {
     const entries = [...Map.prototype.entries.call(object)];
     for (const entry of entries) entry.forEach(reach);

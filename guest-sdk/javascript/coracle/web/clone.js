@@ -1,11 +1,11 @@
-// `structuredClone`, as in the standard of HTML.
+// `structuredClone`, as defined by the HTML Standard.
 
 import { Foreign, define } from "../bare.js";
 
 const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
 const BOXES = [Boolean, Number, String, BigInt];
 
-/** Objects whose contents nobody can copy. */
+/** Matches the type tags of objects that cannot be cloned. */
 const OPAQUE = /^(Weak\w+|Promise|Symbol|FinalizationRegistry|URL\w*|\w*Generator|.* Iterator)$/;
 
 /** @type {(what: string) => Error} */
@@ -19,7 +19,7 @@ const refusal = (what) => Object.assign(new Error(`${what} cannot be cloned`), {
  */
 export function structuredClone(root, options) {
   const moved = [...(options?.transfer ?? [])];
-  if (!moved.every((it, at) => it instanceof ArrayBuffer && moved.indexOf(it) === at)) {
+  if (!moved.every((buffer, at) => buffer instanceof ArrayBuffer && moved.indexOf(buffer) === at)) {
     throw new TypeError("`transfer` must be a list of distinct ArrayBuffers");
   }
   /** @type {Map<unknown, unknown>} */
@@ -32,13 +32,16 @@ export function structuredClone(root, options) {
     return copies.get(value);
   };
   const whole = copy(root);
-  // The map grows meanwhile, so a long chain needs no deep stack.
+  // The map grows during the iteration, which avoids recursion on deep structures.
   for (const [original, made] of copies) fill(original, made, copy);
   for (const buffer of moved) buffer.transfer(0);
   return whole;
 }
 
-/** @type {(value: any, copy: (part: unknown) => any) => unknown} The copy without the parts that may lead back to it. */
+/**
+ * Creates a copy without its children, which may refer back to it.
+ * @type {(value: any, copy: (part: unknown) => any) => unknown}
+ */
 function blank(value, copy) {
   if (Object.getPrototypeOf(value) === Object.prototype) return {};
   if (Array.isArray(value)) return new Array(value.length);

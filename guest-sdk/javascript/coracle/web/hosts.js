@@ -1,11 +1,8 @@
-// The host of a URL in its one spelling, as in the URL Standard. Each function gives nothing for what is no host.
+// Normalizes the host of a URL as the URL Standard defines. The parsers return undefined for an invalid host.
 
 import { escaped, unescaped } from "./search.js";
 
-/**
- * @param {string} text
- * @param {boolean} isSpecial Its scheme is one such as `https`, whose hosts are domains.
- */
+/** @param {string} text @param {boolean} isSpecial True for a scheme such as `https`, whose hosts are domains. */
 export function hostOf(text, isSpecial) {
   if (text[0] === "[") return text.endsWith("]") ? ipv6(text.slice(1, -1)) : undefined;
   if (!isSpecial) return /[\0 #/:<>?@[\\\]^|]/.test(text) ? undefined : escaped(text, /[^ -~]+/g);
@@ -14,14 +11,16 @@ export function hostOf(text, isSpecial) {
   return /(^|\.)(\d+|0x[\da-f]*)\.?$/.test(domain) ? ipv4(domain) : domain;
 }
 
-/** @param {string} text Its parts may be octal or hexadecimal, and the last one stands for all that are missing. */
+/** @param {string} text The parts may be octal or hexadecimal, and the last part fills the remaining bytes. */
 function ipv4(text) {
   const parts = text.replace(/\.$/, "").split(".");
   if (parts.length > 4 || !parts.every((part) => /^(0x[\da-f]*|0[0-7]*|[1-9]\d*)$/.test(part))) return undefined;
-  const numbers = parts.map((part) => (part[1] === "x" ? Number(`0x0${part.slice(2)}`) : parseInt(part, part[0] === "0" ? 8 : 10)));
+  const numbers = parts.map((part) =>
+    part[1] === "x" ? Number(`0x0${part.slice(2)}`) : parseInt(part, part[0] === "0" ? 8 : 10),
+  );
   const last = numbers.pop() ?? 0;
-  if (numbers.some((it) => it > 255) || last >= 256 ** (4 - numbers.length)) return undefined;
-  const address = numbers.reduce((sum, it, at) => sum + it * 256 ** (3 - at), last);
+  if (numbers.some((part) => part > 255) || last >= 256 ** (4 - numbers.length)) return undefined;
+  const address = numbers.reduce((sum, part, at) => sum + part * 256 ** (3 - at), last);
   return [24, 16, 8, 0].map((shift) => (address >>> shift) & 255).join(".");
 }
 
@@ -29,25 +28,29 @@ function ipv4(text) {
 function ipv6(text) {
   const dotted = /(?<=:)(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/.exec(text)?.[0];
   const [a, b, c, d] = dotted?.split(".").map(Number) ?? [];
-  const hexadecimal = dotted ? `${text.slice(0, -dotted.length)}${(a * 256 + b).toString(16)}:${(c * 256 + d).toString(16)}` : text;
+  const hexadecimal = dotted
+    ? `${text.slice(0, -dotted.length)}${(a * 256 + b).toString(16)}:${(c * 256 + d).toString(16)}`
+    : text;
   const [before, after, more] = hexadecimal.split("::").map((half) => (half ? half.split(":") : []));
   const missing = 8 - before.length - (after?.length ?? 0);
   if (more || (after ? missing < 1 : missing !== 0)) return undefined;
   const groups = [...before, ...Array(missing).fill("0"), ...(after ?? [])];
   if (!groups.every((group) => /^[\da-f]{1,4}$/i.test(group))) return undefined;
   const full = groups.map((group) => parseInt(group, 16).toString(16)).join(":");
-  /** @type {(it: RegExpExecArray) => number} */
-  const zeros = (it) => it[0].replaceAll(":", "").length;
+  /** @type {(match: RegExpExecArray) => number} */
+  const zeros = (match) => match[0].replaceAll(":", "").length;
   const [longest] = [...full.matchAll(/(?:^|:)0(?::0)+(?::|$)/g)].sort((x, y) => zeros(y) - zeros(x));
   return `[${longest ? `${full.slice(0, longest.index)}::${full.slice(longest.index + longest[0].length)}` : full}]`;
 }
 
-/** @param {string} domain Letters are mapped by their compatible form in lower case, which is the rule of IDNA's table. */
+/** @param {string} domain Mapped to lowercase NFKC, the rule from which the IDNA table is derived. */
 function asciiOf(domain) {
   if (!/[^ -~]/.test(domain)) return domain.toLowerCase();
   const visible = domain.replace(/[\xad\u200b\u2060\ufeff]|\p{Variation_Selector}/gu, "").normalize("NFKC");
-  // Letter by letter, since a sigma at the end of a word is no other one here.
-  const mapped = Array.from(visible, (letter) => letter.toLowerCase()).join("").normalize("NFC");
+  // Convert each character separately, to avoid the special lowercase form of a final sigma.
+  const mapped = Array.from(visible, (letter) => letter.toLowerCase())
+    .join("")
+    .normalize("NFC");
   if (/[\p{C}\p{Z}\ufffd]/u.test(mapped)) return undefined;
   const labels = mapped.split(/[.\u3002]/);
   if (labels.some((label) => /^\p{M}/u.test(label))) return undefined;
@@ -56,7 +59,7 @@ function asciiOf(domain) {
 
 const DIGITS = "abcdefghijklmnopqrstuvwxyz0123456789";
 
-/** @param {string} label RFC 3492 has the names of the numbers. */
+/** @param {string} label The label to encode. RFC 3492 defines the constants and the variable names. */
 function punycode(label) {
   const points = Array.from(label, (letter) => letter.codePointAt(0) ?? 0);
   const basic = label.replace(/[^ -~]/g, "");
@@ -72,7 +75,7 @@ function punycode(label) {
         if (q < t) break;
         q = Math.floor((q - t) / (36 - t));
       }
-      bias = adapted(Math.floor(delta / (handled === basic.length ? 700 : 2)), ++handled);
+      bias = adaptBias(Math.floor(delta / (handled === basic.length ? 700 : 2)), ++handled);
       delta = 0;
     }
     [n, delta] = [next + 1, delta + 1];
@@ -81,7 +84,7 @@ function punycode(label) {
 }
 
 /** @type {(delta: number, count: number) => number} */
-function adapted(delta, count) {
+function adaptBias(delta, count) {
   let k = 0;
   for (delta += Math.floor(delta / count); delta > 455; k += 36) delta = Math.floor(delta / 35);
   return k + Math.floor((36 * delta) / (delta + 38));

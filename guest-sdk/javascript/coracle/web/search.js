@@ -6,11 +6,15 @@ import { TextDecoder } from "./text.js";
 /** @type {(value: unknown) => string} */
 export const textOf = (value) => `${value}`.toWellFormed();
 
-/** @type {(text: string, set: RegExp) => string} Escapes the bytes of what the pattern finds. */
+/** @type {(text: string, set: RegExp) => string} Percent-encodes the matches of a pattern. */
 export const escaped = (text, set) =>
-  text.replace(set, (found) => Array.from(toLetters(found), (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`).join(""));
+  text.replace(set, (found) =>
+    Array.from(toLetters(found), (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`).join(
+      "",
+    ),
+  );
 
-/** @param {string} text A `%` without two digits stays. */
+/** @param {string} text A `%` that is not followed by two hexadecimal digits is left unchanged. */
 export function unescaped(text) {
   if (!text.includes("%")) return text;
   const letters = toLetters(text).replace(/%([\da-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
@@ -26,7 +30,10 @@ function pairsOf(query) {
   });
 }
 
-/** @type {(params: URLSearchParams, query: string, changed: (query: string) => void) => void} Makes them those of a URL. */
+/**
+ * Binds search parameters to the query of a URL.
+ * @type {(params: URLSearchParams, query: string, changed: (query: string) => void) => void}
+ */
 export let attach;
 
 export class URLSearchParams {
@@ -45,12 +52,18 @@ export class URLSearchParams {
   /** @param {string | Iterable<Iterable<unknown>> | Record<string, unknown> | null} given */
   constructor(given = "") {
     if (typeof given !== "object" || given === null) this.#pairs = pairsOf(textOf(given).replace(/^\?/, ""));
-    else this.#pairs = Array.from(Symbol.iterator in given ? given : Object.entries(given), (pair) => Array.from(pair, textOf));
-    if (this.#pairs.some((pair) => pair.length !== 2)) throw new TypeError("URLSearchParams expects pairs of a name and a value");
+    else {
+      this.#pairs = Array.from(Symbol.iterator in given ? given : Object.entries(given), (pair) =>
+        Array.from(pair, textOf),
+      );
+    }
+    if (this.#pairs.some((pair) => pair.length !== 2)) {
+      throw new TypeError("URLSearchParams expects pairs of a name and a value");
+    }
   }
 
   /** @param {string[][]} pairs */
-  #become(pairs) {
+  #setPairs(pairs) {
     this.#pairs = pairs;
     this.#changed?.(this.toString());
   }
@@ -68,13 +81,13 @@ export class URLSearchParams {
   /** @param {string} name @param {unknown} value */
   append(name, value) {
     this.#pairs.push([textOf(name), textOf(value)]);
-    this.#become(this.#pairs);
+    this.#setPairs(this.#pairs);
   }
 
   /** @param {string} name @param {unknown} [value] */
   delete(name, value) {
     const matches = URLSearchParams.#matching(name, value);
-    this.#become(this.#pairs.filter((pair) => !matches(pair)));
+    this.#setPairs(this.#pairs.filter((pair) => !matches(pair)));
   }
 
   /** @param {string} name */
@@ -98,15 +111,15 @@ export class URLSearchParams {
     const first = this.#pairs.find(matches);
     if (!first) return this.append(name, value);
     first[1] = textOf(value);
-    this.#become(this.#pairs.filter((pair) => pair === first || !matches(pair)));
+    this.#setPairs(this.#pairs.filter((pair) => pair === first || !matches(pair)));
   }
 
   sort() {
-    this.#become(this.#pairs.sort(([a], [b]) => (a < b ? -1 : Number(a > b))));
+    this.#setPairs(this.#pairs.sort(([a], [b]) => (a < b ? -1 : Number(a > b))));
   }
 
   *entries() {
-    // A loop over them sees what it changes.
+    // Read `#pairs` on every step, so that the iterator sees changes made during the loop.
     for (let at = 0; at < this.#pairs.length; at++) yield [...this.#pairs[at]];
   }
 

@@ -10,7 +10,7 @@ import { URLSearchParams, attach, escaped, textOf } from "./search.js";
  * @property {string} password
  * @property {string} [host]
  * @property {string} port
- * @property {string[] | string} path Its segments, or the one text of a URL such as `mailto:ann@example.com`.
+ * @property {string[] | string} path The segments, or the opaque path of a URL such as `mailto:ann@example.com`.
  * @property {string} [query]
  * @property {string} [fragment]
  */
@@ -18,7 +18,7 @@ import { URLSearchParams, attach, escaped, textOf } from "./search.js";
 /** The special schemes, and their ports. */
 const PORTS = new Map(Object.entries({ file: "", ftp: "21", http: "80", https: "443", ws: "80", wss: "443" }));
 
-/** What is escaped in each part. */
+/** The characters that are percent-encoded in each component. */
 const UNSAFE = {
   opaque: /[^ -~]+/g,
   fragment: /[^!-~]+|["<>`]/g,
@@ -55,14 +55,20 @@ function hostFor(scheme, name) {
   return host === "localhost" ? "" : host;
 }
 
-/** @type {(text: string) => [string, string | undefined]} A host and its port. The colons of an IPv6 address are its own. */
+/**
+ * Splits a host from its port, ignoring the colons in an IPv6 address.
+ * @type {(text: string) => [string, string | undefined]}
+ */
 function cutPort(text) {
   const [, name, port] = /^((?:\[[^\]]*\]?|[^:[])*)(?::([^]*))?$/.exec(text) ?? [];
   return [name, port];
 }
 
-/** @type {(scheme: string, from: string[], text: string) => string[]} Goes on from a path, by segments such as `..`. */
-function walked(scheme, from, text) {
+/**
+ * Appends segments to a path, resolving `.` and `..`.
+ * @type {(scheme: string, from: string[], text: string) => string[]}
+ */
+function resolveSegments(scheme, from, text) {
   const path = [...from];
   const segments = text.split(PORTS.has(scheme) ? /[/\\]/ : "/");
   segments.forEach((segment, at) => {
@@ -78,33 +84,39 @@ function walked(scheme, from, text) {
 /** @type {(scheme: string, text: string) => Parts | undefined} Parses what follows the two slashes. */
 function withAuthority(scheme, text) {
   const end = text.indexOf("/");
-  const [authority, rest] = end < 0 ? [text, PORTS.has(scheme) ? "" : undefined] : [text.slice(0, end), text.slice(end + 1)];
-  const nobody = { scheme, username: "", password: "", port: "" };
+  const [authority, rest] =
+    end < 0 ? [text, PORTS.has(scheme) ? "" : undefined] : [text.slice(0, end), text.slice(end + 1)];
+  const defaults = { scheme, username: "", password: "", port: "" };
   if (scheme === "file") {
     const isDrive = DRIVE.test(authority);
     const host = isDrive ? "" : hostFor(scheme, authority);
-    return host === undefined ? undefined : { ...nobody, host, path: walked(scheme, [], isDrive ? text : (rest ?? "")) };
+    return host === undefined
+      ? undefined
+      : { ...defaults, host, path: resolveSegments(scheme, [], isDrive ? text : (rest ?? "")) };
   }
   const sign = authority.lastIndexOf("@");
-  const [username, password] = cut(authority.slice(0, Math.max(sign, 0)), ":").map((it) => escaped(it ?? "", UNSAFE.user));
+  const [username, password] = cut(authority.slice(0, Math.max(sign, 0)), ":").map((part) =>
+    escaped(part ?? "", UNSAFE.user),
+  );
   const [name, digits] = cutPort(authority.slice(sign + 1));
   const [host, port] = [hostFor(scheme, name), portOf(scheme, digits ?? "")];
   if (host === undefined || port === undefined || (name === "" && authority !== "")) return undefined;
-  return { scheme, username, password, host, port, path: rest === undefined ? [] : walked(scheme, [], rest) };
+  return { scheme, username, password, host, port, path: rest === undefined ? [] : resolveSegments(scheme, [], rest) };
 }
 
 /** @type {(base: Parts, from: string[], text: string) => Parts} */
 function relative(base, from, text) {
   if (text === "") return base;
   const isFile = base.scheme === "file";
-  const drive = isFile && DRIVE.test(from[0] ?? "") && !DRIVE.test(text.replace(/^\//, "").split("/")[0]) ? [from[0]] : [];
+  const drive =
+    isFile && DRIVE.test(from[0] ?? "") && !DRIVE.test(text.replace(/^\//, "").split("/")[0]) ? [from[0]] : [];
   const isRooted = text[0] === "/" || (isFile && DRIVE.test(text.split("/")[0]));
   const start = isRooted ? drive : from.slice(0, Math.max(from.length - 1, drive.length));
-  return { ...base, path: walked(base.scheme, start, text.replace(/^\//, "")), query: undefined };
+  return { ...base, path: resolveSegments(base.scheme, start, text.replace(/^\//, "")), query: undefined };
 }
 
 /** @type {(text: string, base: Parts | undefined) => Parts | undefined} Parses a URL without query and fragment. */
-function located(text, base) {
+function parseLocation(text, base) {
   const [prefix = "", given] = /^([a-z][a-z\d+.-]*):/i.exec(text) ?? [];
   const scheme = given?.toLowerCase() ?? base?.scheme;
   if (scheme === undefined) return undefined;
@@ -115,42 +127,47 @@ function located(text, base) {
   if (isRelative && !rest.startsWith("//")) return relative(base, [...base.path], rest);
   if (isSpecial && scheme !== "file") return withAuthority(scheme, rest.replace(/^\/+/, ""));
   if (rest.startsWith("//")) return withAuthority(scheme, rest.slice(2));
-  const path = isSpecial || rest[0] === "/" ? walked(scheme, [], rest.replace(/^\//, "")) : escaped(rest, UNSAFE.opaque);
+  const path =
+    isSpecial || rest[0] === "/" ? resolveSegments(scheme, [], rest.replace(/^\//, "")) : escaped(rest, UNSAFE.opaque);
   return { scheme, username: "", password: "", host: isSpecial ? "" : undefined, port: "", path };
 }
 
 /** @type {(input: unknown, base?: Parts) => Parts | undefined} */
-function parsed(input, base) {
+function parseUrl(input, base) {
   const [address, fragment] = cut(oneLine(input).replace(/^[^!-\uffff]+|[^!-\uffff]+$/g, ""), "#");
   const [place, query] = cut(address, "?");
-  const parts = address === "" && fragment !== undefined ? base : located(place, base);
+  const parts = address === "" && fragment !== undefined ? base : parseLocation(place, base);
   if (!parts) return undefined;
-  return { ...parts, query: query === undefined ? parts.query : queryOf(parts.scheme, query), fragment: fragment && escaped(fragment, UNSAFE.fragment) };
+  return {
+    ...parts,
+    query: query === undefined ? parts.query : queryOf(parts.scheme, query),
+    fragment: fragment && escaped(fragment, UNSAFE.fragment),
+  };
 }
 
 /** @type {(url: unknown, base: unknown) => Parts | undefined} */
-function resolved(url, base) {
-  const from = base === undefined ? undefined : parsed(base);
-  return base === undefined || from ? parsed(url, from) : undefined;
+function resolveUrl(url, base) {
+  const from = base === undefined ? undefined : parseUrl(base);
+  return base === undefined || from ? parseUrl(url, from) : undefined;
 }
 
-/** As in the standard, a setter passes over a value that does not fit. */
+/** A parsed URL. As the standard requires, the component setters ignore invalid values. */
 export class URL {
   /** @type {Parts} */
   #parts;
-  /** @type {URLSearchParams | undefined} Made when it is asked for, since the two are a cycle. */
+  /** @type {URLSearchParams | undefined} Created lazily, because the URL and its parameters form a reference cycle. */
   #params;
 
   /** @param {string | URL} url @param {string | URL} [base] */
   constructor(url, base) {
-    const parts = resolved(url, base);
+    const parts = resolveUrl(url, base);
     if (!parts) throw new TypeError(`Invalid URL: ${JSON.stringify(textOf(url).slice(0, 200))}`);
     this.#parts = parts;
   }
 
   /** @param {string | URL} url @param {string | URL} [base] */
   static canParse(url, base) {
-    return resolved(url, base) !== undefined;
+    return resolveUrl(url, base) !== undefined;
   }
 
   /** @param {string | URL} url @param {string | URL} [base] */
@@ -162,14 +179,15 @@ export class URL {
     const { scheme, username, password, host, query, fragment } = this.#parts;
     const user = username || password ? `${username}${password && `:${password}`}@` : "";
     const { pathname } = this;
-    // Two slashes would begin a host.
+    // Without "/.", a path that starts with two slashes would be parsed as a host.
     const authority = host === undefined ? (pathname.startsWith("//") ? "/." : "") : `//${user}${this.host}`;
-    return `${scheme}:${authority}${pathname}${query === undefined ? "" : `?${query}`}${fragment === undefined ? "" : `#${fragment}`}`;
+    const search = query === undefined ? "" : `?${query}`;
+    return `${scheme}:${authority}${pathname}${search}${fragment === undefined ? "" : `#${fragment}`}`;
   }
 
   set href(value) {
     this.#parts = new URL(value).#parts;
-    this.#tellParams();
+    this.#syncParams();
   }
 
   /** @returns {string} */
@@ -258,7 +276,7 @@ export class URL {
     const isSpecial = PORTS.has(parts.scheme);
     if (typeof parts.path === "string") return;
     const isEmpty = text === "" && !isSpecial && parts.host !== undefined;
-    parts.path = isEmpty ? [] : walked(parts.scheme, [], text.replace(isSpecial ? /^[/\\]/ : /^\//, ""));
+    parts.path = isEmpty ? [] : resolveSegments(parts.scheme, [], text.replace(isSpecial ? /^[/\\]/ : /^\//, ""));
   }
 
   get search() {
@@ -266,20 +284,23 @@ export class URL {
   }
 
   set search(value) {
-    this.#parts.query = textOf(value) === "" ? undefined : queryOf(this.#parts.scheme, oneLine(textOf(value).replace(/^\?/, "")));
-    this.#tellParams();
+    this.#parts.query =
+      textOf(value) === "" ? undefined : queryOf(this.#parts.scheme, oneLine(textOf(value).replace(/^\?/, "")));
+    this.#syncParams();
   }
 
   get searchParams() {
     if (!this.#params) {
       this.#params = new URLSearchParams();
-      this.#tellParams();
+      this.#syncParams();
     }
     return this.#params;
   }
 
-  #tellParams() {
-    if (this.#params) attach(this.#params, this.#parts.query ?? "", (query) => (this.#parts.query = query || undefined));
+  #syncParams() {
+    if (this.#params) {
+      attach(this.#params, this.#parts.query ?? "", (query) => (this.#parts.query = query || undefined));
+    }
   }
 
   get hash() {
@@ -287,7 +308,8 @@ export class URL {
   }
 
   set hash(value) {
-    this.#parts.fragment = textOf(value) === "" ? undefined : escaped(oneLine(textOf(value).replace(/^#/, "")), UNSAFE.fragment);
+    this.#parts.fragment =
+      textOf(value) === "" ? undefined : escaped(oneLine(textOf(value).replace(/^#/, "")), UNSAFE.fragment);
   }
 
   toString() {

@@ -15,7 +15,7 @@ test("an order gives its stock back unless it is paid", () => {
   expect(shop.orders_of({ customer: "ann" })).toEqual([{ id, customer: "ann", item: "tea", count: 2, paid: true }]);
 });
 
-// The test plays the hook. A cluster needs `coracle fsm link`: see `checkout`.
+// The test simulates the webhook. In a cluster, configure it with `coracle fsm link`: see `checkout`.
 test("a checkout follows the answer of billing", () => {
   const shop = new Harness(Shop);
   const order = { customer: "ann", item: "tea", count: 1 };
@@ -27,6 +27,7 @@ test("a checkout follows the answer of billing", () => {
   respond(shop, "billing", 402, "card declined");
   answer(shop, "billing", "unknown");
   shop.advance(900);
-  expect(shop.takeEvents().map((it) => `${it.topic} ${it.data}`)).toEqual(["paid 1", "declined 2", "unsettled 3", "expired 2"]);
+  const events = shop.takeEvents().map(({ topic, data }) => `${topic} ${data}`);
+  expect(events).toEqual(["paid 1", "declined 2", "unsettled 3", "expired 2"]);
   expect(shop.state.charging).toEqual([3]);
 });
