@@ -215,7 +215,8 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 			isReused.Store(info.Reused)
 		},
 	})
-	request, err := http.NewRequestWithContext(traced, cmp.Or(a.method, http.MethodGet), a.endpoint+a.path, bytes.NewReader(a.body))
+	request, err := http.NewRequestWithContext(traced, cmp.Or(a.method, http.MethodGet), a.endpoint+a.path,
+		bytes.NewReader(a.body))
 	var response *http.Response
 	if err == nil {
 		request.Header.Set("Coracle-Timeout", duration(limit))
@@ -243,7 +244,8 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 	if isConnected.Load() {
 		return nil, noResponse("%s did not respond: %v", a.endpoint, err)
 	}
-	return nil, &problem{code: "unreachable", detail: fmt.Sprintf("%s cannot be reached: %v", a.endpoint, err), retryable: true}
+	return nil, &problem{code: "unreachable", detail: fmt.Sprintf("%s cannot be reached: %v", a.endpoint, err),
+		retryable: true}
 }
 
 func (e *exchange) close() {

@@ -85,7 +85,8 @@ func readProblem(body []byte, status int) *problem {
 	}
 	if json.Unmarshal(body, &payload) != nil || payload.Outcome == "" {
 		if status == http.StatusRequestEntityTooLarge {
-			return &problem{code: "too-large", detail: "the request body exceeds the size limit of a proxy in front of the node"}
+			return &problem{code: "too-large",
+				detail: "the request body exceeds the size limit of a proxy in front of the node"}
 		}
 		// The body may be a proxy's error page, which does not show whether the request reached a node.
 		return noResponse("the response is not from a Coracle node: %.80q", body)

@@ -100,7 +100,9 @@ func (f *Fsm) Query(ctx context.Context, method string, args, result any, option
 	w := newWaiter(f, all.wait)
 	defer w.leave()
 	for {
-		q := &query{method: method, args: body, consistency: cmp.Or(all.consistency, "linearizable"), minIndex: all.minIndex}
+		q := &query{
+			method: method, args: body, consistency: cmp.Or(all.consistency, "linearizable"), minIndex: all.minIndex,
+		}
 		if q.deadline = time.Now().Add(f.client.timeout); w.until.After(q.deadline) {
 			q.deadline = w.until
 		}
@@ -128,8 +130,10 @@ func (f *Fsm) ApplyWithKey(ctx context.Context, command []byte, key string) (rep
 }
 
 func (f *Fsm) applyWithKey(ctx context.Context, command []byte, key string, until time.Time) outcome {
-	if key == "" || len(key) > maxKeyBytes || strings.ContainsFunc(key, func(r rune) bool { return r < '!' || r > '~' }) {
-		return outcome{err: badCall("invalid idempotency key %.140q: expected 1 to %d visible ASCII characters", key, maxKeyBytes)}
+	if key == "" || len(key) > maxKeyBytes ||
+		strings.ContainsFunc(key, func(r rune) bool { return r < '!' || r > '~' }) {
+		return outcome{err: badCall("invalid idempotency key %.140q: expected 1 to %d visible ASCII characters",
+			key, maxKeyBytes)}
 	}
 	resp := f.client.sendWithRetries(ctx, attempt{
 		method:   http.MethodPost,
@@ -160,7 +164,8 @@ func encodeArgs(method string, args any) ([]byte, error) {
 	case string(body) == "null":
 		return []byte("{}"), nil
 	case body[0] != '{':
-		return nil, badCall("invalid arguments for %s: expected a struct or map of named arguments, not %T", method, args)
+		return nil, badCall("invalid arguments for %s: expected a struct or map of named arguments, not %T",
+			method, args)
 	}
 	return body, nil
 }
@@ -170,7 +175,8 @@ func decode(reply []byte, index uint64, result any) error {
 		return nil
 	}
 	if err := Unmarshal(reply, result); err != nil {
-		message := fmt.Sprintf("the call succeeded, but its result %.80q cannot be decoded into %T: %v", reply, result, err)
+		message := fmt.Sprintf("the call succeeded, but its result %.80q cannot be decoded into %T: %v",
+			reply, result, err)
 		return &Error{Code: "bad-reply", Message: message, Index: index}
 	}
 	return nil

@@ -40,7 +40,9 @@ func (c *Client) CreateFsm(ctx context.Context, name string, options FsmOptions)
 
 // CreateFsmWithReplicas is like [Client.CreateFsm], but sets the number of replicas. 0 selects the default of the
 // tenant or cluster.
-func (c *Client) CreateFsmWithReplicas(ctx context.Context, name string, options FsmOptions, replicas int) (info FsmInfo, err error) {
+func (c *Client) CreateFsmWithReplicas(
+	ctx context.Context, name string, options FsmOptions, replicas int,
+) (info FsmInfo, err error) {
 	spec := struct {
 		Plugin   string            `json:"plugin"`
 		Config   map[string]string `json:"config,omitempty"`
@@ -71,7 +73,8 @@ func (c *Client) CreateFsmWithReplicas(ctx context.Context, name string, options
 	}
 	if p := resp.problem; p != nil {
 		// If the request itself is invalid, earlier attempts were rejected too.
-		isRefused := !p.unknown && !p.retryable && resp.status >= http.StatusBadRequest && resp.status < http.StatusInternalServerError
+		isRefused := !p.unknown && !p.retryable && resp.status >= http.StatusBadRequest &&
+			resp.status < http.StatusInternalServerError
 		return info, p.err(resp.inDoubt && !isRefused)
 	}
 	err = decode(resp.body, 0, &info)
@@ -91,7 +94,8 @@ func (c *Client) ListFsms(ctx context.Context) ([]FsmInfo, error) {
 
 // RemoveFsm removes an fsm and its state. It requires the deploy role.
 func (c *Client) RemoveFsm(ctx context.Context, name string) error {
-	resp := c.sendWithRetries(ctx, attempt{method: http.MethodDelete, path: fsmPath(name), deadline: time.Now().Add(c.timeout)})
+	resp := c.sendWithRetries(ctx, attempt{method: http.MethodDelete, path: fsmPath(name),
+		deadline: time.Now().Add(c.timeout)})
 	// After a lost response, "not-found" means that the earlier attempt removed the fsm.
 	if p := resp.problem; p != nil && (p.code != "not-found" || !resp.inDoubt) {
 		return p.err(resp.inDoubt)

@@ -236,7 +236,10 @@ func (l *lane) sendBatch(jobs []*job) ([]*job, *problem) {
 // the problem that stopped the rest.
 func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) {
 	c, headers := l.client, map[string]string{"Content-Type": packedType}
-	a := attempt{endpoint: c.route(l.fsm, true), fsm: l.fsm, method: http.MethodPost, path: l.path, headers: headers, deadline: deadline}
+	a := attempt{
+		endpoint: c.route(l.fsm, true), fsm: l.fsm, method: http.MethodPost, path: l.path, headers: headers,
+		deadline: deadline,
+	}
 	if l.session == "" {
 		resp := c.send(c.lifetime, a)
 		if resp.problem != nil {
@@ -321,7 +324,9 @@ func readOutcome(status byte, index uint64, reply []byte) outcome {
 	case statusFailed:
 		p = readProblem(reply, http.StatusOK)
 	case statusForgotten:
-		p = &problem{code: "forgotten", detail: "the command was processed, but its result is no longer stored", unknown: true}
+		p = &problem{
+			code: "forgotten", detail: "the command was processed, but its result is no longer stored", unknown: true,
+		}
 	default:
 		p = noResponse("the response has the unknown status %d; use the client library of the nodes' release", status)
 	}

@@ -46,7 +46,8 @@ func (c *Client) route(fsm string, allowUntried bool) string {
 
 // identify requests an endpoint's node ID. It runs in the background, so that no call waits for an unreachable address.
 func (c *Client) identify(endpoint string) {
-	opened, p := c.open(c.lifetime, attempt{endpoint: endpoint, path: "/v1/whoami", deadline: time.Now().Add(membersTimeout)})
+	opened, p := c.open(c.lifetime, attempt{endpoint: endpoint, path: "/v1/whoami",
+		deadline: time.Now().Add(membersTimeout)})
 	if p != nil {
 		return
 	}

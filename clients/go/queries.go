@@ -141,7 +141,8 @@ func (g *queryBatcher) take() (batch []*query, isAll bool) {
 	defer g.mutex.Unlock()
 	size := 0
 	g.queue = slices.DeleteFunc(g.queue, func(q *query) bool {
-		if len(batch) == maxBatchQueries || size+q.lineBytes() > maxBatchBytes || size > 0 && q.consistency != batch[0].consistency {
+		if len(batch) == maxBatchQueries || size+q.lineBytes() > maxBatchBytes ||
+			size > 0 && q.consistency != batch[0].consistency {
 			return false
 		}
 		batch, size = append(batch, q), size+q.lineBytes()

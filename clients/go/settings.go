@@ -64,7 +64,8 @@ func findSettings(given Options) (found settings, err error) {
 		return found, err
 	}
 	urls := cmp.Or(
-		strings.Join(given.Endpoints, ","), variable("CORACLE_ENDPOINTS"), strings.Join(saved.Endpoints, ","), defaultEndpoint,
+		strings.Join(given.Endpoints, ","), variable("CORACLE_ENDPOINTS"), strings.Join(saved.Endpoints, ","),
+		defaultEndpoint,
 	)
 	for url := range strings.SplitSeq(urls, ",") {
 		url = strings.TrimSuffix(strings.TrimSpace(url), "/")
@@ -76,7 +77,8 @@ func findSettings(given Options) (found settings, err error) {
 			}
 			return found, settingsError("%q is not an endpoint: expected http://HOST:PORT or https://HOST:PORT", url)
 		case strings.HasPrefix(url, "https:") && found.roots == nil:
-			return found, settingsError("%s cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt", url)
+			return found, settingsError("%s cannot be trusted without the certificate of its cluster; "+
+				"set CORACLE_CA to ca.crt", url)
 		case !slices.Contains(found.endpoints, url):
 			found.endpoints = append(found.endpoints, url)
 		}

@@ -236,7 +236,8 @@ func (w *Watcher) step(deadline time.Time) (*Event, *problem) {
 		return nil, readProblem(data, http.StatusOK)
 	} else if name == "" && data != nil {
 		if err := json.Unmarshal(data, &event); err != nil {
-			return nil, &problem{code: "bad-reply", detail: fmt.Sprintf("%s sent an invalid event: %v", w.endpoint, err)}
+			return nil, &problem{code: "bad-reply",
+				detail: fmt.Sprintf("%s sent an invalid event: %v", w.endpoint, err)}
 		}
 	}
 	if id != "" {

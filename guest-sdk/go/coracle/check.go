@@ -75,10 +75,12 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 		c.report(path, "a %v cannot be encoded; %s", p.typ, excludeHint)
 		return
 	case p.kind == kindInterface && !isImplemented(p.typ):
-		c.report(path, "no registered type implements %s; call coracle.Register[TYPE]() for each implementation before Serve or Run", p.name)
+		c.report(path, "no registered type implements %s; "+
+			"call coracle.Register[TYPE]() for each implementation before Serve or Run", p.name)
 		return
 	case p.kind == kindStruct && !trusted && !p.readsOnly && isForeign(p.typ) && hasPrivate(p):
-		c.report(path, "%v has fields that are not exported; define its encoding with coracle.Hook, or %s", p.typ, excludeHint)
+		c.report(path, "%v has fields that are not exported; define its encoding with coracle.Hook, or %s",
+			p.typ, excludeHint)
 		return
 	}
 	// Only named types can be recursive. Unnamed types are checked at every occurrence, so that each is reported.

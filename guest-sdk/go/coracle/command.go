@@ -32,7 +32,8 @@ func readCommand(p *plan, at unsafe.Pointer, text []byte) *fault {
 
 // checkIfLong validates the syntax of a long command. Decoding up to a deeply nested error could exhaust the fuel.
 func (r *reader) checkIfLong() {
-	if text := r.text; len(text) > longCommand && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > longCommand {
+	if text := r.text; len(text) > longCommand &&
+		bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > longCommand {
 		if r.skip(); r.err == nil {
 			r.pos = 0
 		}

@@ -197,7 +197,8 @@ func (r *reader) typed(t reflect.Type) any {
 func (r *reader) declared(name string) reflect.Type {
 	t := typeNamed(name)
 	if t == nil {
-		r.fail("has a %.*s, and this build does not declare that type; call coracle.Register[TYPE]() before Run", maxShown, name)
+		r.fail("has a %.*s, and this build does not declare that type; call coracle.Register[TYPE]() before Run",
+			maxShown, name)
 	}
 	return t
 }

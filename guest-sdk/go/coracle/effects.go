@@ -117,7 +117,8 @@ func checkTopic(topic string) error {
 		fits = topic[at] >= ' ' && topic[at] != 0x7f
 	}
 	if !fits {
-		return fmt.Errorf("%.*q is not a valid topic: expected printable text of 1 to %d bytes", maxShown, topic, maxTopicBytes)
+		return fmt.Errorf("%.*q is not a valid topic: expected printable text of 1 to %d bytes",
+			maxShown, topic, maxTopicBytes)
 	}
 	return nil
 }
@@ -131,7 +132,8 @@ func mustBeTopic(topic string) {
 // beginEffect returns the command's encoded effects, followed by the kind byte of a new effect.
 func beginEffect(function string, kind byte) []byte {
 	if !running.isCommand {
-		panic("coracle." + function + " works only in a command or a timer method of a machine created with coracle.Serve")
+		panic("coracle." + function + " works only in a command or a timer method of a machine created with " +
+			"coracle.Serve")
 	}
 	running.count++
 	return append(running.effects, kind)
@@ -152,7 +154,8 @@ func appendCall(list []byte, effect byte, method, arguments any) []byte {
 		m = served.byCode[function.Pointer()]
 	}
 	if m == nil || m.kind == queryMethod {
-		panic(fmt.Sprintf("a timer cannot call this %T; pass one of the methods declared with coracle.Timer or coracle.Command: %s",
+		panic(fmt.Sprintf("a timer cannot call this %T; "+
+			"pass one of the methods declared with coracle.Timer or coracle.Command: %s",
 			method, served.known(commandMethod, timerMethod)))
 	}
 	begin := len(list)

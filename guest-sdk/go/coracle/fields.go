@@ -163,7 +163,8 @@ func describeField(declared reflect.StructField) *field {
 
 // isInvalidInName reports whether a character makes encoding/json ignore the name in a tag.
 func isInvalidInName(letter rune) bool {
-	return !unicode.IsLetter(letter) && !unicode.IsDigit(letter) && !strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", letter)
+	return !unicode.IsLetter(letter) && !unicode.IsDigit(letter) &&
+		!strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", letter)
 }
 
 // holdsNothing reports whether a field is padding, a marker, or a mutex, which is always unlocked between calls.
@@ -181,7 +182,8 @@ func pointee(t reflect.Type) reflect.Type {
 }
 
 func isPlainStruct(t reflect.Type) bool {
-	return t.Kind() == reflect.Struct && hooks[t] == nil && underlyingKind(t) == kindNone && !methodsOf(t).paired && !isTable(t)
+	return t.Kind() == reflect.Struct && hooks[t] == nil && underlyingKind(t) == kindNone && !methodsOf(t).paired &&
+		!isTable(t)
 }
 
 func marshals(t reflect.Type) bool { return methodsOf(pointee(t)) != methods{} }

@@ -109,7 +109,8 @@ func (w *writer) sortPairs(p *plan, entries []entry, firstKey, firstValue unsafe
 		if a.name != b.name {
 			return strings.Compare(a.name, b.name)
 		}
-		return cmp.Compare(w.sortKey(p.elem, p.elem.item(firstValue, a.index)), w.sortKey(p.elem, p.elem.item(firstValue, b.index)))
+		return cmp.Compare(w.sortKey(p.elem, p.elem.item(firstValue, a.index)),
+			w.sortKey(p.elem, p.elem.item(firstValue, b.index)))
 	})
 }
 
@@ -146,7 +147,8 @@ func (r *reader) readMap(p *plan, m, first reflect.Value) {
 	if r.peek() == '[' && (r.state != nil || takesPairs || !p.key.hasNames(false)) {
 		closing = ']'
 		r.enter('[')
-		isSet = r.state != nil && r.within != "map" && (p.elem.size == 0 || p.elem.kind == kindBool && (r.within == "set" || r.peek() != '['))
+		isSet = r.state != nil && r.within != "map" &&
+			(p.elem.size == 0 || p.elem.kind == kindBool && (r.within == "set" || r.peek() != '['))
 	} else {
 		r.enter('{')
 	}

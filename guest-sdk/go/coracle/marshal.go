@@ -119,7 +119,8 @@ func (w *writer) raw(text []byte) {
 		w.fail("a json.RawMessage has no JSON")
 		return
 	}
-	if valid && utf8.Valid(text) && text[0] != 'n' && len(bytes.TrimSpace(text)) == len(text) && !bytes.ContainsAny(text, "\r\n") {
+	if valid && utf8.Valid(text) && text[0] != 'n' && len(bytes.TrimSpace(text)) == len(text) &&
+		!bytes.ContainsAny(text, "\r\n") {
 		begin, escaped := len(w.out), false
 		w.out = compact(w.out, text, func(name []byte) (string, bool) {
 			escaped = w.mustEscape(string(name)) || escaped
@@ -184,7 +185,8 @@ func (r *reader) untagged(p *plan) []byte {
 			return string(key), true
 		}
 		if bytes.HasPrefix(name, []byte(tagPrefix)) {
-			r.fail("has a value with the tag %.*q, which UnmarshalJSON of %v would not understand; a method Migrate can take its place",
+			r.fail("has a value with the tag %.*q, which UnmarshalJSON of %v would not understand; "+
+				"a method Migrate can take its place",
 				maxShown, name, p.typ)
 		}
 		return "", false

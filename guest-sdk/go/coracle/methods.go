@@ -28,9 +28,10 @@ import (
 //	q := &Queue{}
 //	coracle.Serve(q, coracle.Command(q.Push), coracle.Timer(q.Expire), coracle.Query(q.Stats))
 //
-// A method takes a struct of arguments, or nothing. It returns a result, an error, both, or nothing. An error refuses the call, and
-// undoes what it has changed. Clients know DeadLetters as dead_letters, and so they do an argument without a tag `json`. An argument
-// may be left out if it is a pointer, or has omitempty, omitzero or a tag such as `default:"30"`.
+// A method takes a struct of arguments, or nothing. It returns a result, an error, both, or nothing. An error refuses
+// the call, and undoes what it has changed. Clients know DeadLetters as dead_letters, and so they do an argument
+// without a tag `json`. An argument may be left out if it is a pointer, or has omitempty, omitzero or a tag such as
+// `default:"30"`.
 //
 // The state is saved as it is with [Run].
 func Serve[S any](machine *S, declarations ...Declaration) {
@@ -170,7 +171,8 @@ func (m Method) addTo(s *service) error {
 
 // nameOfMethod extracts a method's name from its symbol, such as "main.(*Queue).Push-fm".
 func nameOfMethod(function reflect.Value, owner reflect.Type) (string, error) {
-	whole, isBound := strings.CutSuffix(strings.ReplaceAll(runtime.FuncForPC(function.Pointer()).Name(), "[...]", ""), "-fm")
+	whole, isBound := strings.CutSuffix(strings.ReplaceAll(runtime.FuncForPC(function.Pointer()).Name(), "[...]", ""),
+		"-fm")
 	dot := strings.LastIndexByte(whole, '.')
 	before, name := whole[:max(dot, 0)], whole[dot+1:]
 	ownerName, _, _ := strings.Cut(owner.Name(), "[")
@@ -215,8 +217,10 @@ func checkName(name string) error {
 	isInvalid := func(c rune) bool {
 		return c > unicode.MaxASCII || c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c)
 	}
-	if name == "" || len(name) > maxNameBytes || unicode.IsDigit(rune(name[0])) || strings.ContainsFunc(name, isInvalid) {
-		return fmt.Errorf("%q is not a valid name: expected 1 to %d characters from a-z, A-Z, 0-9 and _, not starting with a digit", name, maxNameBytes)
+	if name == "" || len(name) > maxNameBytes || unicode.IsDigit(rune(name[0])) ||
+		strings.ContainsFunc(name, isInvalid) {
+		return fmt.Errorf("%q is not a valid name: expected 1 to %d characters from a-z, A-Z, 0-9 and _, not "+
+			"starting with a digit", name, maxNameBytes)
 	}
 	return nil
 }

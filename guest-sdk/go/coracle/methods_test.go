@@ -139,11 +139,12 @@ func TestAFrameEndsWithWhatMustBeUndone(t *testing.T) {
 func TestABadCallRunsNothing(t *testing.T) {
 	h := serveHarbour(t)
 	for command, want := range map[string]string{
-		``:                                     `there is no command ""`,
-		`sweep`:                                `there is no command "sweep"; there are arrive, leave, load, postpone`,
-		`lists`:                                `there is no command "lists"`,
-		`arrive`:                               "arrive: the argument `boat_id` is missing",
-		`arrive {"BoatID":"a"}`:                `arrive: there is no parameter "BoatID"; there are boat_id, nights, Flag, berth`,
+		``:       `there is no command ""`,
+		`sweep`:  `there is no command "sweep"; there are arrive, leave, load, postpone`,
+		`lists`:  `there is no command "lists"`,
+		`arrive`: "arrive: the argument `boat_id` is missing",
+		`arrive {"BoatID":"a"}`: `arrive: there is no parameter "BoatID"; ` +
+			`there are boat_id, nights, Flag, berth`,
 		`arrive {"boat_id":1}`:                 "arrive: boat_id: want a text, not 1",
 		`arrive {"boat_id":null}`:              "arrive: boat_id: a string cannot be null",
 		`arrive {"boat_id":"a","boat_id":"a"}`: "arrive: the argument `boat_id` comes twice",
@@ -175,9 +176,11 @@ func TestTheCommandOfATimerIsCanonical(t *testing.T) {
 	serveHarbour(t)
 	got := outcomes(0, `load {"weight":-0.0,"crew":null,"cargo":{"z":[1e22,2.0,0.5],"a":"\u2028\u00e9\\u2028\n"}}`)
 	cargo := "{\"a\":\"\u2028\u00e9" + `\\u2028\n","z":[10000000000000000000000,2,0.5]}`
-	same(t, got, []string{`0 null | set 5000000000 load {"cargo":` + cargo + `,"crew":[],"weight":0} | cancel sweep {}`})
+	same(t, got, []string{`0 null | set 5000000000 load {"cargo":` + cargo + `,"crew":[],"weight":0} ` +
+		`| cancel sweep {}`})
 	same(t, outcomes(0, "postpone"), []string{"0 null | set 9223372036854775807 sweep {}"})
-	same(t, []time.Duration{Seconds(0.3), Seconds(-1), Seconds(1e300)}, []time.Duration{300 * time.Millisecond, 0, math.MaxInt64})
+	same(t, []time.Duration{Seconds(0.3), Seconds(-1), Seconds(1e300)},
+		[]time.Duration{300 * time.Millisecond, 0, math.MaxInt64})
 }
 
 func TestQueries(t *testing.T) {
@@ -219,7 +222,8 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 	}
 	same(t, string(schema.Methods[0]["doc"]), `"Moors."`)
 	same(t, string(schema.Methods[0]["params"]), `[{"name":"boat_id","type":{"type":"string"}},`+
-		`{"name":"nights","optional":true,"type":{"type":"integer"}},{"name":"Flag","optional":true,"type":{"type":"string"}},`+
+		`{"name":"nights","optional":true,"type":{"type":"integer"}},`+
+		`{"name":"Flag","optional":true,"type":{"type":"string"}},`+
 		`{"name":"berth","optional":true,"type":{"anyOf":[{"properties":{`+
 		`"row":{"maximum":255,"minimum":0,"type":"integer"},`+
 		`"note":{"anyOf":[{"type":"string"},{"type":"null"}]},"next":{"items":{},"type":"array"}},`+
@@ -227,7 +231,8 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 	same(t, strings.Contains(string(schema.Methods[0]["result"]), `"required":["row","note"]`), true)
 	leave, _ := json.Marshal(schema.Methods[1])
 	same(t, string(leave), `{"checks_first":true,"kind":"command","name":"leave","params":[],"result":{"type":"null"}}`)
-	same(t, string(schema.Events), `[{"topic":"tide","type":{"additionalProperties":{"format":"date-time","type":"string"},"type":"object"}}]`)
+	same(t, string(schema.Events), `[{"topic":"tide",`+
+		`"type":{"additionalProperties":{"format":"date-time","type":"string"},"type":"object"}}]`)
 }
 
 // UUID imitates the type in the common UUID packages.
@@ -238,12 +243,14 @@ func (id *UUID) UnmarshalText([]byte) error  { return nil }
 
 func TestTheSchemaSaysWhatValuesStandFor(t *testing.T) {
 	for _, it := range []struct{ value, format any }{
-		{time.Second, "nanoseconds"}, {[]byte{}, "byte"}, {big.Int{}, "bigint"}, {big.Float{}, "decimal"}, {UUID{}, "uuid"},
+		{time.Second, "nanoseconds"}, {[]byte{}, "byte"}, {big.Int{}, "bigint"}, {big.Float{}, "decimal"},
+		{UUID{}, "uuid"},
 		{int64(0), nil}, {[16]int{}, nil},
 	} {
 		same(t, schemaBuilder{}.shape(planOf(reflect.TypeOf(it.value)))["format"], it.format)
 	}
-	same(t, schemaBuilder{}.shape(planOf(reflect.TypeFor[map[UUID]int]()))["propertyNames"], any(formatted("string", "uuid")))
+	same(t, schemaBuilder{}.shape(planOf(reflect.TypeFor[map[UUID]int]()))["propertyNames"],
+		any(formatted("string", "uuid")))
 }
 
 func TestTheSchemaHasIntegerKeysExceptInRows(t *testing.T) {
@@ -268,10 +275,14 @@ func (h *harbour) Preset(wrongDefault)         {}
 func TestWrongDeclarationsAreAllNamed(t *testing.T) {
 	h := &harbour{}
 	Serve(h, Query(h.Copied), Command(h.Bare), Command(h.Pair), Command(h.Timed), Command(h.Secret), Command(h.Preset),
-		Command(h.OnMembers), Command(h.Leave), Query(h.Leave), Command(func() {}), Command(nil), Command(3), Event[int](""))
-	names(t, served.err(), "Copied: the method would use a stale copy of the state; give it the receiver *harbour", "Bare: invalid signature func(int)",
-		"Pair: invalid signature func() (int, int)", "Timed: time.Time is encoded as one value", "nights: the field is not exported",
-		`the default "two" is not a valid int`, "OnMembers: only Coracle", "leave is declared twice", "a function literal", "3 is not a method",
+		Command(h.OnMembers), Command(h.Leave), Query(h.Leave), Command(func() {}), Command(nil), Command(3),
+		Event[int](""))
+	names(t, served.err(), "Copied: the method would use a stale copy of the state; give it the receiver *harbour",
+		"Bare: invalid signature func(int)",
+		"Pair: invalid signature func() (int, int)", "Timed: time.Time is encoded as one value",
+		"nights: the field is not exported",
+		`the default "two" is not a valid int`, "OnMembers: only Coracle", "leave is declared twice",
+		"a function literal", "3 is not a method",
 		"is not a valid topic")
 }
 

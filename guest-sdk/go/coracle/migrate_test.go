@@ -30,7 +30,8 @@ func (s *store) Migrate(old *Old) error {
 }
 
 func TestMigrateRenamesDropsAndRetypes(t *testing.T) {
-	saved := `{"~#state":1,"shared":[{"Side":1}]}` + "\n" + `{"V":[{"items":[{"~#ref":0}],"visits":3,"current":{"~#ref":0},"price":"xx"}]}`
+	saved := `{"~#state":1,"shared":[{"Side":1}]}` + "\n" + `{"V":[{"items":[{"~#ref":0}],"visits":3,` +
+		`"current":{"~#ref":0},"price":"xx"}]}`
 	job := &square{1}
 	same(t, mustLoad(t, new(one[[]store]), saved).V, []store{{[]*square{job}, job, 2, 10}})
 	roundTrips(t, zero, func(s *store) { s.Price = 5 })

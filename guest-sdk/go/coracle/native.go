@@ -166,7 +166,9 @@ func (i *instance) Apply(world native.World, command string) native.Outcome {
 	}
 	running.isCommand, running.due, running.effects, running.count = true, uint64(world.Due), nil, 0
 	text, status := served.command(nil, []byte(command))
-	outcome := native.Outcome{Status: native.Status(status &^ statusUndo), Text: string(text), Undo: status&statusUndo != 0}
+	outcome := native.Outcome{
+		Status: native.Status(status &^ statusUndo), Text: string(text), Undo: status&statusUndo != 0,
+	}
 	if status == statusOK {
 		outcome.Effects = running.effects
 	}

@@ -33,7 +33,9 @@ func normalize(part any) any {
 		if _, isTitle := part["title"].(string); isTitle {
 			delete(part, "title")
 		}
-		slices.SortFunc(listIn(part, "required"), func(a, b any) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+		slices.SortFunc(listIn(part, "required"), func(a, b any) int {
+			return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b))
+		})
 		for _, name := range slices.Sorted(maps.Keys(part)) {
 			normalize(part[name])
 		}
@@ -104,7 +106,8 @@ func choicesOf(shape record) []any {
 		case string:
 			choice["type"] = "string"
 		case float64:
-			if choice["type"], choice["minimum"], choice["maximum"] = "number", value, value; value == math.Trunc(value) {
+			if choice["type"], choice["minimum"], choice["maximum"] = "number", value,
+				value; value == math.Trunc(value) {
 				choice["type"] = "integer"
 			}
 		}

@@ -76,7 +76,8 @@ func appendLargeFloat(out []byte, number float64, size uintptr) []byte {
 	begin := len(out)
 	out = appendFloat(out, number, size)
 	text := out[begin:]
-	if size == 8 && math.Abs(number) < 1<<53 || !isWhole(text) || view(text) == strconv.FormatFloat(number, 'f', 0, 64) {
+	if size == 8 && math.Abs(number) < 1<<53 || !isWhole(text) ||
+		view(text) == strconv.FormatFloat(number, 'f', 0, 64) {
 		return out
 	}
 	return strconv.AppendFloat(out[:begin], number, 'e', -1, int(8*size))

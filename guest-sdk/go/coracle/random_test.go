@@ -121,7 +121,8 @@ func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choic
 
 func (g *generator) text() (text string) {
 	for range g.IntN(3) {
-		text += pick(g, "a", "B", "7", " ", "~#", "~#ref", "~#:", "\"", "\\", "\n", "\b", "\x00", "\x7f", "<&>", "\u00fc", "\u2028", "\ufffd", "\U0001f6f6")
+		text += pick(g, "a", "B", "7", " ", "~#", "~#ref", "~#:", "\"", "\\", "\n", "\b", "\x00", "\x7f", "<&>",
+			"\u00fc", "\u2028", "\ufffd", "\U0001f6f6")
 	}
 	if !g.plain && g.IntN(8) == 0 {
 		text += pick(g, "\xc3", "\xed\xa0\x80")
@@ -142,8 +143,10 @@ func (g *generator) time() time.Time {
 		return pick(g, t, t.In(time.FixedZone("", 19800+60)), time.Time{})
 	}
 	oslo, _ := time.LoadLocation("Europe/Oslo")
-	t = pick(g, t, t, t.AddDate(20000, 0, 0), t.AddDate(-3000, 0, 0), t.AddDate(-200, 0, 0), time.Time{}, time.Unix(1<<62, 0))
-	return t.In(pick(g, time.UTC, time.Local, oslo, time.FixedZone("", 0), time.FixedZone("CET", 3600), time.FixedZone("", -100000)))
+	t = pick(g, t, t, t.AddDate(20000, 0, 0), t.AddDate(-3000, 0, 0), t.AddDate(-200, 0, 0), time.Time{},
+		time.Unix(1<<62, 0))
+	return t.In(pick(g, time.UTC, time.Local, oslo, time.FixedZone("", 0), time.FixedZone("CET", 3600),
+		time.FixedZone("", -100000)))
 }
 
 // special makes the values that cannot be filled field by field.
@@ -157,10 +160,12 @@ func (g *generator) special(v reflect.Value) bool {
 		at.SetFrac64(g.Int64N(200)-100, g.Int64N(9)+1)
 	case *big.Float:
 		if g.IntN(4) > 0 {
-			at.SetPrec(pick[uint](g, 10, 53, 64, 200)).SetMode(pick(g, big.ToNearestEven, big.ToZero)).Quo(big.NewFloat(g.NormFloat64()), big.NewFloat(3))
+			at.SetPrec(pick[uint](g, 10, 53, 64, 200)).SetMode(pick(g, big.ToNearestEven,
+				big.ToZero)).Quo(big.NewFloat(g.NormFloat64()), big.NewFloat(3))
 		}
 	case *json.RawMessage:
-		*at = pick(g, nil, []byte{}, []byte("null"), []byte(`{"a": 1.50}`), []byte("[\n]"), []byte(`{"~#ref":0}`), []byte(`{"\u007e#":0}`), []byte("{"))
+		*at = pick(g, nil, []byte{}, []byte("null"), []byte(`{"a": 1.50}`), []byte("[\n]"), []byte(`{"~#ref":0}`),
+			[]byte(`{"\u007e#":0}`), []byte("{"))
 	case *json.Number:
 		*at = pick[json.Number](g, "", "1.50", "123456789012345678901234567890", "many")
 	case *netip.Addr:
@@ -224,7 +229,8 @@ func (g *generator) share(v reflect.Value) bool {
 			v.Set(other.Addr())
 		case v.Kind() == reflect.Map && other.Type() == v.Type():
 			v.Set(other)
-		case v.Kind() == reflect.Slice && (other.Type() == v.Type() || other.Kind() == reflect.Array && other.Type().Elem() == v.Type().Elem()):
+		case v.Kind() == reflect.Slice &&
+			(other.Type() == v.Type() || other.Kind() == reflect.Array && other.Type().Elem() == v.Type().Elem()):
 			from := pick(g, 0, g.IntN(other.Len()+1))
 			v.Set(other.Slice(from, pick(g, other.Len(), from+g.IntN(other.Len()-from+1))))
 			if other.Kind() == reflect.Slice && other.Len() > 2 && from == 1 && g.IntN(2) == 0 {
@@ -260,9 +266,12 @@ func (g *generator) make(v reflect.Value, depth int) {
 	case reflect.Interface:
 		model := pick[any](g, square{}, &square{}, &circle{})
 		if v.Type().NumMethod() == 0 {
-			model = pick[any](g, model, false, "", 0, 0.0, int8(0), uint64(0), float32(0), []any{}, []any{}, map[string]any{}, map[string]any{}, []int{},
-				[]byte{}, map[point][]string{}, [2]bool{}, tags{}, &tags{}, point{}, &point{}, &node{}, new(any), new(int), time.Time{}, time.Second,
-				new(big.Int), big.Int{}, new(big.Rat), new(big.Float), json.Number(""), json.RawMessage{}, &url.URL{}, lease{}, &day{})
+			model = pick[any](g, model, false, "", 0, 0.0, int8(0), uint64(0), float32(0), []any{}, []any{},
+				map[string]any{}, map[string]any{}, []int{},
+				[]byte{}, map[point][]string{}, [2]bool{}, tags{}, &tags{}, point{}, &point{}, &node{}, new(any),
+				new(int), time.Time{}, time.Second,
+				new(big.Int), big.Int{}, new(big.Rat), new(big.Float), json.Number(""), json.RawMessage{}, &url.URL{},
+				lease{}, &day{})
 		}
 		value := reflect.New(reflect.TypeOf(model)).Elem()
 		g.fill(value, depth)

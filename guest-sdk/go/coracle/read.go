@@ -321,7 +321,8 @@ func (r *reader) cutText() (text []byte, found bool) {
 func (r *reader) tagged(p *plan, at unsafe.Pointer) {
 	word := r.nextTag()
 	isNamed := word == "as" || word == "class"
-	isAboutPointer := word == "ref" || word == "part" || word == "some" || word == "undefined" || isNamed && p.leadsToObject()
+	isAboutPointer := word == "ref" || word == "part" || word == "some" || word == "undefined" ||
+		isNamed && p.leadsToObject()
 	if p.kind == kindPointer && !isAboutPointer {
 		r.pointerTarget(p, at)
 		return
@@ -343,7 +344,8 @@ func (r *reader) tagged(p *plan, at unsafe.Pointer) {
 			})
 		case word == "text" && p.paired && p.readsText:
 			r.unmarshalText(p, at, r.bytes())
-		case word == "text" && (p.kind == kindString || p.kind == kindNumber) && !p.paired && (!p.readsOnly || r.maxRole == excluded):
+		case word == "text" && (p.kind == kindString || p.kind == kindNumber) && !p.paired &&
+			(!p.readsOnly || r.maxRole == excluded):
 			*(*string)(at) = string(r.bytes())
 		case word == "bytes" && p.kind == kindRaw:
 			*(*[]byte)(at) = r.bytes()

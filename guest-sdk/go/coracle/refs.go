@@ -152,7 +152,8 @@ func (r *reader) step(v reflect.Value) reflect.Value {
 	switch r.peek() {
 	case '"':
 		if name := string(r.quoted()); v.Kind() == reflect.Struct {
-			if f, found := findField(v.Type(), func(f reflect.StructField) bool { return stepName(v.Type(), f) == name }); found {
+			if f, found := findField(v.Type(),
+				func(f reflect.StructField) bool { return stepName(v.Type(), f) == name }); found {
 				return v.Field(f.Index[0])
 			}
 		}

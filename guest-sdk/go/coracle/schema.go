@@ -134,13 +134,15 @@ func (s schemaBuilder) shape(p *plan) record {
 				shape["propertyNames"] = key
 			} else if !s.isRow && p.key.readsText == p.key.writesText {
 				// A key has the same type in arguments as in results.
-				if key = (schemaBuilder{enclosing: s.enclosing}).shape(p.key); key["type"] == "integer" || key["enum"] != nil {
+				if key = (schemaBuilder{enclosing: s.enclosing}).shape(p.key); key["type"] == "integer" ||
+					key["enum"] != nil {
 					shape["x-keys"] = key
 				}
 			}
 			return shape
 		}
-		return record{"type": "array", "items": record{"type": "array", "prefixItems": []record{s.shape(p.key), s.shape(p.elem)}}}
+		return record{"type": "array", "items": record{"type": "array",
+			"prefixItems": []record{s.shape(p.key), s.shape(p.elem)}}}
 	case kindStruct:
 		return s.object(p)
 	}

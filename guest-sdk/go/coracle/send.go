@@ -17,7 +17,8 @@ func Send(link, method string, arguments any, callback ...Callback) {
 		return
 	}
 	if link == "" || len(link) > maxNameBytes || strings.ContainsFunc(link, isInvalidInLink) {
-		panic(fmt.Sprintf("%.*q is not a valid link name: expected 1 to %d characters from a-z, A-Z, 0-9, '_', '-' and '.'", maxShown, link, maxNameBytes))
+		panic(fmt.Sprintf("%.*q is not a valid link name: expected 1 to %d characters from a-z, A-Z, 0-9, '_', '-' "+
+			"and '.'", maxShown, link, maxNameBytes))
 	}
 	if err := checkName(method); err != nil {
 		panic(err)
@@ -30,7 +31,8 @@ func Send(link, method string, arguments any, callback ...Callback) {
 	case 1:
 		running.effects = callback[0].appendTo(list)
 	default:
-		panic(fmt.Sprintf("a message can have only one callback, not %d; use coracle.Then to receive every outcome", len(callback)))
+		panic(fmt.Sprintf("a message can have only one callback, not %d; use coracle.Then to receive every outcome",
+			len(callback)))
 	}
 }
 
@@ -89,7 +91,8 @@ func appendNamed(list []byte, given any) []byte {
 		if p := planOf(value.Type()); p.kind != kindStruct || p.writesJSON {
 			s := scanner{text: appendFor(forMessage, nil, planFor[any](), unsafe.Pointer(&given)), limit: maxDepth}
 			if s.peek() != '{' {
-				panic(fmt.Sprintf("cannot use a %T as the arguments of a message: expected a struct, a map or nil", given))
+				panic(fmt.Sprintf("cannot use a %T as the arguments of a message: expected a struct, a map or nil",
+					given))
 			}
 			return appendCanonical(forMessage, list, &s)
 		}
@@ -109,7 +112,8 @@ func (c Callback) appendTo(list []byte) []byte {
 		m = served.byCode[reflect.ValueOf(c.method).Pointer()]
 	}
 	if m == nil || m.kind != timerMethod {
-		panic(fmt.Sprintf("this %T cannot receive an answer; pass one of the methods declared with coracle.Timer: %s", c.method, served.known(timerMethod)))
+		panic(fmt.Sprintf("this %T cannot receive an answer; pass one of the methods declared with coracle.Timer: %s",
+			c.method, served.known(timerMethod)))
 	}
 	answer := m.arguments.find([]byte("answer"))
 	if answer == nil || answer.plan.typ != reflect.TypeFor[Answer]() {
@@ -119,7 +123,8 @@ func (c Callback) appendTo(list []byte) []byte {
 		m.besideAnswer = m.arguments.without(answer)
 	}
 	a := m.besideAnswer
-	if a.given.value.Set(reflect.ValueOf(c.arguments)); !answer.plan.value(unsafe.Add(a.given.at, answer.offset)).IsZero() {
+	if a.given.value.Set(reflect.ValueOf(c.arguments)); !answer.plan.value(unsafe.Add(a.given.at,
+		answer.offset)).IsZero() {
 		panic("the host sets the Answer argument of " + m.name + "; leave that field empty")
 	}
 	list = append(list, c.when)

@@ -159,7 +159,8 @@ func (c *claims) touches(begin, end uintptr) bool {
 	}
 	for begin < end {
 		count := min(end-begin, 64-begin%64)
-		if page := c.pages[begin/pageBytes]; page != nil && page[begin%pageBytes/64]&(^uint64(0)>>(64-count)<<(begin%64)) != 0 {
+		if page := c.pages[begin/pageBytes]; page != nil &&
+			page[begin%pageBytes/64]&(^uint64(0)>>(64-count)<<(begin%64)) != 0 {
 			return true
 		}
 		begin += count
@@ -285,7 +286,9 @@ func survey(state *keeper, maxRole role) map[region]*place {
 	}
 	places := map[region]*place{root.region(): {reference: root, isRoot: true}}
 	for at, piece := range w.reached {
-		w.reached[at] = slices.DeleteFunc(piece, func(ref reference) bool { return !w.twice.touches(ref.begin(), ref.end()) })
+		w.reached[at] = slices.DeleteFunc(piece, func(ref reference) bool {
+			return !w.twice.touches(ref.begin(), ref.end())
+		})
 	}
 	overlapping := slices.Concat(w.reached...)
 	w.reached = nil
@@ -312,7 +315,8 @@ func placeTogether(refs []reference, end uintptr, places map[region]*place) {
 			whole = ref
 		}
 	}
-	if begin := refs[0].begin(); whole.size() != end-begin && whole.plan.kind == kindSlice && (end-begin)%whole.plan.elem.size == 0 {
+	if begin := refs[0].begin(); whole.size() != end-begin && whole.plan.kind == kindSlice &&
+		(end-begin)%whole.plan.elem.size == 0 {
 		length := int((end - begin) / whole.plan.elem.size)
 		whole.sliceHeader = sliceHeader{refs[0].first, length, length}
 	}
@@ -349,7 +353,8 @@ func isOuter(a, b reference, places map[region]*place) bool {
 // part writes a `~#part` tag: the object's container, the container's type, and the path to the object.
 func (w *writer) part(object *place) {
 	container := object.container
-	steps, found := stepsTo(container.plan, object.begin()-container.begin(), object.plan.elem.typ, object.length, w.maxRole)
+	steps, found := stepsTo(container.plan, object.begin()-container.begin(), object.plan.elem.typ, object.length,
+		w.maxRole)
 	if !found || object.begin() < container.begin() || object.end() > container.end() {
 		w.fail("leads into a part of a %v that is not saved by itself; let it have a copy", container.plan.typ)
 		return
@@ -409,7 +414,8 @@ func findField(t reflect.Type, fits func(reflect.StructField) bool) (reflect.Str
 // stepName returns a field's JSON name, or its Go name after a dot if an earlier field has the same JSON name.
 func stepName(t reflect.Type, declared reflect.StructField) string {
 	name := describeField(declared).name
-	if first, _ := findField(t, func(f reflect.StructField) bool { return describeField(f).name == name }); first.Name != declared.Name {
+	first, _ := findField(t, func(f reflect.StructField) bool { return describeField(f).name == name })
+	if first.Name != declared.Name {
 		return "." + declared.Name
 	}
 	return name

@@ -161,8 +161,10 @@ func (w *writer) finish() {
 
 // load restores a snapshot. The state must still have its initial values.
 func (k *keeper) load(saved []byte) error {
-	if bytes.HasPrefix(saved, []byte(markPrefix)) && k.firstSaved != nil && bytes.Contains(saved, []byte("\n"+fieldsPrefix)) {
-		fmt.Println("WARN the state is restored without UnmarshalJSON, which would not restore it exactly; use a Migrate method for migrations")
+	if bytes.HasPrefix(saved, []byte(markPrefix)) && k.firstSaved != nil &&
+		bytes.Contains(saved, []byte("\n"+fieldsPrefix)) {
+		fmt.Println("WARN the state is restored without UnmarshalJSON, which would not restore it exactly; " +
+			"use a Migrate method for migrations")
 	}
 	return k.read(saved)
 }

@@ -101,15 +101,19 @@ func TestTheFormsOfValues(t *testing.T) {
 		{savedAs(t, math.NaN()), mark + `{"V":{"~#float":"NaN"}}`},
 		{savedAs(t, map[string]int{"Gr\xc3": 2}), mark + `{"V":{"~#:{\"~#text\":\"R3LD\"}":2}}`},
 		{savedAs(t, map[string]int{"~#ref": 0}), `{"V":{"~#ref":0}}`},
-		{savedAs(t, map[string]float64{"~#ref": math.Inf(-1)}), mark + `{"V":{"~#:\"~#ref\"":{"~#float":"-Infinity"}}}`},
+		{savedAs(t, map[string]float64{"~#ref": math.Inf(-1)}),
+			mark + `{"V":{"~#:\"~#ref\"":{"~#float":"-Infinity"}}}`},
 		{savedAs(t, map[point]bool{{1, 2}: true}), mark + `{"V":{"~#map":[[{"X":1,"Y":2},true]]}}`},
 		{savedAs(t, new(*int)), mark + `{"V":{"~#some":null}}`},
 		{savedAs(t, []any{5, 5.0, "a", nil, map[string]any{}}), `{"V":[5,5.0,"a",null,{}]}`},
 		{savedAs(t, []any{int32(5), square{1}, big.NewInt(1), 1500 * time.Millisecond}),
-			mark + `{"V":[{"~#as":["int32",5]},{"~#class":["coracle.square",{"Side":1}]},{"~#int":"1"},{"~#duration":"1.5"}]}`},
-		{savedAs(t, []*square{job, job}), `{"~#state":1,"shared":[{"Side":1}]}` + "\n" + `{"V":[{"~#ref":0},{"~#ref":0}]}`},
-		{savedAs(t, [][]square{jobs[:2], jobs[1:]}), `{"~#state":1,"shared":[[{"Side":1},{"Side":2},{"Side":3}]]}` + "\n" +
-			`{"V":[{"~#part":[0,"[]coracle.square",[0,2]]},{"~#part":[0,"[]coracle.square",[1,3]]}]}`},
+			mark + `{"V":[{"~#as":["int32",5]},{"~#class":["coracle.square",{"Side":1}]},` +
+				`{"~#int":"1"},{"~#duration":"1.5"}]}`},
+		{savedAs(t, []*square{job, job}),
+			`{"~#state":1,"shared":[{"Side":1}]}` + "\n" + `{"V":[{"~#ref":0},{"~#ref":0}]}`},
+		{savedAs(t, [][]square{jobs[:2], jobs[1:]}),
+			`{"~#state":1,"shared":[[{"Side":1},{"Side":2},{"Side":3}]]}` + "\n" +
+				`{"V":[{"~#part":[0,"[]coracle.square",[0,2]]},{"~#part":[0,"[]coracle.square",[1,3]]}]}`},
 	} {
 		same(t, c[0], c[1])
 	}
@@ -170,7 +174,8 @@ func TestWhatOtherLanguagesWriteIsRead(t *testing.T) {
 		Rest    []any
 	}
 	rest := `[{"~#set":[1]},{"~#decimal":"1.50"},{"~#time":"2026-12-27T10:00:00"},{"~#map":[[1,2]]},{"~#some":null}]`
-	got := mustLoad(t, new(state), `{"Set":{"~#set":["a"]},"Pairs":{"[1,2]":"a","~#:{\"~#tuple\":[3,4]}":"b"},"Big":{"~#int":"7"},`+
+	got := mustLoad(t, new(state), `{"Set":{"~#set":["a"]},`+
+		`"Pairs":{"[1,2]":"a","~#:{\"~#tuple\":[3,4]}":"b"},"Big":{"~#int":"7"},`+
 		`"Small":{"~#int":"-1"},"Length":{"~#duration":"-1.5"},"Text":"\ud800","Job":{"~#class":["Job",{"side":1}]},`+
 		`"Nothing":{"~#undefined":null},"Rest":`+rest+"}\n"+mark)
 	same(t, mustKeep(t, &one[[]any]{got.Rest}).mustSave(t), mark+`{"V":`+rest+"}")
@@ -210,7 +215,8 @@ func TestAllFaultsOfTypesAreToldAtOnce(t *testing.T) {
 		Fine    func() `json:"-"`
 	}
 	_, err := keep(new(state))
-	names(t, err, "state.count", "state.Inner[][].secret", "state.Done", "state.Notify", "state.Closer", "Register", "state.Builder", "Hook")
+	names(t, err, "state.count", "state.Inner[][].secret", "state.Done", "state.Notify", "state.Closer", "Register",
+		"state.Builder", "Hook")
 	same(t, strings.Count(err.Error(), " | ")+1, 6)
 }
 
@@ -226,7 +232,8 @@ func TestWhatCannotBeSavedIsNamed(t *testing.T) {
 	}
 	inside := new(cached)
 	inside.Into = &inside.Cache
-	for name, state := range map[string]any{`V["f"]`: &one[map[string]any]{map[string]any{"f": t.Fail}}, "Into": inside, "V: Marshal": &one[note]{note{"\xff"}}} {
+	for name, state := range map[string]any{`V["f"]`: &one[map[string]any]{map[string]any{"f": t.Fail}}, "Into": inside,
+		"V: Marshal": &one[note]{note{"\xff"}}} {
 		_, err := mustKeep(t, state).save()
 		names(t, err, name)
 	}

@@ -173,7 +173,8 @@ func (p *plan) isReadByFields() bool {
 }
 
 func removedFieldFault(p *plan) *fault {
-	gone := faultf("the saved state has this field, and %s has not; keep it, or let a method Migrate take or drop it", p.name)
+	gone := faultf("the saved state has this field, and %s has not; keep it, or let a method Migrate take or drop it",
+		p.name)
 	gone.isUnknown = true
 	return gone
 }

@@ -82,7 +82,8 @@ func (t *Table[K, V]) Scan(prefix ...any) Range[K, V] {
 
 // By selects the rows whose leading index fields equal values. Rows are ordered by the index fields, and then by key.
 func (t *Table[K, V]) By(index string, values ...any) Range[K, V] {
-	return Range[K, V]{selection{id: t.id, index: t.id.forReading().indexNamed(index), prefix: values, limit: math.MaxInt}}
+	return Range[K, V]{selection{id: t.id, index: t.id.forReading().indexNamed(index), prefix: values,
+		limit: math.MaxInt}}
 }
 
 func (t *Table[K, V]) attach(s *service, f *field) error {

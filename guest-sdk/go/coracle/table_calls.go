@@ -43,7 +43,8 @@ func (id tableID) forReading() *table {
 		panic("coracle.Serve does not know this table; it must be a field of the machine, and must not be reassigned")
 	}
 	if !served.hasTables() || databaseOf(served).access == noAccess {
-		panic("a table works only in the methods of its machine, not in main or a row's Migrate method; add initial rows in OnStart")
+		panic("a table works only in the methods of its machine, not in main or a row's Migrate method; " +
+			"add initial rows in OnStart")
 	}
 	return databaseOf(served).tables[id-1]
 }
@@ -56,7 +57,8 @@ func (id tableID) forWriting() *table {
 
 func (t *table) mustBeWritable() {
 	if t.db.access != writeAccess {
-		panic(fmt.Sprintf("a query cannot change the table `%s` or its rows; declare the method with coracle.Command", t.name))
+		panic(fmt.Sprintf("a query cannot change the table `%s` or its rows; declare the method with coracle.Command",
+			t.name))
 	}
 }
 

@@ -57,7 +57,8 @@ func (t *table) open() *fault {
 func (db *database) adopt(r *reader, id tableID) {
 	t := id.forWriting()
 	if !t.key.Comparable() {
-		r.fail("the type %v cannot be a map key; read the field with Old.Take in a Migrate method, and Set its entries", t.key)
+		r.fail("the type %v cannot be a map key; read the field with Old.Take in a Migrate method, and Set its entries",
+			t.key)
 		return
 	}
 	saved := newVariable(reflect.MapOf(t.key, t.row.typ))
@@ -85,7 +86,8 @@ func (db *database) adopt(r *reader, id tableID) {
 			db.must(faultf("the saved map `%s` has the key %s twice; remove one of the entries", t.name, showKey(key)))
 		}
 		if hadRows && t.has(key) {
-			db.must(faultf("both the saved map and the table `%s` have the key %s; give the table another name", t.name, showKey(key)))
+			db.must(faultf("both the saved map and the table `%s` have the key %s; give the table another name",
+				t.name, showKey(key)))
 		}
 		t.row.value(t.insert(key).at).Set(saved.value.MapIndex(inMap))
 		// Store each row immediately, because holding all rows would triple the memory that the map uses.

@@ -81,12 +81,14 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 	case err != nil || version < 1:
 		return fmt.Errorf("invalid version %q: expected a positive integer", tag.Get("version"))
 	case t.keys.parts == nil:
-		return fmt.Errorf("invalid key type %v: expected a string, an integer, a bool, bytes, a time.Time, a date, a UUID, "+
+		return fmt.Errorf("invalid key type %v: expected a string, an integer, a bool, bytes, a time.Time, a date, a "+
+			"UUID, "+
 			"or a struct that exports such fields", key)
 	case row.kind == kindPointer:
 		return fmt.Errorf("the row type must not be a pointer; declare the rows as %s", row.elem.name)
 	case owner.readsJSON || owner.readsText:
-		return fmt.Errorf("%s unmarshals itself, which would skip its tables; give it a method Migrate instead", owner.name)
+		return fmt.Errorf("%s unmarshals itself, which would skip its tables; give it a method Migrate instead",
+			owner.name)
 	}
 	if path, found := pointerTo(row, owner, map[*plan]bool{}); found && row.kind == kindStruct {
 		return fmt.Errorf("%s%s could keep a row, whose later changes would be lost; store the key, or a %s by value",
@@ -144,13 +146,15 @@ func (t *table) declareIndex(name string, unique bool) error {
 			return fmt.Errorf("%s has no field %q; its fields are %s", t.row.name, name, t.row.publicNames())
 		}
 		if f.quoted || f.parent != nil {
-			return fmt.Errorf("%s has the option `string`, or is reached through an embedded pointer; make it a plain field", f.selector)
+			return fmt.Errorf("%s has the option `string`, or is reached through an embedded pointer; "+
+				"make it a plain field", f.selector)
 		}
 		bare := *planOf(pointee(f.plan.typ))
 		bare.enum = nil
 		kind, _ := schemaBuilder{isRow: true}.shape(&bare)["type"].(string)
 		if kind == "number" || kind == "array" || kind == "object" {
-			return fmt.Errorf("%s is a %s; expected a string, an integer, a bool, or a pointer to one", f.selector, f.plan.name)
+			return fmt.Errorf("%s is a %s; expected a string, an integer, a bool, or a pointer to one",
+				f.selector, f.plan.name)
 		}
 		x.fields = append(x.fields, indexedFieldOf(f, kind))
 	}

@@ -64,7 +64,8 @@ func isInteger(p *plan) bool { return p.kind == kindInt || p.kind == kindUint }
 
 // isOnlyTime reports whether a type has the memory layout of time.Time.
 func isOnlyTime(t reflect.Type) bool {
-	return underlyingKind(t) == kindTime || t.Kind() == reflect.Struct && t.NumField() == 1 && isOnlyTime(t.Field(0).Type)
+	return underlyingKind(t) == kindTime ||
+		t.Kind() == reflect.Struct && t.NumField() == 1 && isOnlyTime(t.Field(0).Type)
 }
 
 func containsTime(p *plan) bool {

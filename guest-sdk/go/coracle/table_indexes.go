@@ -39,12 +39,14 @@ func (x *tableIndex) entry(key string, row unsafe.Pointer) (string, *fault) {
 	list := make([]byte, 0, usualKeyBytes)
 	for _, f := range x.fields {
 		if list = f.appendPart(list, f.plan, unsafe.Add(row, f.offset)); list == nil {
-			return "", faultf("the index `%s` cannot have `%s` of the row %s; want a string, an integer of 64 bits, a bool or null",
+			return "", faultf("the index `%s` cannot have `%s` of the row %s; "+
+				"want a string, an integer of 64 bits, a bool or null",
 				x.table, f.name, showKey(key))
 		}
 	}
 	if list = append(list, key...); len(list) > maxKeyBytes {
-		return "", faultf("the row %s has a key of %d bytes in the index `%s`; want at most %d", showKey(key), len(list), x.table, maxKeyBytes)
+		return "", faultf("the row %s has a key of %d bytes in the index `%s`; want at most %d",
+			showKey(key), len(list), x.table, maxKeyBytes)
 	}
 	return view(list), nil
 }
@@ -66,7 +68,8 @@ type uniqueValue struct {
 func (u uniqueValue) check() *fault {
 	span := keysWith(u.values)
 	if entries, _ := span.page(u.index.table, 2); len(entries) > 1 {
-		return faultf("the index `%s` is unique, and two rows have %s; give one another value", u.index.table, showKey(u.values))
+		return faultf("the index `%s` is unique, and two rows have %s; give one another value",
+			u.index.table, showKey(u.values))
 	}
 	return nil
 }

@@ -204,7 +204,8 @@ func (t *table) haveSameMemory(a, b unsafe.Pointer) bool {
 // insert returns a row for the caller to fill.
 func (t *table) insert(key string) *heldRow {
 	if len(key) > maxKeyBytes {
-		t.db.must(faultf("the key %s of the table `%s` has %d bytes; want at most %d", showKey(key), t.name, len(key), maxKeyBytes))
+		t.db.must(faultf("the key %s of the table `%s` has %d bytes; want at most %d",
+			showKey(key), t.name, len(key), maxKeyBytes))
 	}
 	for rest := key; rest != ""; {
 		if rest[0] != stringPart {
@@ -214,7 +215,8 @@ func (t *table) insert(key string) *heldRow {
 		var part any
 		part, rest = cutPart(rest)
 		if text, _ := part.(string); !utf8.ValidString(text) {
-			t.db.must(faultf("the key %s of the table `%s` is not UTF-8; use bytes for such keys", showKey(key), t.name))
+			t.db.must(faultf("the key %s of the table `%s` is not UTF-8; use bytes for such keys",
+				showKey(key), t.name))
 		}
 	}
 	row := t.holdForWrite(key)
@@ -313,5 +315,6 @@ func (t *table) readKey(keys keyType, key string, into reflect.Value) *fault {
 	if keys.decode(key, into) {
 		return nil
 	}
-	return faultf("the key %s of the table `%s` does not fit in %v; give the keys their former type", showKey(key), t.name, t.key)
+	return faultf("the key %s of the table `%s` does not fit in %v; give the keys their former type",
+		showKey(key), t.name, t.key)
 }

@@ -68,10 +68,12 @@ func TestATypeFitsIfItTakesAllFormerValues(t *testing.T) {
 		{`{"type":"string","format":"uuid"}`, text, false},
 		{text, `{"anyOf":[` + text + `,{"type":"null"}]}`, false},
 		{`{"type":"array","prefixItems":[` + text + `]}`, `{"type":"array","items":` + text + `}`, false},
-		{`{"type":"object","properties":{"a":` + text + `}}`, `{"type":"object","additionalProperties":` + text + `}`, false},
+		{`{"type":"object","properties":{"a":` + text + `}}`, `{"type":"object","additionalProperties":` + text + `}`,
+			false},
 	} {
 		narrow, wide := layoutRecord{Type: []byte(c.narrow)}, layoutRecord{Type: []byte(c.wide)}
-		if failure := checkFits(narrow.shape(), wide.shape()); failure != nil || (checkFits(wide.shape(), narrow.shape()) == nil) != c.isSame {
+		if failure := checkFits(narrow.shape(), wide.shape()); failure != nil ||
+			(checkFits(wide.shape(), narrow.shape()) == nil) != c.isSame {
 			t.Errorf("%+v: %v", c, failure)
 		}
 	}

@@ -147,7 +147,8 @@ func parseWideTime(text string) (time.Time, bool) {
 		}
 		zone = time.FixedZone("", offset)
 	}
-	t := time.Date(year, clock.Month(), clock.Day(), clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
+	t := time.Date(year, clock.Month(), clock.Day(), clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(),
+		zone)
 	_, offset := t.Zone()
 	if _, local := t.Local().Zone(); zone != time.UTC && offset == local {
 		t = t.Local()

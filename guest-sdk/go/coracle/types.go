@@ -66,7 +66,8 @@ var (
 
 func init() {
 	for _, value := range []any{
-		false, "", 0, int8(0), int16(0), int32(0), int64(0), uint(0), uint8(0), uint16(0), uint32(0), uint64(0), uintptr(0),
+		false, "", 0, int8(0), int16(0), int32(0), int64(0),
+		uint(0), uint8(0), uint16(0), uint32(0), uint64(0), uintptr(0),
 		float32(0), 0.0, complex64(0), 0i, struct{}{}, time.Time{}, time.Duration(0), time.January, time.Sunday,
 		big.Int{}, big.Rat{}, big.Float{}, Tagged{},
 	} {
@@ -86,7 +87,8 @@ func declare(t reflect.Type) {
 
 func isComposed(t reflect.Type) bool {
 	kind := t.Kind()
-	return t.Name() == "" && (kind == reflect.Pointer || kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map)
+	return t.Name() == "" && (kind == reflect.Pointer || kind == reflect.Slice || kind == reflect.Array ||
+		kind == reflect.Map)
 }
 
 // nameOf returns a type's name as it would be written in package main.

@@ -250,7 +250,8 @@ func (w *writer) pointerTarget(p *plan, at unsafe.Pointer) {
 	}
 	written := w.out[begin:]
 	begins := func(word string) bool { return bytes.HasPrefix(written, []byte(`{"`+tagPrefix+word+`"`)) }
-	if written[0] == 'n' || w.marked && len(written) > 2 && written[2] == '~' && (begins("ref") || begins("part") || begins("some")) {
+	if written[0] == 'n' || w.marked && len(written) > 2 && written[2] == '~' &&
+		(begins("ref") || begins("part") || begins("some")) {
 		bare := string(written)
 		w.out = w.out[:begin]
 		w.tag("some", func() { w.add(bare) })

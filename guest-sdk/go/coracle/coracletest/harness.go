@@ -83,7 +83,8 @@ func init() { time.Local = time.FixedZone("UTC", 0) }
 // New creates a machine by running main, and calls its OnStart and OnMembers methods.
 func New(t *testing.T, main func(), options ...Option) *Harness {
 	t.Helper()
-	h := &Harness{Caller: "test", t: t, world: native.World{Time: int64(begin), Config: map[string]string{}, Store: native.NewStore()}}
+	h := &Harness{Caller: "test", t: t, world: native.World{Time: int64(begin), Config: map[string]string{},
+		Store: native.NewStore()}}
 	for _, option := range options {
 		option(h)
 	}
@@ -100,8 +101,8 @@ func New(t *testing.T, main func(), options ...Option) *Harness {
 	return h
 }
 
-// Call calls a command or query as a client does, and returns its result as JSON. The arguments are the method's own struct,
-// [Args], a json.RawMessage, or nil.
+// Call calls a command or query as a client does, and returns its result as JSON. The arguments are the method's own
+// struct, [Args], a json.RawMessage, or nil.
 func (h *Harness) Call(method string, arguments any) (string, error) {
 	call, err := h.encodeCall(method, arguments, "command", "query")
 	if err != nil {
@@ -213,7 +214,8 @@ func (h *Harness) must(err error) {
 
 func (h *Harness) encodeCall(method string, arguments any, kinds ...string) (string, error) {
 	if !slices.Contains(kinds, h.machine.Kind(method)) {
-		return "", &BadCall{fmt.Sprintf("there is no %s %q; there are %s", strings.Join(kinds, " or "), method, h.machine.Methods(kinds...))}
+		return "", &BadCall{fmt.Sprintf("there is no %s %q; there are %s",
+			strings.Join(kinds, " or "), method, h.machine.Methods(kinds...))}
 	}
 	sdkMutex.Lock()
 	defer sdkMutex.Unlock()

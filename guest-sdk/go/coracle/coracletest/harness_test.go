@@ -31,7 +31,8 @@ type period struct{ EverySo time.Duration }
 func newDepot() *depot {
 	ring := &link{}
 	ring.Next = &link{Next: ring}
-	return &depot{0, map[string][]int{"a": {1, 2}}, ring, []any{map[string]any{"a": 1}}, big.NewInt(7), map[int]*link{1: {}}}
+	return &depot{0, map[string][]int{"a": {1, 2}}, ring, []any{map[string]any{"a": 1}}, big.NewInt(7),
+		map[int]*link{1: {}}}
 }
 
 func (d *depot) Tick(p period) time.Time {
@@ -99,7 +100,8 @@ func TestParallelHarnessesHaveTheirOwnStatesAndClocks(t *testing.T) {
 			same(t, ticked.Equal(begin), hasClock)
 			h.Advance(time.Hour)
 			same(t, h.State().(*depot).Ticks, 61)
-			same(t, h.Timers(), []Timer{{"tick", `{"every_so":60000000000}`, begin.Add(61 * time.Minute).Local(), false}})
+			same(t, h.Timers(), []Timer{{"tick", `{"every_so":60000000000}`, begin.Add(61 * time.Minute).Local(),
+				false}})
 		})
 	}
 }

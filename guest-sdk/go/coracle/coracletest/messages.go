@@ -99,7 +99,10 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 	}
 	// Older answers that an upgrade has made due again come first.
 	h.fireThrough(isAnswer)
-	timer := &pendingTimer{command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time, due: h.world.Time}
+	timer := &pendingTimer{
+		command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time,
+		due: h.world.Time,
+	}
 	_, err := h.run(timer.command, false, timer)
 	if err != nil {
 		h.timers.keepDormant(timer)
@@ -110,7 +113,10 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 // Respond is like [Answer], but takes the final HTTP response of a webhook.
 func Respond(h *Harness, link string, status int, body string) error {
 	h.t.Helper()
-	answer := coracle.Answer{Outcome: coracle.OutcomeUnknown, Reason: fmt.Sprint("the server has answered ", status), Status: status, Body: body}
+	answer := coracle.Answer{
+		Outcome: coracle.OutcomeUnknown, Reason: fmt.Sprint("the server has answered ", status), Status: status,
+		Body: body,
+	}
 	if status/100 == 2 {
 		answer.Outcome, answer.Reason = coracle.OutcomeOK, ""
 	} else if status/100 == 4 && !slices.Contains(undecided, status) {

@@ -77,8 +77,10 @@ func (b *branch) Deaf(payment) {}
 
 func serveBranch() {
 	b := &branch{Money: 10}
-	coracle.Serve(b, coracle.Command(b.Transfer), coracle.Command(b.Deposit), coracle.Command(b.Echo), coracle.Command(b.Play),
-		coracle.Command(b.Forged), coracle.Timer(b.Refund), coracle.Timer(b.Note), coracle.Timer(b.Deaf), coracle.Query(b.Peek))
+	coracle.Serve(b, coracle.Command(b.Transfer), coracle.Command(b.Deposit), coracle.Command(b.Echo),
+		coracle.Command(b.Play),
+		coracle.Command(b.Forged), coracle.Timer(b.Refund), coracle.Timer(b.Note), coracle.Timer(b.Deaf),
+		coracle.Query(b.Peek))
 }
 
 func branchOf(h *Harness) *branch { return h.State().(*branch) }
@@ -113,7 +115,8 @@ func TestTheBytesOfASendAreThoseOfTheContract(t *testing.T) {
 	effects := func(call string) string { return string(bank.machine.Apply(bank.world, call).Effects) }
 	const link = "[\x03\x07\x00\x00\x00savings"
 	shows(t, link+"\x07\x00\x00\x00echo {}\x00]", effects("echo"))
-	shows(t, link+"\x1e\x00\x00\x00"+`deposit {"amount":1,"id":"é"}`+"\x01\x13\x00\x00\x00"+`refund {"amount":1}]`, effects(`transfer {"id":"é","amount":1}`))
+	shows(t, link+"\x1e\x00\x00\x00"+`deposit {"amount":1,"id":"é"}`+"\x01\x13\x00\x00\x00"+`refund {"amount":1}]`,
+		effects(`transfer {"id":"é","amount":1}`))
 }
 
 func TestATransferArrivesOrIsRefundedAfterARestore(t *testing.T) {
@@ -136,7 +139,8 @@ func TestOutcomesAreThoseOfANode(t *testing.T) {
 	askBranch(bank, "peek", "ann")
 	network.Deliver()
 	bank.Restore()
-	for at, want := range []string{"ok fsm:bank", "refused no such", "refused not yet: opened", "failed the receiver", "refused bad call"} {
+	for at, want := range []string{"ok fsm:bank", "refused no such", "refused not yet: opened", "failed the receiver",
+		"refused bad call"} {
 		answer, result := branchOf(bank).Answers[at], ""
 		bank.must(answer.DecodeResult(&result))
 		shows(t, want, answer.Outcome, result+answer.Reason)
@@ -145,8 +149,10 @@ func TestOutcomesAreThoseOfANode(t *testing.T) {
 
 func TestAnyResultAndUnknownMembersAreTaken(t *testing.T) {
 	bank := New(t, serveBranch)
-	const head = `{ "answer":{"link":"a","id":"b","outcome":"ok","reason":"","status":0,"body":"","truncated":false,"new":1,"result":`
-	for at, result := range []string{"null", "1e300", `{"~#ref":1}`, `{"a":1,"a":2}`, strings.Repeat("[", 125) + strings.Repeat("]", 125)} {
+	const head = `{ "answer":{"link":"a","id":"b","outcome":"ok","reason":"","status":0,"body":"",` +
+		`"truncated":false,"new":1,"result":`
+	for at, result := range []string{"null", "1e300", `{"~#ref":1}`, `{"a":1,"a":2}`,
+		strings.Repeat("[", 125) + strings.Repeat("]", 125)} {
 		bank.must(bank.Fire("note", json.RawMessage(head+result+"}}")))
 		shows(t, result, string(branchOf(bank).Answers[at].Result))
 	}
@@ -184,7 +190,8 @@ func TestMistakesAreBugsAtTheSend(t *testing.T) {
 	shows(t, "declared with coracle.Timer", post(bank, "a", "b", nil, coracle.Then(b.Forged, told{})))
 	shows(t, "declared with coracle.Timer", post(bank, "a", "b", nil, coracle.Callback{}))
 	shows(t, "deaf cannot receive an answer", post(bank, "a", "b", nil, coracle.Then(b.Deaf, payment{})))
-	shows(t, "leave that field empty", post(bank, "a", "b", nil, coracle.Then(b.Note, told{Answer: coracle.Answer{ID: "x"}})))
+	shows(t, "leave that field empty", post(bank, "a", "b", nil,
+		coracle.Then(b.Note, told{Answer: coracle.Answer{ID: "x"}})))
 	shows(t, "cannot call note", post(bank, "a", "b", nil, coracle.Then(b.Note, told{Odd: new(unreadable)})))
 	shows(t, "one callback", post(bank, "a", "b", nil, coracle.Then(b.Note, told{}), coracle.Bounced(b.Note, told{})))
 	shows(t, "not a valid link name", post(bank, "a b", "b", nil))

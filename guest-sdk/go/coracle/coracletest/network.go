@@ -66,10 +66,12 @@ func (n *Network) TryDeliver() (count int, err error) {
 				continue
 			}
 			if count >= n.Limit {
-				return count, fmt.Errorf("%s still sends on %s after %d messages; break the message loop, or raise Limit", r.sender, r.link, count)
+				return count, fmt.Errorf("%s still sends on %s after %d messages; "+
+					"break the message loop, or raise Limit", r.sender, r.link, count)
 			}
 			count++
-			if err := Answer(sender, r.link, n.machines[r.receiver].receive(sender.outbox[at].command, "fsm:"+r.sender)); err != nil {
+			if err := Answer(sender, r.link,
+				n.machines[r.receiver].receive(sender.outbox[at].command, "fsm:"+r.sender)); err != nil {
 				return count, err
 			}
 		}

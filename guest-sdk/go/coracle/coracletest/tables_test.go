@@ -111,7 +111,9 @@ func TestATableAndItsIndexesAgreeWithAMap(t *testing.T) {
 }
 
 // takeStep does one thing to both the table and the map, or compares them.
-func takeStep(t *testing.T, random *rand.Rand, boats *coracle.Table[int, boat], held map[int]*boat, model map[int]boat) {
+func takeStep(
+	t *testing.T, random *rand.Rand, boats *coracle.Table[int, boat], held map[int]*boat, model map[int]boat,
+) {
 	id, sign := random.IntN(80)-20, random.IntN(60)
 	made := boat{Port: []string{"a", "a\x00"}[random.IntN(2)], Size: random.IntN(5)}
 	if random.IntN(4) == 0 {
@@ -147,7 +149,9 @@ func takeStep(t *testing.T, random *rand.Rand, boats *coracle.Table[int, boat], 
 		if random.IntN(2) == 0 {
 			chosen, direction = chosen.Reverse(), -1
 		}
-		ids = slices.DeleteFunc(ids, func(key int) bool { return isOutside(key) || cmp.Compare(place(key), cursor) != direction })
+		ids = slices.DeleteFunc(ids, func(key int) bool {
+			return isOutside(key) || cmp.Compare(place(key), cursor) != direction
+		})
 		slices.SortFunc(ids, func(a, b int) int { return direction * cmp.Compare(place(a), place(b)) })
 		var found []int
 		for key, row := range chosen.Limit(sign).All() {
@@ -196,7 +200,8 @@ func TestALoopMayChangeItsTable(t *testing.T) {
 
 func TestReadingTakesFewCallsAndWritesNothing(t *testing.T) {
 	h := newFleet(t, 1000)
-	h.world.Store.Put("Boats", "\x05\x00\x00\x00\x00\x00\x00\x00\x00", 1, []byte(`{"Log": "spelled by another SDK", "Sign": 0}`))
+	h.world.Store.Put("Boats", "\x05\x00\x00\x00\x00\x00\x00\x00\x00", 1,
+		[]byte(`{"Log": "spelled by another SDK", "Sign": 0}`))
 	change(h, func(f *fleet) { same(t, len(f.Boats.Scan().Rows()), 1000) })
 	same(t, []int{h.world.Store.Reads, h.world.Store.Writes}, []int{6, 0})
 }

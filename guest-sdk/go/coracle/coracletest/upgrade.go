@@ -17,7 +17,8 @@ import (
 func (h *Harness) Upgrade(main func()) (err error) {
 	h.t.Helper()
 	var saved []byte
-	if trap := h.runGuarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil || err != nil {
+	if trap := h.runGuarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil ||
+		err != nil {
 		return errors.Join(trap, err)
 	}
 	if err := h.load(main, saved); err != nil {

@@ -217,7 +217,8 @@ func TestAnIndexOfTimesAsTextsIsRebuilt(t *testing.T) {
 	// This is what an earlier SDK has left.
 	store := h.world.Store
 	store.Begin(true)
-	store.Put(".catalog", "Rows", 0, bytes.Replace(store.Get(".catalog", "Rows")[4:], []byte(`"go-2"`), []byte(`"go"`), 1))
+	store.Put(".catalog", "Rows", 0, bytes.Replace(store.Get(".catalog", "Rows")[4:], []byte(`"go-2"`), []byte(`"go"`),
+		1))
 	store.Clear("Rows.N")
 	store.Put("Rows.N", "\x072026-01-01T12:00:00Z\x00\x01\x05\x00\x00\x00\x00\x00\x00\x00\x01", 0, nil)
 	h.Restore()

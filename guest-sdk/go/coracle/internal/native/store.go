@@ -64,7 +64,8 @@ func (s *Store) undoTo(count int) {
 func (s *Store) Abandon() error {
 	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
 		if !strings.HasPrefix(table, ".") {
-			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; declare the table, or delete its rows with coracle.DropTable(%[1]q)", table)
+			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; "+
+				"declare the table, or delete its rows with coracle.DropTable(%[1]q)", table)
 		}
 		s.Clear(table)
 	}
@@ -73,7 +74,9 @@ func (s *Store) Abandon() error {
 
 // find returns the index range of the row with a key, or an empty range at the insertion point.
 func (s *Store) find(table, key string) (from, to int) {
-	at, found := slices.BinarySearchFunc(s.tables[table], key, func(r row, key string) int { return strings.Compare(r.key, key) })
+	at, found := slices.BinarySearchFunc(s.tables[table], key, func(r row, key string) int {
+		return strings.Compare(r.key, key)
+	})
 	if found {
 		return at, at + 1
 	}
@@ -107,7 +110,8 @@ func (s *Store) Get(table, key string) []byte {
 
 // Put adds or replaces a row.
 func (s *Store) Put(table, key string, version uint32, value []byte) {
-	if len(table) > maxNameBytes || len(key) > maxKeyBytes || len(value) > maxValueBytes || s.tables[table] == nil && len(s.tables) == maxTables {
+	if len(table) > maxNameBytes || len(key) > maxKeyBytes || len(value) > maxValueBytes ||
+		s.tables[table] == nil && len(s.tables) == maxTables {
 		panic("a write to the table " + table + " exceeds the limits of the store")
 	}
 	from, to := s.find(table, key)
