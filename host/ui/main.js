@@ -16,12 +16,12 @@ restoreTheme();
 addEventListener("hashchange", () => hasLink() && location.reload());
 try {
   if (!keepsDigits)
-    door("This browser is too old", h("p", "", "It lacks JSON.rawJSON, and would round 64-bit integers."));
+    door("This browser is too old", h("p", "", "The console requires JSON.rawJSON to avoid rounding 64-bit integers."));
   else if (await begin(() => door("The session has ended"))) put(document.body, shell(life.signal));
   else door("Open the console with a link");
 } catch (error) {
-  const proxy = "A link is good only at the node that made it. Before several nodes, nginx needs `ip_hash`.";
-  if (is(error, "unauthorized")) door("This link is used up or too old", h("p", "muted", prose(proxy)));
+  const proxy = "A link is valid only on the node that issued it. If nginx proxies several nodes, set `ip_hash`.";
+  if (is(error, "unauthorized")) door("This link was already used or has expired", h("p", "muted", prose(proxy)));
   else door("The console cannot start", failure(error));
 }
 
@@ -35,10 +35,10 @@ function door(title, why) {
   life.abort();
   document.title = "Coracle";
   const how = [
-    h("p", "muted", "This command prints a link. It is good once, and gives the page the rights of your token."),
+    h("p", "muted", "This command prints a single-use sign-in link with your token's permissions."),
     listing(`coracle ui --endpoint ${ROOT}`),
     location.hash.length > 2 &&
-      h("p", "muted", "Open it in this browser, and it leads to the page that you asked for."),
+      h("p", "muted", "Open the link in this browser to continue to the page that you requested."),
     h("p", "muted", prose("In `coracle demo` and `coracle dev`, type `.ui` instead.")),
   ];
   put(document.body, h("main", "door stack", brand(), h("h1", "", title), why, how));

@@ -75,9 +75,9 @@ function current(signal, home) {
   const [id, name] = segments();
   const page = id ? PAGES.find((it) => it.id === id) : home;
   document.title = [name, page?.title, "Coracle"].filter(Boolean).join(DOT);
-  if (!page) return heading("No such page", "Choose one from the menu.");
+  if (!page) return heading("Page not found", "Choose a page from the menu.");
   if (page.allowed()) return page.make(signal, name);
-  return heading(page.title, `This page takes more rights than your token has: ${session.role} on ${scope(session)}.`);
+  return heading(page.title, `This page requires more permissions than your token has: ${session.role} on ${scope(session)}.`);
 }
 
 /** @param {Page[]} pages */
@@ -89,7 +89,7 @@ function account(pages) {
     ? h("small", "", `via ${nodeName(session.node)}, until ${clock(session.endsMs).slice(0, -3)}`)
     : null;
   const tools = [
-    tool("theme", "Light or dark", switchTheme),
+    tool("theme", "Switch theme", switchTheme),
     tool("keys", "Keyboard shortcuts", () => showKeys(pages)),
     tool("leave", "Sign out", signOut),
   ];
@@ -123,8 +123,8 @@ function showKeys(pages) {
   const keys = [
     ...pages.map(({ title, key }) => [title, "g", key]),
     ["Filter a list", "/"],
-    ["Send a form", "Ctrl+Enter"],
-    ["These keys", "?"],
+    ["Submit a form", "Ctrl+Enter"],
+    ["Show shortcuts", "?"],
   ];
   const shown = keys.map(([title, ...presses]) => [title, presses.map((key) => [" ", h("kbd", "", key)])]);
   tell("Keyboard shortcuts", facts(Object.fromEntries(shown)));

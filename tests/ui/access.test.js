@@ -20,7 +20,7 @@ test("a link is good once, and its session lasts until signing out", async (t) =
   const ui = await open(t, browser, link);
   assert.equal(ui.page.url(), `${cluster.url}/ui/#/`);
   const second = await open(t, browser, link);
-  await second.sees("This link is used up");
+  await second.sees("This link was already used");
   await second.inspect("door");
   await ui.page.reload();
   await ui.sees("Healthy");
@@ -92,11 +92,11 @@ test("a tenant sees and uses its own, and nothing else", async (t) => {
   await ui.page.getByRole("link", { name: "shop/orders" }).click();
   await ui.fill({ Command: "put pears 3" });
   await ui.press("Send command");
-  await ui.sees("ok", ui.part("Answer"));
+  await ui.sees("ok", ui.part("Response"));
   await ui.go("fsms/payroll");
   await ui.sees("has only admin on tenant shop");
   await ui.go("backups");
-  await ui.sees("takes more rights");
+  await ui.sees("requires more permissions");
 });
 
 for (const rights of ["admin --tenant shop", "deploy --fsm shop/orders", "read --tenant shop", "monitor"]) {
@@ -122,7 +122,7 @@ for (const rights of ["admin --tenant shop", "deploy --fsm shop/orders", "read -
     if (rights === "monitor") return;
     await ui.go("fsms/shop%2Forders");
     assert.equal(await ui.button("Send command").isDisabled(), rights.startsWith("read"));
-    await visit("Parts of the fsm");
+    await visit("Fsm tabs");
   });
 }
 
@@ -159,7 +159,7 @@ test("a tenant is made, changed and removed, but never overwritten", async (t) =
   await ui.press("New tenant");
   await ui.fill({ Name: "shop", fsms: "4", memory_bytes: "9007199254740993" });
   await ui.press("Save");
-  await ui.sees("shop exists already");
+  await ui.sees("shop already exists");
   await ui.fill({ Name: "bakery" });
   await ui.press("Save");
   await ui.press("Quotas", ui.row("bakery"));
@@ -179,7 +179,7 @@ test("the theme follows the system until the other is chosen", async (t) => {
   const light = await colour();
   await ui.page.emulateMedia({ colorScheme: "dark" });
   assert.notEqual(await colour(), light);
-  await ui.press("Light or dark");
+  await ui.press("Switch theme");
   await ui.page.reload();
   await ui.sees("Healthy");
   assert.equal(await colour(), light);

@@ -37,12 +37,12 @@ test("a signed plugin is uploaded, and an fsm is made of it and removed", async 
   await ui.page.getByRole("link", { name: "Details" }).click();
   await ui.sees("memory_bytes 64 MiB");
   await ui.press("Remove");
-  await ui.fill({ "Type its name": "boat" });
+  await ui.fill({ "Type the name": "boat" });
   await ui.press("Remove");
   await ui.sees("Type boats to remove it");
-  await ui.fill({ "Type its name": "boats" });
+  await ui.fill({ "Type the name": "boats" });
   await ui.press("Remove");
-  await ui.sees("There is no fsm yet");
+  await ui.sees("There are no fsms yet");
 });
 
 test("an upgrade is planned and made, and the old code comes back once its losses are accepted", async (t) => {
@@ -52,14 +52,14 @@ test("an upgrade is planned and made, and the old code comes back once its losse
   await ui.go("fsms/notes/upgrade");
   await ui.field("File").setInputFiles(plugin("probe"));
   await ui.press("Show the plan");
-  await ui.sees(/Rehearsal: .* \+ command add.* \+ \/total.* memory_bytes/);
+  await ui.sees(/Dry run: .* \+ command add.* \+ \/total.* memory_bytes/);
   assert.equal((await cluster.get("/v1/fsms/notes")).plugin, before);
   await ui.inspect("plan");
   await ui.press("Upgrade now");
   await ui.sees(/upgrade probe .* from probe-plain .* admin/);
   await ui.inspect("history");
   await cluster.run("call notes schedule method=ring id=1 ms=7200000");
-  await ui.press("Roll back\u2026", ui.part("Old code, today's state"));
+  await ui.press("Roll back\u2026", ui.part("Code rollback"));
   await ui.sees(/What is lost.*ring/);
   await ui.inspect("rollback-code");
   await ui.press("Roll back");
@@ -79,7 +79,7 @@ test("an upgrade that converts a table shows its progress, can be cancelled, and
   await ui.go("fsms/shop%2Fdepot/upgrade");
   await ui.field("File").setInputFiles(plugin("depot-v2"));
   await ui.press("Show the plan");
-  await ui.sees(/Only some rows were checked.*Closes when an answer is pending.*convert the rows/);
+  await ui.sees(/Only some rows were checked.*Becomes unavailable when an answer is pending.*convert the rows/);
   // With a quota of 0 the upgrade stays pending.
   await cluster.run("tenant quota shop commands_per_second=0");
   await ui.press("Upgrade now");
@@ -101,8 +101,8 @@ test("a rollback by replay shows the answers that differ, and only the plan that
   const ui = await open(t, browser, await cluster.link());
   await ui.go("fsms/store/history");
   const review = async () => {
-    await ui.press("Roll back\u2026", ui.part("Old state, commands replayed"));
-    await ui.sees(/1 of \d answers would differ.* ver <b>a/);
+    await ui.press("Roll back\u2026", ui.part("Rollback by replay"));
+    await ui.sees(/1 of \d results would differ.* ver <b>a/);
     await ui.sees("The state would be the same");
     await ui.field("I accept").check();
   };
@@ -135,7 +135,7 @@ test("an upgrade that would be refused is not offered, and another goes on proba
   await ui.fill({ Percent: "7", Minutes: "20" });
   await ui.inspect("probation");
   await ui.press("Upgrade now");
-  await ui.sees("Probation running 7 % may fail, for 20 min");
+  await ui.sees("Probation running 7 % of commands may fail, for 20 min");
 });
 
 test("backups are scheduled, verified by the line that is shown, seen to fail, and stopped", async (t) => {
@@ -148,7 +148,7 @@ test("backups are scheduled, verified by the line that is shown, seen to fail, a
   await ui.press("Save");
   await ui.sees("Every 6 h Keeps 3 backups");
   await ui.press("Restore\u2026");
-  await cluster.shell(await ui.part("Check it first").locator("pre").innerText());
+  await cluster.shell(await ui.part("Verify the backup first").locator("pre").innerText());
   await ui.press("Close");
   await ui.press("Edit");
   await ui.fill({ "Backups to keep": "4" });
@@ -162,5 +162,5 @@ test("backups are scheduled, verified by the line that is shown, seen to fail, a
   await ui.inspect("backups");
   await ui.press("Stop");
   await ui.press("Stop");
-  await ui.sees("Nothing is backed up by itself");
+  await ui.sees("No backups are scheduled");
 });

@@ -14,13 +14,13 @@ test("it follows a cluster from health to no quorum, where a new session still b
   await cluster.start(3);
   await cluster.run("fsm create kv", plugin("kv"));
   const ui = await open(t, browser, await cluster.link());
-  await ui.sees(/Healthy .* survives the failure of 1 node\. Leader n\d .* 3 of 3/);
+  await ui.sees(/Healthy .* tolerates the failure of 1 node\. Leader n\d .* 3 of 3/);
   assert.equal(await ui.button("Kill n1").count(), 0);
 
   await ui.go("nodes");
   const next = (await cluster.get("/v1/status")).leader === 2 ? "n3" : "n2";
   await ui.press("Make leader", ui.row(next));
-  await ui.press("Hand over");
+  await ui.press("Transfer");
   await ui.sees(`${next} leader voter`);
   await ui.press("Spread leaders");
   await ui.press("Spread");
@@ -37,7 +37,7 @@ test("it follows a cluster from health to no quorum, where a new session still b
   await late.sees(/Unavailable .* Leader none .* 1 of 3 .* no majority .* Remedy: start the nodes/);
   await late.inspect("no-quorum");
   await late.go("nodes");
-  await late.sees(/n1 no leader .* n2 no answer .* n3 no answer/);
+  await late.sees(/n1 no leader .* n2 unreachable .* n3 unreachable/);
   await late.go("fsms");
   await late.page.getByRole("link", { name: "kv" }).click();
   await late.sees(/unavailable kv .* index.* no majority/);
@@ -47,7 +47,7 @@ test("it follows a cluster from health to no quorum, where a new session still b
   await late.button("Send command").waitFor();
   await ui.sees("Healthy");
   await cluster.kill(cluster.children[0]);
-  await ui.sees(/Unknown .* The node does not answer.* Shown as it was at/);
+  await ui.sees(/Unknown .* The node does not respond.* Last updated at/);
   await ui.inspect("node-gone");
 });
 
@@ -72,5 +72,5 @@ test("in the demo one kills the leader, sees the election, and restarts nodes af
   await ui.go("fsms/kv");
   await ui.fill({ Command: "put boat coracle" });
   await ui.press("Send command");
-  await ui.sees(/ok$/, ui.part("Answer"));
+  await ui.sees(/ok$/, ui.part("Response"));
 });

@@ -28,16 +28,16 @@ test("64-bit integers keep every digit in forms, replies and events", async (t) 
   await ui.fill({ n: "9223372036854775807" });
   await ui.sees('{"n":9223372036854775807}', ui.part("With curl"));
   await ui.press("Send command");
-  await ui.sees("9223372036854775807", ui.part("Answer"));
+  await ui.sees("9223372036854775807", ui.part("Response"));
   await ui.go("fsms/sums/methods/state");
   await ui.field("Consistency").selectOption("stale");
   await ui.press("Run query");
-  await ui.sees('"total": 9223372036854775807', ui.part("Answer"));
+  await ui.sees('"total": 9223372036854775807', ui.part("Response"));
   await ui.sees("Coracle-Consistency: stale", ui.part("With curl"));
   await ui.go("fsms/sums/methods/emit");
   await ui.fill({ topic: "big", data: '{"a": [-9007199254740993]}' });
   await ui.press("Send command");
-  await ui.sees("ok", ui.part("Answer"));
+  await ui.sees("ok", ui.part("Response"));
   await ui.inspect("methods");
   await ui.go("fsms/sums/events");
   await ui.sees('{"a":[-9007199254740993]}');
@@ -50,13 +50,13 @@ test("refusals, waits and traps are told apart", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   for (const [method, said] of [
     ["refuse", "refused no"],
-    ["wait_for", "not yet waits for this topic total"],
+    ["wait_for", "not yet retry after an event on this topic total"],
     ["trap", "trap was called"],
   ]) {
     await ui.go(`fsms/probe/methods/${method}`);
     if (method === "wait_for") await ui.fill({ total: "999999" });
     await ui.press("Send command");
-    await ui.sees(said, ui.part("Answer"));
+    await ui.sees(said, ui.part("Response"));
   }
   await ui.inspect("trap");
   await ui.go("fsms/probe/details");
@@ -71,9 +71,9 @@ test("a command whose answer was lost counts once when it is sent again", async 
   await ui.go("fsms/once");
   await ui.fill({ n: "7" });
   await ui.page.route("**/call/add", (route) => route.fetch().then(() => route.abort()), { times: 1 });
-  for (const answer of [/may have been applied/, /earlier try 7$/, / 14$/]) {
+  for (const answer of [/may have been applied/, /earlier attempt 7$/, / 14$/]) {
     await ui.press("Send command");
-    await ui.sees(answer, ui.part("Answer"));
+    await ui.sees(answer, ui.part("Response"));
   }
 });
 
@@ -110,7 +110,7 @@ test("markup in replies, topics, the log, config and addresses stays text", asyn
   await ui.go(`fsms/${name}/methods/get`);
   await ui.fill({ key: MARKUP });
   await ui.press("Run query");
-  await ui.sees(`${MARKUP}\\u202eWWW`, ui.part("Answer"));
+  await ui.sees(`${MARKUP}\\u202eWWW`, ui.part("Response"));
   await ui.inspect("hostile-reply");
   for (const [at, address] of [
     `${name}/events`,
@@ -247,8 +247,8 @@ test("a link that does not move shows why as text, and can be retried or given u
   await ui.sees(`failing full 3 900 B of 1 KiB 10 min 2 1 dormant the server has answered 503 Last reason: ${MARKUP}`);
   await ui.inspect("links-stuck");
   await ui.press("Retry");
-  await ui.sees("billing is tried again");
-  for (const [verb, done] of Object.entries({ "Give up": "is given up", "Drop answers": "are dropped" })) {
+  await ui.sees("Retrying billing");
+  for (const [verb, done] of Object.entries({ "Give up": "Gave up the backlog", "Drop answers": "Dropped the dormant" })) {
     await ui.press(verb);
     await ui.press(verb, ui.page.getByRole("dialog"));
     await ui.sees(done);
@@ -311,7 +311,7 @@ test("the keyboard alone finds an fsm and calls it, and updates leave the focus 
   await tabTo(ui.field("Command"));
   await keyboard.type("put typed go/?");
   await keyboard.press("Control+Enter");
-  await ui.sees("ok", ui.part("Answer"));
+  await ui.sees("ok", ui.part("Response"));
   assert.equal(await cluster.run("query kv get typed"), "go/?");
 });
 

@@ -35,7 +35,7 @@ test("signing in leads to the address that was asked for, in that tab or another
       await ui.sees(/payroll .* Replicas/);
       assert.equal(ui.page.url(), place);
     }
-    await (await waiting.tab(link)).sees("This link is used up");
+    await (await waiting.tab(link)).sees("This link was already used");
   }
 });
 
@@ -73,7 +73,7 @@ test("limits are changed, a node is drained, and full quotas leave room for thei
   await ui.go("nodes/n1");
   await ui.press("Drain");
   await ui.press("Drain");
-  await ui.sees(/It is drained.* Fsms that it leads 0/);
+  await ui.sees(/This node is drained.* Fsms led 0/);
   await ui.press("Undrain");
   await ui.button("Drain").waitFor();
 
@@ -106,7 +106,7 @@ test("moves are listed with their reasons, for the cluster and for one fsm (they
   await ui.sees(/Moving replicas 20 of 31 .* payroll n1 n3 drained its node is drained room-0 . n2 novel/);
   await ui.inspect("moves");
   await ui.go("fsms/payroll/replicas");
-  await ui.sees(/It is to have 2 replicas.* payroll n1 n3 drained/);
+  await ui.sees(/The target is 2 replicas.* payroll n1 n3 drained/);
 });
 
 test("every node has a page, and an fsm shows its replicas, also when one is down", async (t) => {
@@ -132,10 +132,10 @@ test("every node has a page, and an fsm shows its replicas, also when one is dow
   await ui.go("fsms/payroll/replicas");
   await ui.sees(/n1 .*voter running (\d+) 0 (\w{12}) .* n2 .*running \1 0 \2 .* n3 .*running \1 0 \2 /);
   await cluster.kill(cluster.children[2]);
-  await ui.sees("n3 voter no answer");
+  await ui.sees("n3 voter unreachable");
   await ui.inspect("replicas");
   await ui.row("n3").getByRole("link").click();
-  await ui.sees("are not known");
+  await ui.sees("usage are unknown");
   await ui.inspect("node-down");
 
   await ui.go("overview");

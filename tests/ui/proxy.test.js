@@ -71,7 +71,7 @@ for (const [title, site, more, encryptsToNode] of [
     await ui.go("fsms/shop%2Fsums/methods/put");
     await ui.fill({ key: "by", value: title });
     await ui.press("Send command");
-    await ui.sees("ok", ui.part("Answer"));
+    await ui.sees("ok", ui.part("Response"));
     await ui.press("Copy");
     await ui.sees("Copied.");
     await ui.field("value").press("Control+a");
@@ -118,7 +118,7 @@ test("without tokens the console works, and a page whose name leads to the proxy
     await ui.go("fsms/kv");
     await ui.fill({ Command: "put boat coracle" });
     await ui.press("Send command");
-    await ui.sees("ok", ui.part("Answer"));
+    await ui.sees("ok", ui.part("Response"));
 
     const rebound = await ui.page.context().newPage();
     await rebound.goto(`http://other.test:${port}/ui/`);

@@ -76,15 +76,15 @@ export async function connect(url, init) {
     detail,
     hint:
       init.method === "GET"
-        ? "If it stays down, run `coracle ui` for a link to another node."
-        : "The request may have been carried out.",
+        ? "If the node stays down, run `coracle ui` for a link to another node."
+        : "The request may still have taken effect.",
     outcome: "unknown",
     retryable: true,
   });
   // A proxy hides from the node which origin is its own. No page of another origin can send this header.
   const headers = { ...init.headers, ...credentials, "Coracle-Origin": location.origin };
   const response = await fetch(ROOT + url, { ...init, cache: "no-store", headers }).catch(() => {
-    throw new ApiError(lost("The node does not answer."));
+    throw new ApiError(lost("The node does not respond."));
   });
   if (response.ok) return response;
   if (response.status === 401) onEnded();
@@ -95,14 +95,14 @@ export async function connect(url, init) {
 /** An error that is no problem document, and so not a node's. @param {number} status @param {(detail: string) => Problem} lost */
 function ofProxy(status, lost) {
   if (status === 413) {
-    const hint = "Raise its limit; that of nginx is `client_max_body_size`.";
-    return { code: "too-large", detail: "A proxy in front of the node takes no body of this size.", hint };
+    const hint = "Raise the proxy's body size limit. In nginx, set `client_max_body_size`.";
+    return { code: "too-large", detail: "The request exceeds the body size limit of a proxy.", hint };
   }
   if (status === 504) {
-    const detail = "A proxy in front of the node has stopped waiting for it; nginx waits for `proxy_read_timeout`.";
+    const detail = "A proxy timed out waiting for the node. In nginx, raise `proxy_read_timeout`.";
     return { ...lost(detail), type: "console:proxy-timeout" };
   }
   return lost(
-    status === 502 ? "The node does not answer the proxy in front of it." : `The answer has status ${status}.`,
+    status === 502 ? "The proxy cannot reach the node." : `The request failed with HTTP status ${status}.`,
   );
 }

@@ -58,7 +58,7 @@ function single({ name, type: declared = {}, optional }, depth) {
     );
     return { ...inner, element: h("fieldset", "", h("legend", "", label), inner.element) };
   }
-  const input = control(type, required ? "" : optional ? "left out" : "null");
+  const input = control(type, required ? "" : optional ? "omitted" : "null");
   const read = () => {
     if (input.value === "" && !required) return optional ? undefined : null;
     return value(name, type, input.value);
@@ -84,7 +84,7 @@ function control(type, blank) {
   // Not `type=number`, which rounds.
   if (type.type === "integer" || type.type === "number")
     return h("input", blank ? { placeholder: blank } : { value: sample });
-  return h("textarea", { rows: 3, placeholder: blank && `${blank}, or like ${sample}` }, !blank && sample);
+  return h("textarea", { rows: 3, placeholder: blank && `${blank}, or a value such as ${sample}` }, !blank && sample);
 }
 
 /** @param {string} name @param {Type} type @param {string} text */
@@ -101,7 +101,7 @@ function value(name, type, text) {
   try {
     return verbatim(text);
   } catch (cause) {
-    const wanted = type.type === "number" ? "a number" : "JSON, with text in double quotes";
+    const wanted = type.type === "number" ? "a number" : "JSON, with strings in double quotes";
     throw new Error(`${name} must be ${wanted}.`, { cause });
   }
 }

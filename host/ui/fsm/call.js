@@ -16,9 +16,9 @@ import { typeName } from "./arguments.js";
 export function callForm(method, { url, json, fields, body }) {
   const isQuery = method.kind === "query";
   const consistency = select([
-    ["", "linearizable: every acknowledged command"],
-    ["lease", "lease: the same, trusting the clocks"],
-    ["stale", "stale: what this node has"],
+    ["", "linearizable: sees every acknowledged command"],
+    ["lease", "lease: linearizable if the clocks are reliable"],
+    ["stale", "stale: may miss recent commands"],
   ]);
   const headers = () => ({
     "Content-Type": json ? "application/json" : "application/octet-stream",
@@ -26,7 +26,7 @@ export function callForm(method, { url, json, fields, body }) {
   });
   const [line, answer] = [
     h("div"),
-    h("section", { class: "stack tight", "aria-label": "Answer", "aria-live": "polite" }),
+    h("section", { class: "stack tight", "aria-label": "Response", "aria-live": "polite" }),
   ];
   const showLine = () => {
     try {
@@ -45,7 +45,7 @@ export function callForm(method, { url, json, fields, body }) {
   const inputs = [
     fields,
     isQuery && field("Consistency", consistency),
-    disabled && h("small", "", "Commands take the role write."),
+    disabled && h("small", "", "Sending commands requires the write role."),
   ];
   const about = h(
     "div",
@@ -82,7 +82,7 @@ function once() {
       const problem = error instanceof ApiError ? error.problem : undefined;
       if (problem?.outcome === "unknown") {
         unsure = { body, key };
-        problem.hint = "It may have been applied. Sent again unchanged from this form, it still counts only once.";
+        problem.hint = "The command may have been applied. Resending it unchanged from this form will not apply it twice.";
       } else if (!problem?.retryable) unsure = undefined;
       throw error;
     }
@@ -98,13 +98,13 @@ function newKey() {
 async function reply(response, json, ms) {
   const content = new Uint8Array(await response.arrayBuffer());
   const notes = [duration(ms), `index ${response.headers.get("Coracle-Index")}`];
-  if (response.headers.get("Idempotency-Replayed") === "true") notes.push("answer of the earlier try");
+  if (response.headers.get("Idempotency-Replayed") === "true") notes.push("response to the earlier attempt");
   let text;
   try {
     text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(content);
   } catch {
     text = Array.from(content, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
-    notes.push("not text, shown in hex");
+    notes.push("not UTF-8, shown in hex");
   }
   if (!text) notes.push("empty");
   return [outcome(badge("ok", "good"), notes.join(DOT)), listing(json ? pretty(text) : text)];
@@ -116,12 +116,12 @@ function refusal(error) {
   const { code, reply, reply_base64 } = error.problem;
   if (code !== "refused") return [outcome(badge(code, "bad")), failure(error)];
   const [word, note] = is(error, "not-yet")
-    ? ["not yet", "waits for this topic"]
+    ? ["not yet", "retry after an event on this topic"]
     : ["refused", reply_base64 && "in base64"];
   return [outcome(badge(word, "warn"), note), listing(reply ?? reply_base64 ?? "")];
 }
 
 /** @param {Child} mark @param {string} [note] */
 function outcome(mark, note) {
-  return h("div", "row", h("h3", "", "Answer"), mark, h("small", "", note));
+  return h("div", "row", h("h3", "", "Response"), mark, h("small", "", note));
 }

@@ -32,7 +32,7 @@ export function detailsTab(signal, name) {
 
 /** @param {Stats} stats */
 function tables({ fsms }) {
-  if (fsms[0]?.state === "elsewhere") return card("Tables", empty("Unknown, because no replica answers."));
+  if (fsms[0]?.state === "elsewhere") return card("Tables", empty("Unknown, because no replica responds."));
   const all = fsms[0]?.tables ?? [];
   const list = table(
     all,
@@ -59,7 +59,7 @@ function calls({ fsms, bounds_ms }) {
       ["Mean", (it) => duration((1000 * it.seconds) / it.count), "number"],
       ["p99", (it) => duration(quantile(0.99, it.buckets, bounds_ms) ?? 0), "number"],
     ],
-    "Nobody has called it yet.",
+    "This fsm has not been called yet.",
   );
   return card("Calls by method", list, h("small", "", "since the nodes started"));
 }
@@ -71,7 +71,7 @@ function settings(name, { config, limits }) {
   const removal = h(
     "div",
     "card padded row spread",
-    "Remove this fsm and its data, for good.",
+    "Permanently remove this fsm and its data.",
     button("Remove", () => remove(name), "danger"),
   );
   return h(
@@ -85,7 +85,7 @@ function settings(name, { config, limits }) {
     h(
       "div",
       "stack",
-      card("Config", Object.keys(config).length ? facts(config) : empty("It has no config.")),
+      card("Config", Object.keys(config).length ? facts(config) : empty("This fsm has no configuration.")),
       may("deploy") && removal,
     ),
   );
@@ -119,9 +119,9 @@ function remove(name) {
   ask(
     `Remove ${name}?`,
     [
-      h("p", "", "Its data is deleted on every node. Only a backup brings it back."),
-      h("p", "", "If it has lost its majority, ", h("code", "", `coracle fsm recover ${name}`), " can keep its data."),
-      field("Type its name", typed),
+      h("p", "", "The fsm's data is deleted on every node, and can then be restored only from a backup."),
+      h("p", "", "If the fsm has lost its majority, ", h("code", "", `coracle fsm recover ${name}`), " can keep its data."),
+      field("Type the name to confirm", typed),
     ],
     "Remove",
     act,

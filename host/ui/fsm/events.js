@@ -48,7 +48,7 @@ export function eventsTab(signal, fsm) {
     } catch (error) {
       if (is(error, "reset", "compacted")) {
         from = "";
-        patch(gap, "Some earlier events are no longer kept.");
+        patch(gap, "Some earlier events are no longer retained.");
       } else if (is(error, "no-methods")) {
         list.element.hidden = true;
         patch(trouble, notice("info", "Only an fsm with methods emits events."));

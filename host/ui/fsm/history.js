@@ -16,12 +16,12 @@ import { differing, replayReport } from "./replay.js";
 
 const WAYS = {
   code: [
-    "Old code, today's state",
-    "Keeps what the new code has written. Fields and timers that the old code lacks are dropped.",
+    "Code rollback",
+    "Runs the previous plugin on the current state. Fields and timers that the previous plugin lacks are dropped.",
   ],
   replay: [
-    "Old state, commands replayed",
-    "The old code applies every command since the upgrade again. Answers that clients got may differ.",
+    "Rollback by replay",
+    "Replays every command since the upgrade with the previous plugin. Results may differ from those clients received.",
   ],
 };
 
@@ -43,7 +43,7 @@ export function historyTab(signal, fsm) {
         ["Index", (it) => it.index],
         ["Notes", notes, "wide"],
       ],
-      "It has never been upgraded or restored.",
+      "This fsm has never been upgraded or restored.",
     );
     return [
       card("Upgrades and restores", list),
@@ -59,7 +59,8 @@ export function historyTab(signal, fsm) {
           "",
           "The state of ",
           pluginName(kept.plugin),
-          ` is kept until ${clock(kept.until_ms)}. With the commands since, it takes ${bytes(kept.bytes)} of ${bytes(kept.max_bytes)}.`,
+          ` is kept until ${clock(kept.until_ms)}.`,
+` Together with later commands, it uses ${bytes(kept.bytes)} of ${bytes(kept.max_bytes)}.`,
         ),
     ];
   };
@@ -71,7 +72,7 @@ function notes({ probation, dropped }) {
   return [
     probation && [
       `Probation ${spaced(probation.state)}`,
-      h("small", "", probation.reason ?? `${probation.percent} % may fail, for ${duration(probation.duration_ms)}`),
+      h("small", "", probation.reason ?? `${probation.percent} % of commands may fail, for ${duration(probation.duration_ms)}`),
     ],
     dropped.length > 0 && h("small", "", `Dropped: ${dropped.join(", ")}`),
   ];
@@ -91,7 +92,7 @@ function wayCard(fsm, option) {
     );
   const details = [reason && h("p", "", prose(reason)), outlook(option)];
   const body = h("div", "stack padded", h("p", "muted", meaning), details, action);
-  return card(title, body, open ? badge("open", "good") : badge(untried ? "not tried" : "closed"));
+  return card(title, body, open ? badge("available", "good") : badge(untried ? "not checked" : "unavailable"));
 }
 
 /** @param {string} fsm @param {Way["way"]} way */
@@ -104,7 +105,7 @@ async function rollBack(fsm, way) {
     h("p", "", pluginName(from), " \u2192 ", pluginName(to)),
     h("p", "muted", WAYS[way][1]),
     plan.sampled && sampleNotice(),
-    differing("Values of the state", plan.changed_values),
+    differing("State values", plan.changed_values),
     replay && replayReport(replay),
     losses.length === 0
       ? notice("good", "Nothing is lost")
@@ -125,7 +126,7 @@ async function rollBack(fsm, way) {
     // `upgrade` and `through` have the node refuse anything but the plan that was shown.
     const order = { way, upgrade, through: replay?.through, accept_losses: accepted.checked };
     const done = await changePlugin(path`/v1/fsms/${fsm}/rollback`, order);
-    return done ? `Rolled ${fsm} back.` : `The rollback of ${fsm} continues.`;
+    return done ? `Rolled ${fsm} back.` : `The rollback of ${fsm} continues in the background.`;
   };
   ask(`Roll ${fsm} back?`, body, "Roll back", act, { danger: true });
 }

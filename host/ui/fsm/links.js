@@ -31,7 +31,7 @@ function view({ fsm, outgoing, incoming }) {
       ["Last error", (it) => [it.last_error, it.last_reason && below(`Last reason: ${it.last_reason}`)], "text"],
       ["Actions", (it) => may("deploy") && actions(fsm, it), "actions"],
     ],
-    "It sends on no link. `coracle fsm link` makes one.",
+    "This fsm has no outgoing links. Create one with `coracle fsm link`.",
   );
   const received = table(
     incoming,
@@ -41,12 +41,12 @@ function view({ fsm, outgoing, incoming }) {
       ["State", (it) => linkBadge(it.state)],
       ["Received", (it) => whole(it.received), "number"],
     ],
-    "No link leads here.",
+    "This fsm has no incoming links.",
   );
-  const remedy = "`coracle fsm link` at its sender lets it go on, or says what may be lost or doubled.";
+  const remedy = "Run `coracle fsm link` on the sender to resume the link, or to see what may be lost or duplicated.";
   return [
     [...outgoing, ...incoming].some((it) => it.state === "held") &&
-      notice("warn", "A link is held, because one of its ends may have gone back in time.", prose(remedy)),
+      notice("warn", "A link is held (paused), because its sender or receiver may have reverted to an earlier state.", prose(remedy)),
     card("Outgoing", sent),
     card("Incoming", received),
   ];
@@ -73,21 +73,21 @@ function outgoingBadge({ state, last_error, age_ms, dormant_answers }) {
 function actions(fsm, { name, state, backlog, dormant_answers }) {
   const url = path`/v1/fsms/${fsm}/links/${name}`;
   const [waits, hasDormant] = [backlog > 0 && state !== "held", dormant_answers > 0];
-  const retry = () => send("POST", `${url}/retry`).then(() => toast(`${name} is tried again.`));
+  const retry = () => send("POST", `${url}/retry`).then(() => toast(`Retrying ${name}.`));
   const giveUp = () =>
     ask(
       `Give up the backlog of ${name}?`,
-      h("p", "", `It has ${counted(backlog, "message")} now. Each is answered "unknown", and is not tried again.`),
+      h("p", "", `The backlog contains ${counted(backlog, "message")}. Each gets the outcome "unknown" and is not retried.`),
       "Give up",
-      () => send("PUT", url, { give_up: true }).then(() => `The backlog of ${name} is given up.`),
+      () => send("PUT", url, { give_up: true }).then(() => `Gave up the backlog of ${name}.`),
       { danger: true },
     );
   const drop = () =>
     ask(
       `Drop the dormant answers of ${name}?`,
-      h("p", "", "The machine never gets them. What it would have done then, such as a refund, stays undone."),
+      h("p", "", "The callbacks for these answers will never run, so their work, such as a refund, is not done."),
       "Drop answers",
-      () => send("DELETE", `${url}/answers`).then(() => `The dormant answers of ${name} are dropped.`),
+      () => send("DELETE", `${url}/answers`).then(() => `Dropped the dormant answers of ${name}.`),
       { danger: true },
     );
   return [

@@ -33,9 +33,9 @@ export function logTab(signal, fsm) {
         ["Time", (it) => (it.time_ms ? time(it.time_ms) : NONE)],
         ["Entry", content, "text"],
       ],
-      "These entries are only in a snapshot by now.",
+      "These entries have been compacted into a snapshot.",
     );
-    const kept = first <= last && h("small", "", `${first} to ${last} are kept`);
+    const kept = first <= last && h("small", "", `${first} to ${last} are retained`);
     return card(
       "Entries",
       list,

@@ -15,8 +15,8 @@ const SCHEMA_PAUSE_MS = 5000;
 
 /** @type {Method[]} */
 const PLAIN = [
-  { name: "apply", kind: "command", doc: "Sends a command, byte for byte. It may change the state." },
-  { name: "query", kind: "query", doc: "Sends a query, byte for byte. It only reads." },
+  { name: "apply", kind: "command", doc: "Sends a command as raw bytes. A command may change the state." },
+  { name: "query", kind: "query", doc: "Sends a query as raw bytes. A query only reads the state." },
 ];
 
 /** @param {AbortSignal} signal @param {string} fsm */
@@ -76,6 +76,6 @@ function typedForm(fsm, method) {
 /** @param {string} fsm @param {Method} method */
 function plainForm(fsm, method) {
   const text = h("textarea", { rows: 3 });
-  const fields = field(method.kind === "query" ? "Query" : "Command", text, "Ctrl+Enter sends it.");
+  const fields = field(method.kind === "query" ? "Query" : "Command", text, "Press Ctrl+Enter to send.");
   return callForm(method, { url: path`/v1/fsms/${fsm}/${method.name}`, json: false, fields, body: () => text.value });
 }

@@ -6,12 +6,12 @@ import { notice, prose } from "../parts/blocks.js";
 
 /** @param {Way} way */
 export function outlook({ closes_when = [], losses = [] }) {
-  const lines = [...closes_when.map((event) => `Closes when ${event}.`), ...losses.map((loss) => `Loss: ${loss}.`)];
+  const lines = [...closes_when.map((event) => `Becomes unavailable when ${event}.`), ...losses.map((loss) => `Loss: ${loss}.`)];
   const items = lines.map((line) => h("li", "", prose(line)));
   return items.length > 0 && h("ul", "", items);
 }
 
 export function sampleNotice() {
-  const risk = "Another row, a duplicate or a lack of space can still abort the change.";
+  const risk = "An unchecked row, a duplicate key or a lack of space can still abort the change.";
   return notice("warn", "Only some rows were checked", risk);
 }

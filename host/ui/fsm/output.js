@@ -26,7 +26,7 @@ export function outputTab(signal, fsm) {
       ["Line", (it) => it.text, "text"],
     ],
     words: (it) => [it.level, it.text],
-    none: "The plugin has written nothing on this node lately.",
+    none: "The plugin has no recent output on this node.",
     tools: choice(paused, "Pause"),
   });
 }

@@ -50,7 +50,7 @@ export function fsmPage(signal, name) {
     /** @type {Stats} */
     const stats = await get(path`/v1/stats?fsm=${name}`, signal);
     const [fsm] = stats.fsms;
-    if (!fsm) throw new Error(`There is no fsm ${name} that your token may read.`);
+    if (!fsm) throw new Error(`The fsm ${name} does not exist, or your token cannot read it.`);
     const plugin = pluginName({ digest: fsm.plugin, name: fsm.plugin_name ?? "", version: fsm.plugin_version ?? "" });
     const leader = fsm.leader ? `${DOT}led by ${nodeName(fsm.leader)}` : "";
     const index = fsm.state === "elsewhere" ? "unknown" : fsm.applied_index;
@@ -64,7 +64,7 @@ export function fsmPage(signal, name) {
     polled(signal, figures, update, 1000),
     navigation(
       signal,
-      "Parts of the fsm",
+      "Fsm tabs",
       "tabs",
       tabs.map(({ id, title }) => [fsmAddress(name, id), title]),
     ),

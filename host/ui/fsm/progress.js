@@ -51,7 +51,7 @@ function pendingNotice(fsm, { to, rollback, rows_done, rows_total, remaining_ms 
   return notice(
     "info",
     [rollback ? "Rolling back to " : "Upgrading to ", pluginName(to)],
-    `${whole(rows_done)} of ${whole(rows_total)} rows, ${estimate}. The current plugin serves until the switch.`,
+    `${whole(rows_done)} of ${whole(rows_total)} rows, ${estimate}. The current plugin handles requests until the switch.`,
     may("deploy") && cancel,
   );
 }

@@ -9,15 +9,15 @@ import { notice } from "../parts/blocks.js";
 export function replayReport(replay) {
   const { state, no_state, through, log_end } = replay;
   const same = log_end ? `At index ${through} the state would be the same` : "The state would be the same";
-  const rest = `It has compared the log only up to index ${through} of ${log_end}.`;
+  const rest = `The log was compared only up to index ${through} of ${log_end}.`;
   return [
     log_end !== undefined && notice("warn", "Replay: stopped early, at its time limit", rest),
     answers(replay),
-    differing("Outcomes of timers", replay.fired_timers),
+    differing("Timer outcomes", replay.fired_timers),
     differing("Pending timers", replay.pending_timers),
     differing("Events", replay.events),
     differing("Messages", replay.sends),
-    state?.count === 0 ? notice("good", same) : differing("Values of the state", state),
+    state?.count === 0 ? notice("good", same) : differing("State values", state),
     no_state && notice("warn", "The state cannot be compared", no_state),
   ];
 }
@@ -36,12 +36,12 @@ export function differing(what, found) {
 /** @param {Replay} replay */
 function answers({ commands, differences, examples }) {
   if (commands === 0) return notice("info", "Replay: there is no command to compare");
-  if (differences === 0) return notice("good", `Replay: the same answers to ${counted(commands, "command")}`);
+  if (differences === 0) return notice("good", `Replay: identical results for ${counted(commands, "command")}`);
   const lines = examples.map(({ index, command, was, would_be }) => [
     h("div", "", h("span", "muted", `index ${index}: `), command),
     h("del", "bad", `was      ${was}`),
     h("ins", "info", `would be ${would_be}`),
   ]);
-  const title = `Replay: ${whole(differences)} of ${counted(commands, "answer")} would differ`;
+  const title = `Replay: ${whole(differences)} of ${counted(commands, "result")} would differ`;
   return notice("warn", title, h("pre", { tabindex: 0 }, lines));
 }

@@ -25,7 +25,7 @@ export function replicasTab(signal, name) {
 function wanted({ replicas, moving }) {
   if (!replicas) return null;
   return [
-    h("p", "", `It is to have ${counted(replicas, "replica")}, on nodes that the cluster chooses.`),
+    h("p", "", `The target is ${counted(replicas, "replica")}, on nodes that the cluster chooses.`),
     movesCard({ moves: moving ? [moving] : [] }),
   ];
 }
@@ -41,7 +41,7 @@ function view(name, rows) {
       ["State", state],
       ["Applied", (it) => whole(it.replica?.applied_index), "number"],
       ["Behind", ({ replica }) => whole(replica && furthest - Number(replica.applied_index)), "number"],
-      ["Chain", (it) => (it.chain ? digest(it.chain) : NONE)],
+      ["Outcome chain", (it) => (it.chain ? digest(it.chain) : NONE)],
       ["Plugin", ({ replica }) => (replica ? digest(replica.plugin) : NONE)],
       [
         "Memory",
@@ -53,13 +53,13 @@ function view(name, rows) {
   );
   return [
     card("Replicas", list, mayOnCluster("admin") && button("Placement", () => place(name, rows))),
-    h("small", "", "Replicas that have applied the same entries have the same chain."),
+    h("small", "", "Replicas that have applied the same entries have the same outcome chain, a hash of their results."),
   ];
 }
 
 /** @param {ReplicaRow} row */
 function state({ answers, role, replica }) {
-  if (!answers) return badge("no answer", "bad");
+  if (!answers) return badge("unreachable", "bad");
   if (role === "witness") return badge("only votes");
   return replica ? stateBadge(replica) : badge("starting", "warn");
 }
@@ -77,15 +77,15 @@ async function place(name, rows) {
     h(
       "p",
       "",
-      "The fsm moves to these nodes while it serves. With all of them, it also runs on those that join later.",
+      "The fsm moves to these nodes while it stays online. If you select all nodes, it also runs on nodes that join later.",
     ),
-    h("p", "muted", "This takes the place of a number of replicas: the cluster will not move the fsm by itself."),
+    h("p", "muted", "This replaces the replica count: the cluster will not move the fsm automatically."),
     staying.map((it, at) => choice(boxes[at], nodeName(it.node), " ", h("span", "muted", it.role))),
   ];
   ask(`Placement of ${name}`, fields, "Place", async () => {
     const nodes = boxes.filter((it) => it.checked).map((it) => Number(it.value));
     if (nodes.length === 0) throw new Error("Choose at least one node.");
     await send("PUT", path`/v1/fsms/${name}/placement`, { nodes: nodes.length < boxes.length ? nodes : null }, LONG);
-    return `${name} moves to ${nodes.map(nodeName).join(", ")}.`;
+    return `Moving ${name} to ${nodes.map(nodeName).join(", ")}.`;
   });
 }

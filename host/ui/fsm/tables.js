@@ -41,7 +41,7 @@ function tableBrowser(signal, fsm, tables) {
   const showFirstPage = () => put(pages, cursorPages("Rows", load, rowTable));
   chosen.onchange = showFirstPage;
   showFirstPage();
-  const fields = [field("Table", chosen), field("Key", key, 'The parts as JSON, such as `"ann", 7`.')];
+  const fields = [field("Table", chosen), field("Key", key, 'The key components as JSON, such as `"ann", 7`.')];
   const lookup = form(fields, "Get row", async () => showRow(await read(path`row?key=${key.value}`)));
   return [h("div", "card padded", lookup), pages];
 }

@@ -62,7 +62,7 @@ function view({ pending, next_ms, dormant, failed, failures }) {
   );
   return [
     h("div", "card padded", facts(figures, "figures")),
-    dormant > 0 && notice("warn", "Dormant timers fire again after an upgrade, a restore or a change of limits."),
-    card("Last failures", list),
+    dormant > 0 && notice("warn", "Dormant timers have failed. They are retried after an upgrade, a restore or a change of limits."),
+    card("Recent failures", list),
   ];
 }

@@ -18,7 +18,7 @@ export function upgradeTab(signal, fsm) {
   let choices = 0;
   const forget = () => {
     choices += 1;
-    put(review, empty("The plan tries the new plugin on a copy of the state. It changes nothing."));
+    put(review, empty("The plan is a dry run of the new plugin on a copy of the state. The fsm does not change."));
     put(last);
   };
   const makePlan = async () => {
@@ -50,17 +50,17 @@ function report(plan) {
     ? notice("bad", "The upgrade would be refused", prose(refusal))
     : [
         rehearsal.verified
-          ? notice("good", "Rehearsal: the new plugin takes over the state")
-          : notice("warn", "Rehearsal: the state is not verified", rehearsal.reason),
+          ? notice("good", "Dry run: the new plugin can load the state")
+          : notice("warn", "Dry run: the state is not verified", rehearsal.reason),
         plan.sampled && sampleNotice(),
-        differing("After the takeover, values", plan.changed_values),
+        differing("Migrated values", plan.changed_values),
         replay ? replayReport(replay) : notice("info", "Replay: not possible", plan.no_replay),
         rollbackNotices(plan),
       ];
   const limits = table(
     plan.limits,
     [
-      ["Use of limits", (it) => it.name],
+      ["Resource", (it) => it.name],
       ["Now", (it) => (it.before === undefined ? NONE : amount(it.name, it.before)), "number"],
       ["After", (it) => (it.after === undefined ? NONE : amount(it.name, it.after)), "number"],
       ["Limit", (it) => amount(it.name, it.limit), "number"],
@@ -84,24 +84,24 @@ function report(plan) {
       h("p", "", prose(`\`${work.table}\` (${counted(work.rows, "row")}): ${work.actions.join(", ")}`)),
     ),
     plan.limits.length > 0 && h("div", "card", limits),
-    plan.sampled && h("p", "muted", "store_bytes leaves out indexes and rows that were not checked."),
+    plan.sampled && h("p", "muted", "store_bytes excludes indexes and rows that were not checked."),
   );
 }
 
 /** @param {Plan} plan */
 function rollbackNotices({ way_back: code, way_back_by_replay: replay }) {
   const openCode = code.closes_when
-    ? notice("warn", "Way back: a code rollback, also by probation, can become impossible", outlook(code))
-    : notice("good", "Way back: the old code can read the new state", outlook(code));
+    ? notice("warn", "Code rollback (manual or automatic): may become unavailable", outlook(code))
+    : notice("good", "Code rollback: the previous plugin can read the new state", outlook(code));
   return [
-    code.open ? openCode : notice("warn", "Way back: not with the new state, so no probation", code.reason),
-    replay && notice("info", `Rollback by replay: ${replay.open ? "open" : "closed"}`, replay.reason, outlook(replay)),
+    code.open ? openCode : notice("warn", "Code rollback: unavailable, so probation cannot be used", code.reason),
+    replay && notice("info", `Rollback by replay: ${replay.open ? "available" : "unavailable"}`, replay.reason, outlook(replay)),
   ];
 }
 
 /** @param {string} title @param {{before?: string, after?: string}[]} changes */
 function difference(title, changes) {
-  if (changes.length === 0) return h("h3", "", title, " ", h("span", "muted", "show no change."));
+  if (changes.length === 0) return h("h3", "", title, " ", h("span", "muted", "are unchanged."));
   const lines = changes.map(({ before, after }) =>
     before === after
       ? h("div", "", `~ ${before}`)
@@ -117,16 +117,16 @@ function confirmation(signal, fsm, plan) {
   const terms = h(
     "fieldset",
     { class: "pairs", hidden: true, disabled: true },
-    field("Percent that may fail", percent),
-    field("Minutes to watch", minutes),
+    field("Percent of commands that may fail", percent),
+    field("Minutes of probation", minutes),
   );
   const wanted = h("input", { type: "checkbox", disabled: !plan.way_back.open });
   wanted.onchange = () => void (terms.hidden = terms.disabled = !wanted.checked);
   const fields = [
     choice(
       wanted,
-      "On probation: if too many commands fail or a timer becomes dormant, the old code comes back by itself. ",
-      h("span", "muted", "Fields and timers that it lacks are then dropped."),
+      "On probation: roll back automatically if too many commands fail or a timer becomes dormant. ",
+      h("span", "muted", "Fields and timers that the previous plugin lacks are then dropped."),
     ),
     terms,
   ];
@@ -135,7 +135,7 @@ function confirmation(signal, fsm, plan) {
       ? { percent: percent.valueAsNumber, duration_ms: minutes.valueAsNumber * 60_000 }
       : undefined;
     const done = await changePlugin(path`/v1/fsms/${fsm}/upgrade`, { plugin: plan.to.digest, probation });
-    toast(done ? `Upgraded ${fsm} at index ${done.index}.` : `The upgrade of ${fsm} continues.`);
+    toast(done ? `Upgraded ${fsm} at index ${done.index}.` : `The upgrade of ${fsm} continues in the background.`);
     if (!signal.aborted) location.hash = fsmAddress(fsm, "history");
   });
 }

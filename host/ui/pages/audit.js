@@ -16,9 +16,9 @@ export function auditPage(signal) {
     liveTable(signal, load, {
       columns: [
         ["Time", (it) => time(it.time_ms)],
-        ["Who", (it) => h("strong", { title: `token ${it.token}` }, it.principal)],
+        ["Principal", (it) => h("strong", { title: `token ${it.token}` }, it.principal)],
         ["Operation", (it) => it.operation],
-        ["Outcome", ({ outcome }) => (outcome ? badge(outcome, outcome === "ok" ? "good" : "bad") : badge("begun"))],
+        ["Outcome", ({ outcome }) => (outcome ? badge(outcome, outcome === "ok" ? "good" : "bad") : badge("started"))],
         [
           "Target",
           (it) =>

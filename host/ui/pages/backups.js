@@ -15,7 +15,7 @@ const UNITS = Object.entries({ days: 86400, hours: 3600, minutes: 60, seconds: 1
 /** @param {AbortSignal} signal */
 export function backupsPage(signal) {
   return [
-    heading("Backups", "States, plugins, tenants, tokens and settings, saved while the cluster serves."),
+    heading("Backups", "States, plugins, tenants, tokens and settings, saved while the cluster stays online."),
     live(signal, () => get("/v1/backups", signal), view),
   ];
 }
@@ -25,14 +25,14 @@ function view({ schedule, running_on, next, age_seconds, verified_age_seconds, h
   /** @param {number | null} seconds */
   const ago = (seconds) => (seconds === null ? "never" : `${duration(Math.max(1, seconds) * 1000)} ago`);
   const figures = {
-    "Last good backup": ago(age_seconds),
+    "Last successful backup": ago(age_seconds),
     "Last verified": schedule?.verify_every_seconds ? ago(verified_age_seconds ?? null) : NONE,
     Next: running_on
       ? `running on ${nodeName(running_on)}`
       : next === null
         ? NONE
         : relative(Math.max(Date.now(), next * 1000)),
-    "Failures in a row": failures,
+    "Consecutive failures": failures,
   };
   return [
     h(
@@ -40,7 +40,7 @@ function view({ schedule, running_on, next, age_seconds, verified_age_seconds, h
       "",
       failures > 0 &&
         notice("bad", `The last ${failures > 1 ? counted(failures, "run") : "run"} failed`, runs[0]?.error),
-      hurt > 0 && notice("bad", `Hurt: ${counted(hurt, "backup")}`, "`coracle backup verify --all` says which, and why."),
+      hurt > 0 && notice("bad", `Damaged: ${counted(hurt, "backup")}`, "Run `coracle backup verify --all` for details."),
     ),
     h("div", "card padded", facts(figures, "figures")),
     scheduleCard(schedule),
@@ -51,7 +51,7 @@ function view({ schedule, running_on, next, age_seconds, verified_age_seconds, h
 /** @param {Schedule | null} schedule */
 function scheduleCard(schedule) {
   if (!schedule) {
-    const none = empty("Nothing is backed up by itself. For a single backup, run `coracle backup FOLDER`.");
+    const none = empty("No backups are scheduled. For a single backup, run `coracle backup DIRECTORY`.");
     return card(
       "Schedule",
       none,
@@ -64,7 +64,7 @@ function scheduleCard(schedule) {
     Keeps: counted(schedule.keep, "backup"),
     Encrypted: schedule.key_file ? ["with ", h("code", "", schedule.key_file)] : "no",
   });
-  const run = () => send("POST", "/v1/backups/run").then(() => toast("A backup begins."));
+  const run = () => send("POST", "/v1/backups/run").then(() => toast("Started a backup."));
   return card(
     "Schedule",
     settings,
@@ -79,13 +79,13 @@ function runTable(runs, schedule) {
   return table(
     runs,
     [
-      ["Began", (it) => time(it.began * 1000)],
+      ["Started", (it) => time(it.began * 1000)],
       ["Outcome", (it) => (it.error ? badge("failed", "bad") : badge("ok", "good"))],
       ["Backup", (it) => [h("code", "", it.backup), it.error && h("small", "", it.error)], "wide"],
       ["Node", (it) => nodeName(it.node)],
-      ["Took", (it) => (it.ended > it.began ? duration((it.ended - it.began) * 1000) : "< 1 s"), "number"],
+      ["Duration", (it) => (it.ended > it.began ? duration((it.ended - it.began) * 1000) : "< 1 s"), "number"],
       ["Fsms", (it) => whole(it.fsms), "number"],
-      ["States", (it) => bytes(it.bytes), "number"],
+      ["State size", (it) => bytes(it.bytes), "number"],
       ["Written", (it) => bytes(it.written_bytes), "number"],
       ["Actions", ({ backup }) => backup && button("Restore\u2026", () => showCommands(backup, schedule)), "actions"],
     ],
@@ -101,9 +101,9 @@ function showCommands(id, schedule) {
     h(
       "p",
       "",
-      "Run these where the backup can be read. They assume today's destination and key, and that it is still kept.",
+      "These commands need read access to the backup, which must still exist. They use the current destination and key.",
     ),
-    copyable("Check it first", `coracle backup verify ${which}`),
+    copyable("Verify the backup first", `coracle backup verify ${which}`),
     copyable("Restore the fsms that are missing", `coracle restore ${which}`),
   ]);
 }
@@ -120,22 +120,22 @@ function edit(schedule) {
     h("input", { value: schedule?.key_file ?? "" }),
   ];
   const fields = [
-    field("Destination", to, "`s3://bucket/prefix`, or the absolute path of a folder that all nodes share."),
+    field("Destination", to, "`s3://bucket/prefix`, or the absolute path of a directory that all nodes share."),
     h("div", "pairs", field("Every", every), field("Unit", unit)),
-    field("Backups to keep", keep, "Older ones are deleted."),
-    field("Key file", key, "Its path on every node. Without one, backups are not encrypted."),
+    field("Backups to keep", keep, "Older backups are deleted."),
+    field("Key file", key, "The path of the key on every node. Without a key, backups are not encrypted."),
   ];
-  ask("Schedule of backups", fields, "Save", async () => {
+  ask("Backup schedule", fields, "Save", async () => {
     const every_seconds = every.valueAsNumber * Number(unit.value);
     const wanted = { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, key_file: key.value.trim() || null };
     await send("PUT", "/v1/backups/schedule", { ...wanted, verify_every_seconds: schedule?.verify_every_seconds }, LONG);
-    return "The schedule is set.";
+    return "Saved the schedule.";
   });
 }
 
 function stop() {
-  const act = () => send("DELETE", "/v1/backups/schedule").then(() => "The schedule is stopped.");
-  ask("Stop the schedule?", h("p", "", "No further backup is made. Those that exist stay."), "Stop", act, {
+  const act = () => send("DELETE", "/v1/backups/schedule").then(() => "Stopped the schedule.");
+  ask("Stop the schedule?", h("p", "", "Scheduled backups stop. Existing backups are kept."), "Stop", act, {
     danger: true,
   });
 }

@@ -57,14 +57,14 @@ export function fsmsPage(signal, name) {
       rows,
       list(
         stats,
-        text || only ? "Nothing matches the filter." : "There is no fsm yet. `coracle new` begins a plugin for one.",
+        text || only ? "Nothing matches the filter." : "There are no fsms yet. Create a plugin project with `coracle new`.",
       ),
     );
   };
   return [
     heading(
       "State machines",
-      "Each fsm is a running plugin with its data.",
+      "Each replicated state machine (fsm) is a running plugin with its data.",
       may("deploy") && button("New fsm", create, "primary"),
     ),
     polled(
@@ -133,7 +133,7 @@ function pairs(text, pattern, wanted) {
   const lines = text.split("\n").filter((line) => line.trim());
   return lines.map((line) => {
     const found = pattern.exec(line);
-    if (!found) throw new Error(`Write "${line}" as ${wanted}.`);
+    if (!found) throw new Error(`Invalid line "${line}": expected ${wanted}.`);
     return found.slice(1);
   });
 }

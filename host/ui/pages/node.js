@@ -28,8 +28,8 @@ export function nodePage(signal, name) {
     patch(actions, drainSwitch(node), demoSwitch(node));
     patch(
       body,
-      resources?.unfit.map((it) => notice("warn", "It must not lead.", prose(it.detail))),
-      resources?.draining && notice("info", "It is drained: it is not ready, and takes no leadership."),
+      resources?.unfit.map((it) => notice("warn", "This node is not eligible for leadership.", prose(it.detail))),
+      resources?.draining && notice("info", "This node is drained: it reports not ready and declines leadership."),
       resources ? h("div", "thirds", disk(resources.disk), memory(resources), cpu(resources, before)) : silence(node),
       h("div", "halves even", membership(cluster, node), work(node)),
     );
@@ -40,8 +40,8 @@ export function nodePage(signal, name) {
 
 /** @param {ClusterNode} node */
 function silence({ reachable }) {
-  const why = reachable ? "It has not answered in time, or runs a release before 0.3.0." : "It does not answer.";
-  return notice("warn", "Its disk, memory and processors are not known.", why);
+  const why = reachable ? "The node did not respond in time, or runs a release before 0.3.0." : "The node is unreachable.";
+  return notice("warn", "Disk, memory and CPU usage are unknown.", why);
 }
 
 /** @param {string} title @param {string} figure @param {string} of @param {number} share @param {Record<string, string>} parts */
@@ -52,7 +52,7 @@ function gauge(title, figure, of, share, parts) {
 
 /** @param {Disk | null} disk */
 function disk(disk) {
-  if (!disk) return card("Disk", h("div", "padded", notice("warn", "The disk has not answered in time.")));
+  if (!disk) return card("Disk", h("div", "padded", notice("warn", "The disk did not respond in time.")));
   const { total_bytes: total, free_bytes: free } = disk;
   return gauge("Disk", `${bytes(free)} free`, `of ${bytes(total)}`, 1 - free / total, {
     Log: bytes(disk.log_bytes),
@@ -76,7 +76,7 @@ function cpu(now, before) {
   const busy = Math.max(0, now.cpu_seconds - from.cpu_seconds) / (now.uptime_seconds - from.uptime_seconds);
   const share = Math.min(1, busy / now.processors);
   return gauge("Processors", `${Math.round(share * 100)} % busy`, `of ${counted(now.processors, "processor")}`, share, {
-    "Time used": duration(now.cpu_seconds * 1000),
+    "CPU time": duration(now.cpu_seconds * 1000),
   });
 }
 
@@ -85,34 +85,34 @@ function membership(cluster, node) {
   const values = {
     Zone: node.zone ?? (node.reachable ? "none" : NONE),
     Role: [node.role ?? NONE, node.leaving && ", leaving"],
-    "For clients": node.http ?? NONE,
-    "For peers": node.quic ?? NONE,
+    "Client address": node.http ?? NONE,
+    "Peer address": node.quic ?? NONE,
     Version: node.version ?? NONE,
   };
-  return card("Membership", facts(values), cluster.view > 0 && h("small", "", `as ${nodeName(cluster.view)} sees it`));
+  return card("Membership", facts(values), cluster.view > 0 && h("small", "", `reported by ${nodeName(cluster.view)}`));
 }
 
 /** @param {ClusterNode} node */
 function work({ fsms, lag, resources }) {
   const values = {
-    "Fsms that it runs": whole(fsms),
-    "Fsms that it leads": whole(resources?.leads),
+    "Fsms hosted": whole(fsms),
+    "Fsms led": whole(resources?.leads),
     "Entries behind": whole(lag),
-    "Running for": resources ? duration(resources.uptime_seconds * 1000) : NONE,
+    Uptime: resources ? duration(resources.uptime_seconds * 1000) : NONE,
   };
-  return card("Work", facts(values));
+  return card("Workload", facts(values));
 }
 
 /** A node drains only itself, and in the demo any node may get the request. @param {ClusterNode} node */
 function drainSwitch({ node, resources }) {
   if (!may("admin") || session.demo || node !== session.node || !resources) return null;
   if (resources.draining) return button("Undrain", () => send("POST", "/v1/node/undrain"));
-  const effect = h("p", "", "It hands its leaderships over and is not ready, so a load balancer sends it no clients.");
+  const effect = h("p", "", "The node transfers leadership and reports not ready, so load balancers stop using it.");
   const drain = async () => {
     /** @type {{still_leads: number[]}} */
     const { still_leads } = await send("POST", "/v1/node/drain", undefined, LONG);
     const left =
-      still_leads.length > 0 ? ` No other node could take over ${counted(still_leads.length, "group")}.` : "";
+      still_leads.length > 0 ? ` No other node could take over ${counted(still_leads.length, "Raft group")}.` : "";
     return `Drained ${nodeName(node)}.${left}`;
   };
   return button("Drain", () => ask(`Drain ${nodeName(node)}?`, effect, "Drain", drain));

@@ -21,7 +21,7 @@ export function nodesPage(signal, name) {
   return [
     heading(
       "Nodes",
-      prose("To add one, begin with `coracle ticket create`."),
+      prose("To add a node, first run `coracle ticket create`."),
       may("admin") && button("Spread leaders", spread),
     ),
     live(signal, () => loadNodes(signal), view),
@@ -49,8 +49,8 @@ function view(cluster) {
     ],
     "No node is known.",
   );
-  const whose = cluster.view > 0 && h("small", "", `as ${nodeName(cluster.view)} sees them, in term ${cluster.term}`);
-  return [card("Members", list, whose), cluster.pending.map((change) => notice("info", "Under way", change))];
+  const whose = cluster.view > 0 && h("small", "", `reported by ${nodeName(cluster.view)} in term ${cluster.term}`);
+  return [card("Members", list, whose), cluster.pending.map((change) => notice("info", "In progress", change))];
 }
 
 /** @param {number} to */
@@ -58,11 +58,11 @@ function transfer(to) {
   const effect = h(
     "p",
     "",
-    "It will lead the directory, which lists nodes, fsms and tokens. Each fsm keeps its own leader.",
+    "The node will lead the cluster directory, which lists nodes, fsms and tokens. Each fsm keeps its own leader.",
   );
-  ask(`Make ${nodeName(to)} the leader?`, effect, "Hand over", async () => {
+  ask(`Make ${nodeName(to)} the leader?`, effect, "Transfer", async () => {
     await send("POST", "/v1/leader/transfer", { to });
-    return `${nodeName(to)} leads now.`;
+    return `${nodeName(to)} is now the leader.`;
   });
 }
 
@@ -70,14 +70,14 @@ function spread() {
   const effect = h(
     "p",
     "",
-    "Each node will lead about as many fsms. An fsm pauses briefly while its leadership moves.",
+    "Each node will lead about the same number of fsms. An fsm pauses briefly while its leadership moves.",
   );
   ask("Spread the leaders?", effect, "Spread", async () => {
     /** @type {{moved: unknown[], failed: {fsm: string, reason: string}[]}} */
     const { moved, failed } = await send("POST", "/v1/leader/spread", undefined, LONG);
     const done = `Moved ${counted(moved.length, "leader")}.`;
     if (failed.length > 0)
-      throw new Error(`${done} ${failed.length} stayed, such as that of ${failed[0].fsm}: ${failed[0].reason}`);
+      throw new Error(`${done} Could not move ${failed.length}, including the leader of ${failed[0].fsm}: ${failed[0].reason}`);
     return done;
   });
 }

@@ -28,7 +28,7 @@ const TONES = { healthy: "info", degraded: "warn" };
 /** @param {AbortSignal} signal */
 export function overviewPage(signal) {
   const [about, figures, switches, drawing] = [h("span"), h("div"), h("div", "row"), h("div")];
-  const judgement = h("div", { role: "status" }, h("p", "loading muted", "Asking the nodes\u2026"));
+  const judgement = h("div", { role: "status" }, h("p", "loading muted", "Checking cluster health\u2026"));
   const findings = h("div", "stack tight");
   // A connection outlasts its node by some seconds, and the verdict does not wait for that.
   let answered = Infinity;
@@ -37,7 +37,7 @@ export function overviewPage(signal) {
   // Asked apart: health waits for silent nodes, and an election should show at once.
   const showCluster = async () => {
     cluster = await loadCluster(signal);
-    patch(about, cluster.view ? `${cluster.cluster}, as ${nodeName(cluster.view)} sees it` : "No node is running");
+    patch(about, cluster.view ? `${cluster.cluster}, reported by ${nodeName(cluster.view)}` : "No node is running");
     patch(drawing, ring(cluster));
     patch(figures, clusterFigures(cluster, answered));
     patch(switches, cluster.members.map(demoSwitch));
@@ -54,7 +54,7 @@ export function overviewPage(signal) {
       answered = Infinity;
       patch(
         judgement,
-        verdict("bad", is(error, "unavailable") ? "Unavailable" : "Unknown", "No node has said how the cluster is."),
+        verdict("bad", is(error, "unavailable") ? "Unavailable" : "Unknown", "No node has reported the cluster's health."),
       );
       // If no node answers at all, the other parts say so already.
       patch(findings, !is(error, "unreachable", "unavailable") && failure(error));
@@ -72,11 +72,11 @@ export function overviewPage(signal) {
 function judge({ condition, survives }) {
   const margin =
     survives > 0
-      ? `survives the failure of ${counted(survives, "node")}`
-      : `survives no ${condition === "healthy" ? "" : "further "}failure`;
-  if (condition === "healthy") return verdict("good", "Healthy", `Everything serves. The cluster ${margin}.`);
+      ? `tolerates the failure of ${counted(survives, "node")}`
+      : `tolerates no ${condition === "healthy" ? "" : "further "}failure`;
+  if (condition === "healthy") return verdict("good", "Healthy", `Everything is available. The cluster ${margin}.`);
   if (condition === "degraded") return verdict("warn", "Degraded", `Something needs attention. The cluster ${margin}.`);
-  return verdict("bad", "Unavailable", "Some or all commands cannot be taken. The remedy is below.");
+  return verdict("bad", "Unavailable", "Some or all commands cannot be accepted. See the remedies below.");
 }
 
 /** @param {Health} health */
@@ -104,7 +104,7 @@ function remedies({ findings }) {
     );
   return [
     shown,
-    findings.length > MAX_FINDINGS && notice("info", prose(`\`coracle health\` lists all ${findings.length}.`)),
+    findings.length > MAX_FINDINGS && notice("info", prose(`\`coracle health\` lists all ${findings.length} findings.`)),
   ];
 }
 
@@ -114,7 +114,7 @@ function clusterFigures(cluster, answered) {
   const leads = members.some((it) => standing(cluster, it) === "leader");
   const answering = `${Math.min(answered, members.filter((it) => it.reachable).length)} of ${members.length}`;
   return facts(
-    { Leader: leads ? nodeName(leader) : "none", Term: term || NONE, "Nodes answering": answering },
+    { Leader: leads ? nodeName(leader) : "none", Term: term || NONE, "Nodes responding": answering },
     "figures",
   );
 }
@@ -143,6 +143,6 @@ function firstFsms(stats) {
       ["Leader", (it) => nodeName(it.leader)],
       ["Commands", (it) => sparkline(recordFsm(stats, it), "rate", "info"), "number"],
     ],
-    "There is no fsm yet.",
+    "There are no fsms yet.",
   );
 }

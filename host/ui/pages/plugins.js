@@ -35,7 +35,7 @@ export function pluginsPage(signal, wanted) {
         ["Size", (it) => bytes(it.bytes ?? 0), "number"],
       ],
       words: (it) => [it.name, it.version, it.digest, ...it.tenants, ...it.run_by.first, ...it.kept_by.first],
-      none: "There is no plugin yet. `coracle new` begins one.",
+      none: "There are no plugins yet. Create a plugin project with `coracle new`.",
     }),
   ];
 }
@@ -78,7 +78,7 @@ function pluginPage(signal, wanted) {
     card(label, names.count > 0 ? h("p", "padded", links(names, Infinity)) : empty(none));
   const update = async () => {
     const plugin = (await load(signal)).find((it) => it.digest.startsWith(wanted));
-    if (!plugin) throw new Error(`There is no plugin ${short(wanted)} that your token may use.`);
+    if (!plugin) throw new Error(`The plugin ${short(wanted)} does not exist, or your token cannot use it.`);
     const values = {
       Digest: h("code", "", plugin.digest),
       Size: bytes(plugin.bytes ?? 0),
@@ -92,7 +92,7 @@ function pluginPage(signal, wanted) {
       h(
         "div",
         "stack",
-        fsms("Used by", plugin.run_by, "No fsm that your token may read runs it."),
+        fsms("Used by", plugin.run_by, "No fsm visible to your token runs this plugin."),
         plugin.kept_by.count > 0 && fsms("Kept for a rollback of", plugin.kept_by, ""),
       ),
       card("File", facts(values)),

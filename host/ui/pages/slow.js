@@ -17,7 +17,7 @@ const PHASES = /** @type {const} */ ([
 /** @param {AbortSignal} signal */
 export function slowPage(signal) {
   return [
-    heading("Slow commands", prose("The setting `metrics.slow_command_ms` says what counts as slow.")),
+    heading("Slow commands", prose("The setting `metrics.slow_command_ms` defines the threshold.")),
     slowCommands(signal),
   ];
 }
@@ -28,7 +28,7 @@ export function slowCommands(signal, fsm) {
   const load = async () => {
     /** @type {{threshold_ms: number, missing: number[], commands: SlowCommand[]}} */
     const { threshold_ms, missing, commands } = await get(fsm ? path`/v1/slow?fsm=${fsm}` : "/v1/slow", signal);
-    const gap = missing.length > 0 && badge(`without those of ${missing.map(nodeName).join(", ")}`, "warn");
+    const gap = missing.length > 0 && badge(`no data from ${missing.map(nodeName).join(", ")}`, "warn");
     patch(note, threshold_ms ? `Above ${duration(threshold_ms)}` : "Recording is off", gap);
     return commands;
   };
@@ -46,18 +46,18 @@ export function slowCommands(signal, fsm) {
       ["Outcome", (it) => badge(it.outcome, it.outcome === "ok" ? "good" : it.outcome === "refused" ? "warn" : "bad")],
       ["Index", (it) => it.index ?? NONE, "number"],
       ["Fuel", (it) => (it.entry ? compact(it.entry.fuel) : NONE), "number"],
-      ["Took", (it) => h("strong", "", duration(it.total_ms)), "number"],
-      ["Spent in", phases, "wide"],
+      ["Duration", (it) => h("strong", "", duration(it.total_ms)), "number"],
+      ["Time by phase", phases, "wide"],
     ],
     words: (it) => [it.fsm, it.method, it.principal, it.outcome],
-    none: "No command was slow.",
+    none: "No slow commands were recorded.",
     tools: note,
   });
 }
 
 /** @param {SlowCommand} command */
 function phases({ entry, total_ms }) {
-  if (!entry) return h("span", "muted", "not known");
+  if (!entry) return h("span", "muted", "unknown");
   let end = 0;
   const bars = PHASES.map(([name, tone]) => {
     const [x, width] = [end, entry[`${name}_ms`]];

@@ -32,7 +32,7 @@ export function tenantsPage(signal) {
   return [
     heading(
       "Tenants",
-      "Memory, snapshots, tables and queues count the limits of fsms. Rates and connections are this node's.",
+      "Memory, snapshots, tables and queues show the sum of the fsms' limits. Rates and connections are for this node.",
       admin && button("New tenant", () => edit(), "primary"),
     ),
     liveTable(signal, load, {
@@ -53,7 +53,7 @@ export function tenantsPage(signal) {
         ],
       ],
       words: (it) => [it.name],
-      none: "There is no tenant.",
+      none: "There are no tenants.",
     }),
   ];
 }
@@ -95,7 +95,7 @@ function edit(tenant) {
   ask(tenant ? `Quotas of ${tenant.name}` : "New tenant", fields, "Save", async () => {
     const url = path`/v1/tenants/${name.value.trim()}`;
     if (!tenant && (await get(url).catch((error) => !is(error, "not-found") && Promise.reject(error)))) {
-      throw new Error(`${name.value} exists already. Change its quotas in the list.`);
+      throw new Error(`${name.value} already exists. Change its quotas in the list.`);
     }
     const given = inputs.filter((input) => input.value).map((input) => [input.name, BigInt(input.value)]);
     await send("PUT", url, { quotas: Object.fromEntries(given) });
@@ -108,7 +108,7 @@ function remove({ name }) {
   const act = () => send("DELETE", path`/v1/tenants/${name}`).then(() => `Removed ${name}.`);
   ask(
     `Remove ${name}?`,
-    h("p", "", "Its tokens end with it. A tenant that still has fsms cannot be removed."),
+    h("p", "", "The tenant's tokens are revoked too. A tenant that still has fsms cannot be removed."),
     "Remove",
     act,
     { danger: true },

@@ -17,18 +17,18 @@ export function tokensPage(signal) {
     return tokens.sort((a, b) => a.principal.localeCompare(b.principal));
   };
   return [
-    heading("Tokens", "Who may do what, and for how long.", button("New token", create, "primary")),
+    heading("Tokens", "Access tokens, with their permissions and expiry times.", button("New token", create, "primary")),
     liveTable(signal, load, {
       columns: [
         ["Name", (it) => [h("strong", "", it.principal), " ", it.id === session.token && badge("yours", "info")]],
         ["Role", (it) => badge(it.exact_role ?? it.role)],
-        ["Good for", scope],
-        ["Ends", ending],
+        ["Scope", scope],
+        ["Expires", ending],
         ["Id", (it) => h("code", "", it.id)],
         ["Actions", (it) => button("Revoke", () => revoke(it), "danger"), "actions"],
       ],
       words: (it) => [it.principal, it.exact_role ?? it.role, scope(it), it.id],
-      none: "There is no token.",
+      none: "There are no tokens.",
     }),
   ];
 }
@@ -51,11 +51,11 @@ function create() {
     ["86400", "1 day"],
     ["2592000", "30 days"],
     ["31536000", "1 year"],
-    ["", "no end"],
+    ["", "never expires"],
   ]);
   life.value = "2592000";
   const fields = [
-    field("Name", name, "Plugins and the audit trail see it as the caller."),
+    field("Name", name, "Plugins and the audit trail identify the caller by this name."),
     h(
       "div",
       "pairs",
@@ -84,7 +84,7 @@ function create() {
       ...where,
     });
     tell("The new token", [
-      notice("warn", "Copy it now. It is never shown again."),
+      notice("warn", "Copy the token now. It will not be shown again."),
       isMissing && notice("warn", `There is no fsm ${fullName} yet. If the name is misspelt, revoke this token.`),
       copyable("Token", token),
     ]);
@@ -97,9 +97,9 @@ function revoke({ id, principal }) {
     h(
       "p",
       "",
-      "Its bearer is locked out at once. Tokens that were made with it end too, unless it is a cluster admin's.",
+      "The token stops working immediately. So do tokens created with it, unless it belongs to a cluster admin.",
     ),
-    id === session.token && notice("warn", "This is your own token. Your session ends with it."),
+    id === session.token && notice("warn", "This is your own token. Revoking it ends your session."),
   ];
   const act = () => send("DELETE", path`/v1/access/${id}`).then(() => `Revoked ${principal}.`);
   ask(`Revoke the token of ${principal}?`, effect, "Revoke", act, { danger: true });

@@ -22,7 +22,7 @@ export function activity(signal, fsm) {
     const ended = await listen(url, signal, (messages) => {
       const fresh = messages.flatMap(({ data }) => (data ? [JSON.parse(data)] : []));
       events = [...events, ...fresh.filter(describe)].slice(-MAX_LINES);
-      patch(state, events.length > 0 && `as ${nodeName(events[0].node)} saw it`);
+      patch(state, events.length > 0 && `reported by ${nodeName(events[0].node)}`);
       if (events.length > 0) patch(body, h("ol", { class: "feed", tabindex: 0 }, events.toReversed().map(line)));
     }).catch((error) => error.message);
     patch(state, h("span", { title: ended }, "reconnecting\u2026"));
@@ -46,7 +46,7 @@ function describe(event) {
       return undefined;
     case "leader_changed":
       if (event.leader) return ["info", `${subject}elected ${nodeName(event.leader)} in term ${event.term}`];
-      return Number(event.term) > 1 ? ["warn", `${subject}seeks a leader in term ${event.term}`] : undefined;
+      return Number(event.term) > 1 ? ["warn", `${subject}has no leader in term ${event.term}`] : undefined;
     case "configuration_changed":
       return ["", `${subject}has the voters ${event.voters?.map(nodeName).join(", ")}`];
     case "fsm_removed":
@@ -55,7 +55,7 @@ function describe(event) {
     case "peer_up":
       return ["good", `${nodeName(event.peer)} is connected`];
     case "peer_down":
-      return ["bad", `${nodeName(event.peer)} stopped answering`];
+      return ["bad", `${nodeName(event.peer)} stopped responding`];
     case "draining":
       return ["", `${nodeName(event.node)} ${event.on ? "is draining" : "accepts leadership again"}`];
     case "config_changed":

@@ -28,7 +28,7 @@ export function reading(point, measure) {
 /** @param {Point[]} points @param {boolean} hasState Whether they are of any fsm. */
 export function charts(points, hasState) {
   const now = points.at(-1);
-  const failing = now?.failed ? h("span", "badge bad", `${reading(now, "failed")} fail`) : null;
+  const failing = now?.failed ? h("span", "badge bad", `${reading(now, "failed")} failed`) : null;
   return h(
     "div",
     "charts",

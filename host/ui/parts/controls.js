@@ -47,7 +47,7 @@ async function copy(text) {
   document.addEventListener("copy", fill);
   const isDone = document.execCommand("copy");
   document.removeEventListener("copy", fill);
-  if (!isDone) throw new Error("The browser does not let this page copy. Select the text, and copy it yourself.");
+  if (!isDone) throw new Error("The browser denied clipboard access. Select the text and copy it manually.");
 }
 
 /** @param {Child} label @param {HTMLElement} control @param {string} [help] */

@@ -35,7 +35,7 @@ export function polled(signal, body, update, pauseMs = PAUSE_MS) {
       patch(trouble);
     } catch (error) {
       body.classList.add("stale");
-      patch(trouble, failure(error, updatedMs > 0 && `Shown as it was at ${clock(updatedMs)}.`));
+      patch(trouble, failure(error, updatedMs > 0 && `Last updated at ${clock(updatedMs)}.`));
     }
   });
   return h("div", "contents", trouble, body);

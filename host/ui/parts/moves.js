@@ -16,7 +16,7 @@ const PAUSE_MS = 2000;
 /** @type {Record<string, string>} */
 const REASONS = {
   leaving: "its node is being removed, or has become a witness",
-  down: "its node does not answer",
+  down: "its node is unreachable",
   count: "the fsm has too many replicas, or too few",
   drained: "its node is drained",
   full: "its node is out of disk space or memory",
@@ -31,7 +31,7 @@ const REASONS = {
  */
 export function livePlacement(signal, url, view) {
   const body = h("div", "contents");
-  const unknown = () => h("small", "", "Moves of replicas are unknown: the placement could not be fetched.");
+  const unknown = () => h("small", "", "Replica moves are unknown: the placement could not be fetched.");
   repeat(signal, PAUSE_MS, async () => patch(body, await get(url, signal).then(view, unknown)));
   return body;
 }
@@ -47,7 +47,7 @@ export function movesCard({ moves }) {
       ["To", (it) => it.to.map(nodeName).join(", ") || NONE],
       ["Reason", (it) => [it.reason, h("small", "", REASONS[it.reason])]],
     ],
-    "No replica moves.",
+    "No replicas are moving.",
   );
   const more = moves.length > SHOWN_MOVES && h("small", "", `${SHOWN_MOVES} of ${whole(moves.length)}`);
   return card("Moving replicas", list, more);

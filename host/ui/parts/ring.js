@@ -9,7 +9,7 @@ const RADIUS = 78;
 /** @param {Cluster} cluster @param {ClusterNode} member */
 export function standing(cluster, member) {
   if (member.running === false) return "killed";
-  if (!member.reachable) return "no answer";
+  if (!member.reachable) return "unreachable";
   if (member.node === cluster.leader) return "leader";
   if (member.role && member.role !== "voter") return member.role;
   return cluster.leader ? "follower" : "no leader";
