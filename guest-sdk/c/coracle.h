@@ -25,7 +25,7 @@
 #pragma clang system_header
 
 #ifdef _STDIO_H
-#error "coracle.h comes before other headers, because it asks them for functions that they hide otherwise"
+#error "include coracle.h before other headers, because it must define _GNU_SOURCE first"
 #endif
 #define _GNU_SOURCE
 #undef NDEBUG
@@ -151,7 +151,7 @@ uint64_t coracle_due(void);
 #define CORACLE_METHOD(kind, name, function, ...) \
     {name, kind, {CORACLE_INPUT(function) + CORACLE_NEEDS( \
         CORACLE_INPUT(function) == CORACLE_ANY || CORACLE_INPUT(function) == CORACLE_NONE, \
-        name ": it returns an answer, and takes json * or nothing"), (void (*)(void))function}, __VA_ARGS__}
+        name ": the function must return `answer` and take json * or nothing"), (void (*)(void))function}, __VA_ARGS__}
 
 // Describes each variable. CORACLE_21 looks at its argument 21 times, so there may be 20 of them.
 #define CORACLE_EACH(...) __VA_OPT__(CORACLE_21(CORACLE_VARIABLE(__VA_ARGS__)))
@@ -160,7 +160,7 @@ uint64_t coracle_due(void);
 #define CORACLE_1(...) __VA_ARGS__
 #define CORACLE_VARIABLE(variable, ...) \
     {#variable, CORACLE_KIND(variable) + CORACLE_NEEDS(CORACLE_KIND(variable) != CORACLE_UNKNOWN, \
-        #variable ": a state can be int64_t, double, bool, char * or json"), sizeof variable, &variable}, \
+        #variable ": a state variable must be int64_t, double, bool, char * or json"), sizeof variable, &variable}, \
     __VA_OPT__(CORACLE_AGAIN CORACLE_NOTHING (__VA_ARGS__))
 #define CORACLE_AGAIN() CORACLE_VARIABLE
 #define CORACLE_NOTHING ()
@@ -176,7 +176,7 @@ enum { CORACLE_ANY = -3, CORACLE_NONE, CORACLE_BYTES, CORACLE_UNKNOWN = -9 };
     answer (*)(json *): CORACLE_ANY, answer (*)(void): CORACLE_NONE, answer (*)(const void *, size_t): CORACLE_BYTES, default: CORACLE_UNKNOWN)
 #define CORACLE_FUNCTION(function) \
     {CORACLE_INPUT(function) + CORACLE_NEEDS(CORACLE_INPUT(function) != CORACLE_UNKNOWN, \
-        #function ": it returns an answer, and takes int64_t, double, char *, json *, or nothing"), \
+        #function ": the function must return `answer` and take int64_t, double, char *, json *, or nothing"), \
      (void (*)(void))function}
 
 struct coracle_function {

@@ -385,7 +385,7 @@ template <class T> bool write(std::string& json, const T& value) {
         }
         json += before == '[' ? "[]" : "]";
     } else {
-        static_assert(known<T>, "JSON cannot say this, or not in order: take simple structs and std::map");
+        static_assert(known<T>, "this type has no deterministic JSON encoding: use simple structs and std::map");
         char before = '{';
         auto member = [&](std::string_view name, auto& item) {
             json += std::exchange(before, ',');
@@ -506,7 +506,7 @@ struct Reader {
             } while (take(","));
             return take("]") || fail("the end of a list");
         } else {
-            static_assert(known<T>, "JSON cannot say this, or not in order: take simple structs and std::map");
+            static_assert(known<T>, "this type has no deterministic JSON encoding: use simple structs and std::map");
             if constexpr (Map<T>) value.clear();
             if (!take("{")) return fail("an object");
             if (take("}")) return true;
@@ -861,7 +861,7 @@ template <auto function> void cancel(const Arguments<function>& arguments) {
 }
 
 template <class T> void begin_message(std::string_view link, std::string_view method, const T& arguments, AnswersTaken taken) {
-    static_assert(known<T> && !List<T>, "the arguments of a message are a simple struct or a std::map");
+    static_assert(known<T> && !List<T>, "the arguments of a message must be a simple struct or a std::map");
     if (method.empty() || method.contains(' ')) bug("\"" + std::string(method.substr(0, max_name_bytes)) + "\" is no name of a method");
     begin_effect(Effect::send);
     add_sized(running.effects, link);

@@ -485,7 +485,7 @@ fn check(comptime T: type, comptime seen: []const type) void {
         .@"union" => |info| for (info.field_types) |F| check(F, more),
         .@"struct" => |info| {
             if (@hasField(T, "items") and T == std.ArrayList(std.meta.Elem(@FieldType(T, "items")))) {
-                @compileError("take coracle.List: a snapshot would have the capacity of a std.ArrayList, and lose it");
+                @compileError("use coracle.List: a snapshot cannot restore the capacity of a std.ArrayList");
             }
             if (!std.meta.hasFn(T, "jsonStringify")) for (info.field_types) |F| check(F, more);
         },

@@ -191,7 +191,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             if (!@hasField(Arguments, "answer") or @FieldType(Arguments, "answer") != Answer) {
                 @compileError(method.function ++ " needs an argument `answer: coracle.Answer`");
             }
-            if (@hasField(@TypeOf(kept), "answer")) @compileError("the host gives " ++ method.function ++ " its `answer`: leave it out");
+            if (@hasField(@TypeOf(kept), "answer")) @compileError("omit `answer`: the host passes it to " ++ method.function);
             const text = argumentsToJson(kept);
             const whole = std.mem.concat(arena, u8, &.{ "{\"answer\":{}", if (text.len > 2) "," else "", text[1..] }) catch @panic("out of memory");
             _ = json.readCommand(Arguments, arena, whole) catch |why| {

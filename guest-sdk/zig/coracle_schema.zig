@@ -36,7 +36,7 @@ pub fn methods(comptime Machine: type) []const Method {
     for (lists) |list| if (@hasDecl(Machine, list[0])) for (@field(Machine, list[0])) |literal| {
         const name = @tagName(literal);
         if (!std.meta.hasFn(Machine, name)) @compileError("`" ++ list[0] ++ "` names " ++ name ++ ": add `pub fn " ++ name ++ "`");
-        for (hooks) |hook| if (std.mem.eql(u8, name, hook[0])) @compileError("only the host calls " ++ name ++ ": take it from `" ++ list[0] ++ "`");
+        for (hooks) |hook| if (std.mem.eql(u8, name, hook[0])) @compileError("only the host calls " ++ name ++ ": remove it from `" ++ list[0] ++ "`");
         all = all ++ .{Method{ .name = name, .function = name, .kind = list[1], .checks_first = checksFirst(Machine, name) }};
     };
     for (hooks) |hook| if (std.meta.hasFn(Machine, hook[0])) {
