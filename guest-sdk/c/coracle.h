@@ -2,23 +2,24 @@
 //
 //     CORACLE(apply, query, total, data)
 //
-// makes a machine of two functions and of the variables that are its state. The functions return reply(...) or
-// refuse(...). They take a command as int64_t, double, char *, json *, or as (const void *, size_t), or they take
-// nothing. The variables are int64_t, double, bool, json, or char * from malloc. They go into snapshots as JSON; with
+// defines a state machine from two functions and the variables that hold its state. Each function returns reply(...) or
+// refuse(...). Its input is int64_t, double, char *, json *, (const void *, size_t), or nothing. Each variable is
+// int64_t, double, bool, json, or a char * from malloc. Snapshots store the variables as JSON. For a custom format, use
 //
 //     CORACLE_BY_HAND(apply, query, snapshot, restore)
 //
-// the state is what these two write to a FILE * and read from it. They return ACCEPTED or refuse(...).
+// where `snapshot` writes the state to a FILE * and `restore` reads it back. Both return ACCEPTED or refuse(...).
 //
-// A machine with named methods, timers and events has a list of functions instead of the two:
+// A machine with named methods, timers and events lists its methods instead of `apply` and `query`:
 //
 //     const coracle_method methods[] = {CORACLE_COMMAND(remind), CORACLE_TIMER(ring), CORACLE_QUERY(count)};
 //     CORACLE_METHODS(methods, total, data)
 //
-// or CORACLE_METHODS_BY_HAND(methods, snapshot, restore). A method takes the object of its arguments as json *, and checks
-// them itself; or it takes nothing. What it replies must be JSON; a bare ACCEPTED is null. A refusal undoes the command.
+// or CORACLE_METHODS_BY_HAND(methods, snapshot, restore). A method takes either nothing or a json * object of
+// arguments, which it must validate. Its reply must be JSON; a bare ACCEPTED replies null. A refusal undoes the
+// command.
 //
-// Use printf, time and rand as ever: output goes to the log of the node, and the others are the same on all replicas.
+// printf writes to the node's log. time and rand return the same values on all replicas.
 #ifndef CORACLE_H
 #define CORACLE_H
 
@@ -45,7 +46,7 @@
 #include <string.h>
 #include <strings.h>
 
-// For people. The name ends at a point.
+// The plugin's display name and version. The name is truncated at the first dot.
 #ifndef CORACLE_NAME
 #define CORACLE_NAME __FILE_NAME__
 #endif
@@ -54,11 +55,11 @@
 #endif
 
 typedef enum { ACCEPTED, REFUSED } answer;
-#define reply(...) coracle_answer(ACCEPTED, __VA_ARGS__) // as printf
-#define refuse(...) coracle_answer(REFUSED, __VA_ARGS__) // What has changed stays changed, except in a method.
+#define reply(...) coracle_answer(ACCEPTED, __VA_ARGS__) // Formats like printf.
+#define refuse(...) coracle_answer(REFUSED, __VA_ARGS__) // Undoes changes only in a named method.
 answer reply_bytes(const void *bytes, size_t size);
 
-// What JSON can say. A list or an object keeps the order in which it was made:
+// A JSON value. Lists and objects preserve insertion order. To iterate:
 //     for (json *item = list.first; item; item = item->next)
 typedef struct json {
     enum { JSON_NULL, JSON_BOOL, JSON_INTEGER, JSON_REAL, JSON_TEXT, JSON_LIST, JSON_OBJECT } kind;
@@ -77,57 +78,62 @@ typedef struct json {
     char key[];
 } json;
 answer reply_json(const json *value);
-bool json_is(const json *value, int kind);               // false if there is no value
-json *json_get(const json *object, const char *key);     // or NULL
-json *json_put(json *object, const char *key, int kind); // new, or what was there, emptied
-json *json_push(json *list, int kind);                   // new, at the end
-json *json_set(json *value, int kind);                   // emptied
+bool json_is(const json *value, int kind);               // Returns false if `value` is NULL.
+json *json_get(const json *object, const char *key);     // Returns the member, or NULL.
+json *json_put(json *object, const char *key, int kind); // Adds or resets a member, and returns it.
+json *json_push(json *list, int kind);                   // Appends an empty item, and returns it.
+json *json_set(json *value, int kind);                   // Frees the contents and sets the kind.
 void json_remove(json *parent, json *item);
 
-// Define this to change a saved state before its members go into the variables of their names.
+// Define this function to migrate a saved state before each member is assigned to the variable of the same name.
 __attribute__((weak)) answer coracle_migrate(json *saved);
 
-// The log index of the command. It never falls, but commands that came together have the same.
+// Returns the log index of the current command. The index never decreases, but commands in one batch share it.
 uint64_t coracle_index(void);
 
-// A setting that was given when the machine was created, or NULL; free it.
+// Returns a configuration value that was set when the fsm was created. The result is NULL if the key is not set, and
+// must otherwise be freed.
 char *coracle_config(const char *key);
 
-// The name of the caller's access token, or NULL; free it. A machine without methods that asks gets its commands one
-// by one, which takes longer.
+// Returns the name of the caller's access token. A machine without named methods that uses this function receives its
+// commands one at a time, which is slower. The result is NULL if there is no name, and must otherwise be freed.
 char *coracle_caller(void);
 
 #define CORACLE_PRINTS(text) __attribute__((format(printf, text, text + 1)))
 void coracle_log(int level, const char *format, ...) CORACLE_PRINTS(2);
 enum { CORACLE_TRACE, CORACLE_DEBUG, CORACLE_INFO, CORACLE_WARN, CORACLE_ERROR };
 
-// Clients call commands and queries, and timers call commands and timer methods. Coracle sets the timers of on_start and
-// on_members. After the function may stand `.doc = "..."`, and `.checks_first = true`: a promise that it changes nothing
-// before it refuses or waits, so that nothing has to be undone.
+// These macros declare methods. Clients can call commands and queries. Timers can call commands and timer methods.
+// Coracle itself schedules the timer methods on_start and on_members. The optional arguments are `.doc = "..."` and
+// `.checks_first = true`. The latter promises that the method changes nothing before it refuses or waits, so that the
+// host can skip the undo.
 #define CORACLE_COMMAND(function, ...) CORACLE_METHOD(CORACLE_IS_COMMAND, #function, function, __VA_ARGS__)
 #define CORACLE_QUERY(function, ...) CORACLE_METHOD(CORACLE_IS_QUERY, #function, function, __VA_ARGS__)
 #define CORACLE_TIMER(function, ...) CORACLE_METHOD(CORACLE_IS_TIMER, #function, function, __VA_ARGS__)
 
-// These are for commands and timer methods, and happen only if those succeed. They keep nothing that they are given. NULL is
-// null, or no arguments. A method with the same arguments is the same timer, which is moved.
+// These functions emit an event, or set or cancel a timer. Only commands and timer methods may call them, and they take
+// effect only if the method succeeds. A timer is identified by its method and arguments, so setting it again
+// reschedules it. All arguments are copied. Pass NULL for null data or for no arguments.
 void coracle_emit(const char *topic, const json *data);
 void coracle_after(double seconds, const char *method, const json *arguments);
 void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments); // since the Unix epoch
 void coracle_cancel(const char *method, const json *arguments);
 
-// These call a method of the fsm or hook that a link leads to, if the command succeeds. The callback is a timer method, for
-// every answer (then) or for those that are not ok (bounced). It gets the members of `kept`, and the object `answer`.
+// These functions send a message that calls a method of the linked fsm or webhook, if the current command succeeds. The
+// callback is a timer method. The `then` variant calls it for every answer, and the `bounced` variant only for answers
+// that are not ok. The callback receives the members of `kept` and the object `answer`.
 void coracle_send(const char *link, const char *method, const json *arguments);
 void coracle_send_then(const char *link, const char *method, const json *arguments, const char *callback, const json *kept);
 void coracle_send_bounced(const char *link, const char *method, const json *arguments, const char *callback, const json *kept);
 
-// The time for which the running timer was set, in nanoseconds since the Unix epoch; 0 in the call of a client.
+// Returns the scheduled time of the running timer in nanoseconds since the Unix epoch, or 0 in a client's call.
 uint64_t coracle_due(void);
 
-// Return this to say "not yet". A client that waits tries again after an event on the topic, which is given as to printf.
+// Return this value from a method to report "not yet". A waiting client retries after the next event on the topic. The
+// arguments format the topic like printf.
 #define coracle_wait(...) coracle_await(refuse(__VA_ARGS__))
 
-// The rest is how it works.
+// Implementation details follow.
 
 #define CORACLE(apply, query, ...) \
     const struct coracle_variable coracle_variables[] = {CORACLE_EACH(__VA_ARGS__){0}}; \
@@ -138,8 +144,8 @@ uint64_t coracle_due(void);
         snapshot, restore, coracle_apply_plain, coracle_query_plain}; \
     char *coracle_caller(void) { return coracle_plain_caller(); }
 
-// The host treats a plugin by what it imports. Only these macros name the functions of one kind of machine, so the linker
-// drops those of the other.
+// The host detects the kind of machine from the plugin's imports. Only these macros reference the functions that are
+// specific to one kind, so the linker drops the imports of the other kind.
 #define CORACLE_METHODS(list, ...) \
     const struct coracle_variable coracle_variables[] = {CORACLE_EACH(__VA_ARGS__){0}}; \
     CORACLE_METHODS_BY_HAND(list, coracle_save, coracle_load)
@@ -153,7 +159,7 @@ uint64_t coracle_due(void);
         CORACLE_INPUT(function) == CORACLE_ANY || CORACLE_INPUT(function) == CORACLE_NONE, \
         name ": the function must return `answer` and take json * or nothing"), (void (*)(void))function}, __VA_ARGS__}
 
-// Describes each variable. CORACLE_21 looks at its argument 21 times, so there may be 20 of them.
+// Expands to a descriptor for each variable. CORACLE_21 rescans its argument 21 times, which allows 20 variables.
 #define CORACLE_EACH(...) __VA_OPT__(CORACLE_21(CORACLE_VARIABLE(__VA_ARGS__)))
 #define CORACLE_21(...) CORACLE_5(CORACLE_5(CORACLE_5(CORACLE_5(__VA_ARGS__))))
 #define CORACLE_5(...) CORACLE_1(CORACLE_1(CORACLE_1(CORACLE_1(__VA_ARGS__))))
@@ -166,7 +172,7 @@ uint64_t coracle_due(void);
 #define CORACLE_NOTHING ()
 
 enum { CORACLE_ANY = -3, CORACLE_NONE, CORACLE_BYTES, CORACLE_UNKNOWN = -9 };
-// Is 0, unless the compiler stops here and says why.
+// A static assertion that can appear in an expression, where it evaluates to 0.
 #define CORACLE_NEEDS(known, text) (0 * (int)sizeof(struct { _Static_assert(known, text); int member; }))
 #define CORACLE_KIND(variable) _Generic(&variable, \
     int64_t *: JSON_INTEGER, double *: JSON_REAL, bool *: JSON_BOOL, char **: JSON_TEXT, json *: CORACLE_ANY, \
@@ -197,7 +203,7 @@ extern const struct coracle_machine {
     answer (*save)(FILE *), (*load)(FILE *);
     void (*apply_frame)(char *frame);
     answer (*answer_query)(char *request, size_t size);
-    // NULL without methods.
+    // Declares the methods to the host. NULL if the machine has no named methods.
     void (*declare)(void);
     const coracle_method *methods;
     size_t method_count;
@@ -211,10 +217,10 @@ extern const struct coracle_variable {
 answer coracle_answer(answer kind, const char *format, ...) CORACLE_PRINTS(2);
 answer coracle_save(FILE *file), coracle_load(FILE *file);
 
-// The author's code is checked for what C leaves undefined (see below), but not this.
+// The undefined-behaviour checks below apply to the plugin's code, but not to the SDK.
 #pragma clang attribute push(__attribute__((no_sanitize("undefined"))), apply_to = function)
 
-// The contract, wit/coracle-fsm.wit, as the core module of a component sees it.
+// Bindings for wit/coracle-fsm.wit, in the canonical ABI of the component model.
 
 typedef struct {
     char *at;
@@ -239,7 +245,7 @@ CORACLE_IMPORT("log", "write") void coracle_write_log(int level, const char *tex
 CORACLE_IMPORT("state", "[method]sink.write") void coracle_write(int sink, const char *chunk, size_t size);
 CORACLE_IMPORT("state", "[method]source.read") void coracle_read(int source, size_t max, coracle_list *chunk);
 
-// Makes room for what the host passes, and for a zero after it.
+// Allocates memory for data from the host, plus a terminating NUL.
 __attribute__((export_name("cabi_realloc")))
 void *coracle_alloc(void *old, size_t old_size, size_t alignment, size_t size) {
     (void)old, (void)old_size, (void)alignment;
@@ -261,7 +267,7 @@ char *coracle_plain_caller(void) {
     return name.is ? name.value.at : NULL;
 }
 
-// The former name.
+// The former name of coracle_caller.
 #define coracle_client coracle_caller
 
 void coracle_log(int level, const char *format, ...) {
@@ -273,7 +279,7 @@ void coracle_log(int level, const char *format, ...) {
     coracle_write_log(level, text, size < (int)sizeof text ? size : (int)sizeof text - 1);
 }
 
-// The library's own generator would go on where the last command left it, and a snapshot does not know where that is.
+// Replaces the C library's generator, whose state would persist between commands without being saved in snapshots.
 int rand(void) {
     coracle_list bytes;
     coracle_random(sizeof(int), &bytes);
@@ -282,7 +288,7 @@ int rand(void) {
     return number;
 }
 
-// A bug ends the call, and the host undoes what it has changed.
+// Logs a bug and traps. The host then undoes the changes of the call.
 
 _Noreturn void coracle_panic(const char *file, int line, const char *what) {
     coracle_log(CORACLE_ERROR, "%s:%d: %s", file, line, what);
@@ -295,7 +301,7 @@ _Noreturn void __assert_fail(const char *condition, const char *file, int line, 
     __builtin_trap();
 }
 
-// zig cc -fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,null
+// Handlers for zig cc -fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,null
 struct coracle_place {
     const char *file;
     int line;
@@ -313,12 +319,12 @@ CORACLE_CHECK(shift_out_of_bounds, "a shift by too many bits", int a, int b)
 CORACLE_CHECK(out_of_bounds, "the index is out of bounds", int index)
 CORACLE_CHECK(type_mismatch_v1, "the pointer is NULL", int pointer)
 
-static void *coracle_there(void *memory) {
+static void *coracle_check_alloc(void *memory) {
     if (!memory) coracle_panic(__FILE_NAME__, __LINE__, "out of memory");
     return memory;
 }
 
-// JSON values. An object has its members in a list, and their keys in a tree.
+// JSON values. An object stores its members in a linked list, and indexes their keys in a search tree.
 
 typedef int (*coracle_order)(const void *, const void *);
 
@@ -332,7 +338,7 @@ json *json_get(const json *object, const char *key) {
 }
 
 static json *coracle_append(json *parent, const char *key, int kind) {
-    json *item = coracle_there(calloc(1, sizeof(json) + strlen(key) + 1));
+    json *item = coracle_check_alloc(calloc(1, sizeof(json) + strlen(key) + 1));
     item->kind = kind;
     strcpy(item->key, key);
     item->previous = parent->last;
@@ -349,19 +355,19 @@ json *json_push(json *list, int kind) {
 
 json *json_put(json *object, const char *key, int kind) {
     assert(json_is(object, JSON_OBJECT));
-    const char **found = coracle_there(tsearch(key, &object->index, (coracle_order)strcmp));
-    // A key that is new has just been put into the tree, but only the item keeps it.
+    const char **found = coracle_check_alloc(tsearch(key, &object->index, (coracle_order)strcmp));
+    // For a new key, tsearch has stored the caller's pointer. Replace it with the copy that the item owns.
     if (*found == key) *found = coracle_append(object, key, JSON_NULL)->key;
     return json_set((json *)(*found - offsetof(json, key)), kind);
 }
 
-static void coracle_leave(void *key) {
+static void coracle_keep_key(void *key) {
     (void)key;
 }
 
 json *json_set(json *value, int kind) {
     if (value->kind == JSON_TEXT) free(value->text);
-    if (value->kind == JSON_OBJECT) tdestroy(value->index, coracle_leave);
+    if (value->kind == JSON_OBJECT) tdestroy(value->index, coracle_keep_key);
     if (value->kind == JSON_LIST || value->kind == JSON_OBJECT) {
         for (json *item = value->first, *next; item; item = next) {
             next = item->next;
@@ -396,7 +402,7 @@ static void coracle_print_text(FILE *file, const char *text) {
     fputc('"', file);
 }
 
-// The fewest digits that are read as the same number, and a point by which it stays a real one.
+// Prints the fewest digits that round-trip. A whole number gets ".0", so that it is parsed as a real number again.
 static void coracle_print_real(FILE *file, double real) {
     char digits[32];
     if (!isfinite(real)) return coracle_print_text(file, isnan(real) ? "NaN" : real > 0 ? "Infinity" : "-Infinity");
@@ -423,35 +429,37 @@ static void coracle_print(FILE *file, const json *value) {
     fputc(value->kind == JSON_LIST ? ']' : '}', file);
 }
 
-// What part of a value would not come back from JSON, or NULL. `coracle_path` is then the way to it, or its beginning.
+// The path of the value that `coracle_validate` last rejected, truncated to fit.
 static char coracle_path[256];
-static const char *coracle_flaw(const json *value) {
+// Describes the first part of `value` that would not survive a round trip through JSON, or returns NULL.
+static const char *coracle_validate(const json *value) {
     coracle_path[0] = 0;
     if (value->kind == JSON_REAL && !isfinite(value->real)) return "a number that a `json` cannot keep exactly";
     if (value->kind == JSON_TEXT && !value->text) return "a text that is NULL";
     if (value->kind != JSON_LIST && value->kind != JSON_OBJECT) return NULL;
     int index = 0;
     for (const json *item = value->first; item; item = item->next, index++) {
-        const char *flaw = coracle_flaw(item);
-        if (!flaw) continue;
-        char *rest = coracle_there(strdup(coracle_path));
+        const char *problem = coracle_validate(item);
+        if (!problem) continue;
+        char *rest = coracle_check_alloc(strdup(coracle_path));
         if (value->kind == JSON_LIST) snprintf(coracle_path, sizeof coracle_path, "[%d]%s", index, rest);
         else snprintf(coracle_path, sizeof coracle_path, ".%s%s", item->key, rest);
         free(rest);
-        return flaw;
+        return problem;
     }
     return NULL;
 }
 
-// The rest of the JSON that is being read.
+// The parser's position in the JSON input.
 static const char *coracle_at;
-// It had a number that is too large. That is an infinity in what was read, so that `coracle_flaw` finds it.
+// Whether the input contained an out-of-range number. It is parsed as infinity, so that `coracle_validate` finds it.
 static bool coracle_too_large;
 
-// An answer is being read. What a receiver has put there must not keep it from its method.
+// Whether the input is the answer to a message. Parsing is then lenient, so that the receiver's data cannot prevent the
+// callback from running.
 static bool coracle_in_answer;
 
-// Takes this if it comes next, after any space.
+// Skips whitespace, then consumes `token` if it comes next. Returns whether the token was consumed.
 static bool coracle_take(const char *token) {
     while (*coracle_at == ' ' || *coracle_at == '\n' || *coracle_at == '\r' || *coracle_at == '\t') coracle_at++;
     const char *at = coracle_at;
@@ -460,7 +468,7 @@ static bool coracle_take(const char *token) {
     return true;
 }
 
-// Four hexadecimal digits, or zero.
+// Parses four hexadecimal digits. Returns zero if they are invalid.
 static int coracle_parse_unit(void) {
     char digits[5] = {0};
     for (int i = 0; i < 4; i++) {
@@ -470,7 +478,7 @@ static int coracle_parse_unit(void) {
     return strtol(digits, NULL, 16);
 }
 
-// Writes the character of an escape and returns its size, or less than one.
+// Decodes an escape sequence into `to`. Returns the number of bytes written, or less than one on error.
 static int coracle_parse_escape(char *to) {
     const char *found = strchr(coracle_escaped, *coracle_at);
     if (*coracle_at && found) {
@@ -480,7 +488,7 @@ static int coracle_parse_escape(char *to) {
     }
     if (*coracle_at++ != 'u') return -1;
     int code = coracle_parse_unit();
-    // Large characters come in two halves.
+    // Combine a UTF-16 surrogate pair.
     if (code >= 0xd800 && code < 0xdc00 && !strncmp(coracle_at, "\\u", 2)) {
         coracle_at += 2;
         int low = coracle_parse_unit();
@@ -491,11 +499,12 @@ static int coracle_parse_escape(char *to) {
     return code ? wctomb(to, code) : -1;
 }
 
-// The text whose first quote is taken, from malloc. One with a zero in it is none in C.
+// Parses a string after its opening quote, into memory from malloc. Returns NULL if the string is invalid or contains
+// NUL, which a C string cannot represent.
 static char *coracle_parse_text(void) {
     const char *end = coracle_at;
     while (*end && *end != '"') end += *end == '\\' && end[1] ? 2 : 1;
-    char *text = coracle_there(malloc(end - coracle_at + 1)), *to = text;
+    char *text = coracle_check_alloc(malloc(end - coracle_at + 1)), *to = text;
     int size = 1;
     while (size > 0 && (unsigned char)*coracle_at >= ' ' && *coracle_at != '"') {
         *to = *coracle_at++;
@@ -549,23 +558,23 @@ static bool coracle_parse(json *value, int depth) {
     return coracle_take(end);
 }
 
-// Whole JSON, with so many values in each other.
+// Parses a complete JSON document with at most `depth` levels of nesting. A negative depth means no limit.
 static bool coracle_parse_all(json *value, const char *text, int depth) {
     coracle_at = text;
     coracle_too_large = false;
     return coracle_parse(value, depth) && coracle_take("") && !*coracle_at;
 }
 
-// The answers of a call. The last one begins and ends here.
+// The reply buffer of the current call. `coracle_begin` and `coracle_end` delimit the current reply.
 static char *coracle_answers;
-static size_t coracle_answers_room, coracle_begin, coracle_end;
+static size_t coracle_answers_capacity, coracle_begin, coracle_end;
 
-// Makes room for an answer, instead of what the command has answered before.
+// Resizes the current reply to `size` bytes, and returns its start.
 static char *coracle_reserve(size_t size) {
     coracle_end = coracle_begin + size;
-    if (coracle_end > coracle_answers_room) {
-        coracle_answers_room = 2 * coracle_end;
-        coracle_answers = coracle_there(realloc(coracle_answers, coracle_answers_room));
+    if (coracle_end > coracle_answers_capacity) {
+        coracle_answers_capacity = 2 * coracle_end;
+        coracle_answers = coracle_check_alloc(realloc(coracle_answers, coracle_answers_capacity));
     }
     return coracle_answers + coracle_begin;
 }
@@ -577,13 +586,13 @@ answer reply_bytes(const void *bytes, size_t size) {
 
 answer coracle_answer(answer kind, const char *format, ...) {
     va_list arguments;
-    size_t room = 256, size = 0;
+    size_t capacity = 256, size = 0;
     do {
-        room += size;
+        capacity += size;
         va_start(arguments, format);
-        size = vsnprintf(coracle_reserve(room), room, format, arguments);
+        size = vsnprintf(coracle_reserve(capacity), capacity, format, arguments);
         va_end(arguments);
-    } while (size >= room);
+    } while (size >= capacity);
     coracle_end = coracle_begin + size;
     return kind;
 }
@@ -592,7 +601,7 @@ answer reply_json(const json *value) {
     if (value->kind == JSON_TEXT && !coracle_machine.methods) return reply_bytes(value->text, strlen(value->text));
     char *text;
     size_t size;
-    FILE *file = coracle_there(open_memstream(&text, &size));
+    FILE *file = coracle_check_alloc(open_memstream(&text, &size));
     coracle_print(file, value);
     fclose(file);
     reply_bytes(text, size);
@@ -600,7 +609,7 @@ answer reply_json(const json *value) {
     return ACCEPTED;
 }
 
-// Makes a double of a whole number, if one is wanted. False if that would round it.
+// Converts an integer to a double if `kind` is JSON_REAL. Returns false if the conversion loses precision.
 static bool coracle_widen(json *value, int kind) {
     if (kind != JSON_REAL || value->kind != JSON_INTEGER) return true;
     int64_t integer = value->integer;
@@ -617,7 +626,7 @@ static answer coracle_call(const struct coracle_function *function, char *text, 
 
     json value = {0};
     bool is_json = coracle_parse_all(&value, text, 128);
-    if (!is_json) json_set(&value, JSON_TEXT)->text = coracle_there(strdup(text));
+    if (!is_json) json_set(&value, JSON_TEXT)->text = coracle_check_alloc(strdup(text));
     answer result;
     if (function->input != JSON_TEXT && is_json && (coracle_too_large || !coracle_widen(&value, function->input))) {
         result = refuse("malformed: a number that cannot be held exactly");
@@ -640,12 +649,12 @@ answer coracle_query_plain(char *request, size_t size) {
     return coracle_call(&coracle_machine.query, request, size);
 }
 
-// Answers the command that begins here with its size. Its status is in `*status` then, and the next one is returned.
+// Applies one length-prefixed command, stores its status in `*status`, and returns the start of the next command.
 static char *coracle_apply_one(char *command, int (*run)(char *, size_t), int *status) {
     uint32_t size;
     memcpy(&size, command, 4);
     command += 4;
-    // The text of a command ends with a zero, where the next one begins.
+    // Terminate the command with NUL by temporarily overwriting the first byte of the next command.
     char *next = command + size, first = *next;
     *next = 0;
     coracle_begin = coracle_end + 5;
@@ -669,7 +678,7 @@ void coracle_apply_plain(char *frame) {
     for (char *command = frame + 4; count--;) command = coracle_apply_one(command, coracle_run_plain, &status);
 }
 
-// Methods. docs/reference/contract.md has the formats.
+// Named methods. docs/reference/contract.md specifies the formats.
 
 enum { CORACLE_NOT_YET = 2, CORACLE_BAD_CALL, CORACLE_UNDO = 128 };
 enum { CORACLE_EMIT, CORACLE_SET, CORACLE_CANCEL, CORACLE_SEND };
@@ -677,14 +686,14 @@ enum { CORACLE_NO_ANSWER, CORACLE_IF_BOUNCED, CORACLE_EVERY_ANSWER };
 enum { CORACLE_MAX_TOPIC = 256, CORACLE_MAX_DEPTH = 128 };
 static const char *const coracle_kinds[] = {"command", "query", "timer"};
 
-// The call that is being answered.
+// The state of the current call.
 static struct {
     bool is_command, waits;
-    // Only the host can take back a write to a table.
+    // Whether the method has written to a table. Only the host can undo such a write.
     bool has_written;
     uint32_t position, count;
     uint64_t due;
-    // There are `count` of them. The file writes to the bytes.
+    // A memory stream that collects `count` encoded effects in `bytes`.
     FILE *effects;
     char *bytes;
     size_t size;
@@ -702,8 +711,8 @@ static void coracle_check_topic(const char *topic, size_t size) {
     if (!fits) CORACLE_BUG("\"%.64s\" is no topic: want printable text of 1 to %d bytes", topic, CORACLE_MAX_TOPIC);
 }
 
-// The last answer, with a zero after it.
-static char *coracle_answered(void) {
+// Returns the current reply as a NUL-terminated string.
+static char *coracle_reply_text(void) {
     size_t size = coracle_end - coracle_begin;
     char *text = coracle_reserve(size + 1);
     text[size] = 0;
@@ -712,7 +721,7 @@ static char *coracle_answered(void) {
 }
 
 answer coracle_await(answer refusal) {
-    coracle_check_topic(coracle_answered(), coracle_end - coracle_begin);
+    coracle_check_topic(coracle_reply_text(), coracle_end - coracle_begin);
     coracle_running.waits = true;
     return refusal;
 }
@@ -741,7 +750,7 @@ static FILE *coracle_begin_effect(int kind) {
     return coracle_running.effects;
 }
 
-// Leaves room for the size of what follows, and returns where.
+// Writes a placeholder for a length prefix, and returns its offset.
 static long coracle_begin_sized(FILE *file) {
     long at = ftell(file);
     fwrite(&(uint32_t){0}, 4, 1, file);
@@ -750,7 +759,7 @@ static long coracle_begin_sized(FILE *file) {
 
 static void coracle_end_sized(FILE *file, long at) {
     uint32_t size = ftell(file) - at - 4;
-    if (fflush(file)) coracle_there(NULL);
+    if (fflush(file)) coracle_check_alloc(NULL);
     memcpy(coracle_running.bytes + at, &size, 4);
 }
 
@@ -769,14 +778,15 @@ static int coracle_by_key(const json **a, const json **b) {
     return strcmp((*a)->key, (*b)->key);
 }
 
-// The form that all languages agree on, since these bytes name a timer: keys are sorted, and whole numbers have no point.
+// Prints canonical JSON: keys are sorted, and whole numbers have no decimal point. These bytes identify a timer, so all
+// SDKs must agree on them.
 static void coracle_print_canonical(FILE *file, const json *value) {
     if (value->kind == JSON_REAL && value->real == floor(value->real)) {
-        fprintf(file, "%.0f", value->real + 0.0); // The sum is never -0.
+        fprintf(file, "%.0f", value->real + 0.0); // Adding 0.0 turns -0 into 0.
         return;
     }
     if (value->kind != JSON_LIST && value->kind != JSON_OBJECT) return coracle_print(file, value);
-    const json **items = coracle_there(calloc(value->count + 1, sizeof *items)), **end = items;
+    const json **items = coracle_check_alloc(calloc(value->count + 1, sizeof *items)), **end = items;
     for (const json *item = value->first; item; item = item->next) *end++ = item;
     if (value->kind == JSON_OBJECT) qsort(items, value->count, sizeof *items, (coracle_order)coracle_by_key);
     fputc(value->kind == JSON_LIST ? '[' : '{', file);
@@ -796,8 +806,8 @@ static void coracle_print_call(FILE *file, const char *name, const json *argumen
     if (!arguments) arguments = &none;
     if (arguments->kind != JSON_OBJECT) CORACLE_BUG("the arguments of the timer `%s` must be an object, or NULL", name);
     if (arguments->count && method->function.input == CORACLE_NONE) CORACLE_BUG("`%s` takes no arguments: give NULL", name);
-    const char *flaw = coracle_flaw(arguments);
-    if (flaw) CORACLE_BUG("the argument `%s` of the timer `%s` is %s", coracle_path + 1, name, flaw);
+    const char *problem = coracle_validate(arguments);
+    if (problem) CORACLE_BUG("the argument `%s` of the timer `%s` is %s", coracle_path + 1, name, problem);
     long at = coracle_begin_sized(file);
     fprintf(file, "%s ", name);
     coracle_print_canonical(file, arguments);
@@ -824,8 +834,8 @@ static FILE *coracle_begin_message(const char *link, const char *method, const j
     const json none = {JSON_OBJECT};
     if (!arguments) arguments = &none;
     if (arguments->kind != JSON_OBJECT) CORACLE_BUG("the arguments of the message `%s` must be an object, or NULL", method);
-    const char *flaw = coracle_flaw(arguments);
-    if (flaw) CORACLE_BUG("the argument `%s` of the message `%s` is %s", coracle_path + 1, method, flaw);
+    const char *problem = coracle_validate(arguments);
+    if (problem) CORACLE_BUG("the argument `%s` of the message `%s` is %s", coracle_path + 1, method, problem);
     FILE *file = coracle_begin_effect(CORACLE_SEND);
     fwrite(&(uint32_t){strlen(link)}, 4, 1, file);
     fputs(link, file);
@@ -834,7 +844,7 @@ static FILE *coracle_begin_message(const char *link, const char *method, const j
     coracle_print_canonical(file, arguments);
     coracle_end_sized(file, at);
     fputc(when, file);
-    if (fflush(file)) coracle_there(NULL);
+    if (fflush(file)) coracle_check_alloc(NULL);
     return file;
 }
 
@@ -859,7 +869,7 @@ void coracle_send_bounced(const char *link, const char *method, const json *argu
     coracle_print_callback(coracle_begin_message(link, method, arguments, CORACLE_IF_BOUNCED), callback, kept);
 }
 
-// Adds to the last answer.
+// Appends bytes to the current reply.
 static void coracle_add(const void *bytes, size_t size) {
     size_t before = coracle_end - coracle_begin;
     memcpy(coracle_reserve(before + size) + before, bytes, size);
@@ -878,7 +888,7 @@ static void coracle_refuse_unknown(const char *name, int kind) {
     if (*before == ' ') coracle_add(" none", 5);
 }
 
-// What is wrong with the arguments of a call, or NULL.
+// Parses the arguments of a call. Returns an error message, or NULL on success.
 static const char *coracle_parse_arguments(json *arguments, const char *text, const coracle_method *method) {
     if (!text[strspn(text, " \t\r\n")]) return NULL;
     const char mark[] = "{ \"answer\":";
@@ -887,14 +897,14 @@ static const char *coracle_parse_arguments(json *arguments, const char *text, co
     coracle_in_answer = false;
     if (!is_json || arguments->kind != JSON_OBJECT) return "the arguments are no JSON object";
     if (coracle_too_large) return "an argument is a number that cannot be held exactly";
-    bool is_deaf = method->function.input == CORACLE_NONE && strcmp(method->name, "on_members");
-    return is_deaf && arguments->count ? "it takes no arguments" : NULL;
+    bool rejects_arguments = method->function.input == CORACLE_NONE && strcmp(method->name, "on_members");
+    return rejects_arguments && arguments->count ? "it takes no arguments" : NULL;
 }
 
-// printf can make what is no JSON, and clients rely on that.
+// Traps unless the reply is valid JSON. Clients expect JSON, but reply(...) can format any text.
 static void coracle_check_result(const coracle_method *method) {
     if (coracle_end == coracle_begin) reply_bytes("null", 4);
-    const char *text = coracle_answered();
+    const char *text = coracle_reply_text();
     json result = {0};
     if (!coracle_is_text(text, coracle_end - coracle_begin) || !coracle_parse_all(&result, text, -1)) {
         CORACLE_BUG("the result of `%s` is no JSON: %.64s; reply_json puts a text into quotes", method->name, text);
@@ -902,7 +912,7 @@ static void coracle_check_result(const coracle_method *method) {
     json_set(&result, JSON_NULL);
 }
 
-// Answers a call of a method of this kind, and returns its status.
+// Runs a call of a method of the given kind, and returns its status.
 static int coracle_run_method(char *text, size_t size, int kind) {
     if (!coracle_is_text(text, size)) return refuse("the call is not UTF-8 text"), CORACLE_BAD_CALL;
     const char *name = strsep(&text, " ");
@@ -911,13 +921,13 @@ static int coracle_run_method(char *text, size_t size, int kind) {
         return coracle_refuse_unknown(name, kind), CORACLE_BAD_CALL;
     }
     json arguments = {JSON_OBJECT};
-    const char *flaw = coracle_parse_arguments(&arguments, text ? text : "", method);
+    const char *problem = coracle_parse_arguments(&arguments, text ? text : "", method);
     const struct coracle_function *function = &method->function;
     coracle_running.waits = coracle_running.has_written = false;
-    answer result = flaw ? refuse("%s: %s", name, flaw)
+    answer result = problem ? refuse("%s: %s", name, problem)
         : function->input == CORACLE_NONE ? CORACLE_CALL(void)() : CORACLE_CALL(json *)(&arguments);
     json_set(&arguments, JSON_NULL);
-    if (flaw) return CORACLE_BAD_CALL;
+    if (problem) return CORACLE_BAD_CALL;
     if (result == ACCEPTED) return coracle_check_result(method), ACCEPTED;
     return (coracle_running.waits ? CORACLE_NOT_YET : REFUSED) | (method->checks_first && !coracle_running.has_written ? 0 : CORACLE_UNDO);
 }
@@ -925,7 +935,7 @@ static int coracle_run_method(char *text, size_t size, int kind) {
 answer coracle_query_methods(char *request, size_t size) {
     int status = coracle_run_method(request, size, CORACLE_IS_QUERY) & ~CORACLE_UNDO;
     if (status == ACCEPTED) return ACCEPTED;
-    // A query has no status, so a mark begins its error.
+    // A query result has no status byte, so a prefix identifies the kind of error.
     const char *mark = status == CORACLE_NOT_YET ? "\2not yet: " : status == CORACLE_BAD_CALL ? "\3bad call: " : "";
     size_t before = coracle_end - coracle_begin, more = strlen(mark);
     char *text = coracle_reserve(before + more);
@@ -938,15 +948,15 @@ static int coracle_run_command(char *command, size_t size) {
     return coracle_run_method(command, size, CORACLE_IS_COMMAND);
 }
 
-// Answers commands up to the first that has to be undone.
+// Applies a batch of commands, and stops after the first command that the host must undo.
 void coracle_apply_methods(char *frame) {
     uint32_t count;
     memcpy(&count, frame, 4);
     if (!coracle_running.effects) {
-        coracle_running.effects = coracle_there(open_memstream(&coracle_running.bytes, &coracle_running.size));
+        coracle_running.effects = coracle_check_alloc(open_memstream(&coracle_running.bytes, &coracle_running.size));
     }
     coracle_running.is_command = true;
-    // A timer has a call of its own.
+    // The host always delivers a timer in a batch of one.
     coracle_running.due = count == 1 ? coracle_get_due() : 0;
     int status = ACCEPTED;
     for (char *command = frame + 4; coracle_running.position < count && !(status & CORACLE_UNDO); coracle_running.position++) {
@@ -965,7 +975,7 @@ void coracle_apply_methods(char *frame) {
 void coracle_declare_methods(void) {
     char *schema;
     size_t size;
-    FILE *file = coracle_there(open_memstream(&schema, &size));
+    FILE *file = coracle_check_alloc(open_memstream(&schema, &size));
     fputs("{\"methods\":[", file);
     for (size_t at = 0; at < coracle_machine.method_count; at++) {
         const coracle_method *method = &coracle_machine.methods[at];
@@ -980,7 +990,7 @@ void coracle_declare_methods(void) {
     free(schema);
 }
 
-// The state is an object of the variables.
+// Writes the state as a JSON object with one member for each variable.
 
 answer coracle_save(FILE *file) {
     const char *before = "{";
@@ -988,9 +998,9 @@ answer coracle_save(FILE *file) {
         json value = {variable->kind};
         if (variable->kind == CORACLE_ANY) value = *(json *)variable->at;
         else memcpy(&value.truth, variable->at, variable->size);
-        // A variable of the type double says what "NaN" is, and one of the type char * what null is.
-        const char *flaw = variable->kind == CORACLE_ANY ? coracle_flaw(&value) : NULL;
-        if (flaw) return refuse("`%s%s` is %s", variable->name, coracle_path, flaw);
+        // Only json variables need validation: the types double and char * make "NaN" and null unambiguous.
+        const char *problem = variable->kind == CORACLE_ANY ? coracle_validate(&value) : NULL;
+        if (problem) return refuse("`%s%s` is %s", variable->name, coracle_path, problem);
         if (value.kind == JSON_TEXT && !value.text) value.kind = JSON_NULL;
         fprintf(file, "%s\"%s\":", before, variable->name);
         coracle_print(file, &value);
@@ -1009,7 +1019,7 @@ static bool coracle_assign(const struct coracle_variable *variable, json *value)
         json_set(value, JSON_REAL)->real = is_nan ? NAN : is_negative ? -INFINITY : INFINITY;
     }
     if (variable->kind == CORACLE_ANY) {
-        // A list stays a list.
+        // A variable that was initialized with a kind, such as a list, accepts only that kind.
         if (now->kind != JSON_NULL && now->kind != value->kind) return false;
         *now = *value;
         return true;
@@ -1018,11 +1028,12 @@ static bool coracle_assign(const struct coracle_variable *variable, json *value)
     return variable->kind == (int)value->kind || (variable->kind == JSON_TEXT && value->kind == JSON_NULL);
 }
 
-// Names the field that a rollback must drop, for a host that asks. NULL: the state is refused for another reason.
+// Reports the field that a rollback must drop to the host. A NULL name means that the state was refused for another
+// reason.
 static answer coracle_report_unknown(const char *name) {
     char *text;
     size_t size;
-    FILE *file = coracle_there(open_memstream(&text, &size));
+    FILE *file = coracle_check_alloc(open_memstream(&text, &size));
     if (name) coracle_print_text(file, name);
     fclose(file);
     return refuse("{\"unknown_field\":[%s]}", text);
@@ -1031,8 +1042,8 @@ static answer coracle_report_unknown(const char *name) {
 answer coracle_load(FILE *file) {
     json state = {0};
     char *text = NULL;
-    size_t room = 0;
-    getdelim(&text, &room, 0, file);
+    size_t capacity = 0;
+    getdelim(&text, &capacity, 0, file);
     if (!text || !coracle_parse_all(&state, text, -1)) {
         bool is_marked = text && (strstr(text, "{\"~#state\":") == text || strstr(text, "\n{\"~#state\":"));
         return refuse(is_marked ? "the snapshot is a marked state, with values that plain JSON does not have: C reads only plain states"
@@ -1040,8 +1051,8 @@ answer coracle_load(FILE *file) {
     }
     free(text);
     if (state.kind != JSON_OBJECT) return refuse("the snapshot is not an object");
-    const char *flaw = coracle_too_large ? coracle_flaw(&state) : NULL;
-    if (flaw) return refuse("in the snapshot, `%s` is %s", coracle_path + 1, flaw);
+    const char *problem = coracle_too_large ? coracle_validate(&state) : NULL;
+    if (problem) return refuse("in the snapshot, `%s` is %s", coracle_path + 1, problem);
     if (coracle_migrate && coracle_migrate(&state) == REFUSED) return REFUSED;
     for (json *value = state.first; value; value = value->next) {
         const struct coracle_variable *variable = coracle_variables;
@@ -1054,11 +1065,11 @@ answer coracle_load(FILE *file) {
     return ACCEPTED;
 }
 
-// What the host calls.
+// The exports that the host calls.
 
 __attribute__((import_module("wasi_snapshot_preview1"), import_name("coracle_line"))) void coracle_line(char *, size_t);
 __attribute__((constructor)) static void coracle_start(void) {
-    // Output comes in pieces, but the log wants lines: this is where they are put together.
+    // Provide the buffer in which partial writes are assembled into complete log lines.
     static char line[1024];
     coracle_line(line, sizeof line);
     setvbuf(stdout, NULL, _IOLBF, BUFSIZ);

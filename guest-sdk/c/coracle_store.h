@@ -1,6 +1,7 @@
-// Ordered tables of bytes, which the node keeps on disk. They are for machines with methods.
+// Ordered key-value tables of bytes, which the node stores on disk. Only machines with named methods can use them.
 //
-// A table exists while it has rows. A write in a query is a bug, and so is one with a key or a value beyond these sizes.
+// A table exists as long as it has rows. A write traps if it occurs in a query, or if the key or value exceeds the
+// maximum size below.
 #ifndef CORACLE_STORE_H
 #define CORACLE_STORE_H
 
@@ -13,22 +14,23 @@ typedef struct {
     size_t size;
 } coracle_bytes;
 
-// The bytes of a text, without its zero.
+// Returns the bytes of a string, without the terminating NUL.
 coracle_bytes coracle_bytes_of(const char *text);
 
-// The value with a zero after it, or NULL; free it. `size` and `version` may be NULL.
+// Returns the NUL-terminated value, which you must free, or NULL if the row does not exist. `size` and `version` may be
+// NULL.
 char *coracle_store_get(const char *table, coracle_bytes key, size_t *size, uint32_t *version);
 
-// Adds or replaces a row. `version` is yours, to name the form of the value.
+// Adds or replaces a row. The plugin chooses `version` to identify the format of the value.
 void coracle_store_put(const char *table, coracle_bytes key, uint32_t version, coracle_bytes value);
 
-// Tells whether there was a row.
+// Deletes a row, and returns whether the row existed.
 bool coracle_store_remove(const char *table, coracle_bytes key);
 
 uint64_t coracle_store_count(const char *table);
 void coracle_store_clear(const char *table);
 
-// The keys from `start` to below `end`. An empty `end` is no bound.
+// A key range from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound.
 typedef struct {
     coracle_bytes start, end;
     bool reverse;
@@ -40,15 +42,15 @@ typedef struct {
     coracle_bytes value;
 } coracle_row;
 
-// Visits at most so many rows. They are fetched ahead and freed afterwards, so copy what you keep.
-void coracle_store_scan(const char *table, coracle_range range, uint32_t most, void visit(coracle_row, void *), void *context);
+// Calls `visit` for up to `limit` rows. Rows are prefetched and freed afterwards, so copy any data that you keep.
+void coracle_store_scan(const char *table, coracle_range range, uint32_t limit, void visit(coracle_row, void *), void *context);
 
 // Visits each table once for each version that its rows have.
 void coracle_store_tables(void visit(coracle_bytes table, uint32_t version, uint64_t rows, void *), void *context);
 
-// The rest is how it works.
+// Implementation details follow.
 
-// The host ends the answer to a scan once it has so many bytes.
+// The size at which the host ends one page of scan results.
 enum { CORACLE_MAX_SCAN = 1 << 20 };
 
 CORACLE_IMPORT("store", "get") void coracle_host_get(const char *, size_t, const void *, size_t, coracle_list *);
@@ -86,7 +88,7 @@ char *coracle_store_get(const char *table, coracle_bytes key, size_t *size, uint
     }
     if (size) *size = row.size - 4;
     if (version) memcpy(version, row.at, 4);
-    // The zero that coracle_alloc has added moves along.
+    // Remove the version prefix, and keep the terminating NUL that coracle_alloc added.
     return memmove(row.at, row.at + 4, row.size - 4 + 1);
 }
 
@@ -109,19 +111,19 @@ void coracle_store_clear(const char *table) {
     coracle_host_clear(table, strlen(table));
 }
 
-void coracle_store_scan(const char *table, coracle_range range, uint32_t most, void visit(coracle_row, void *), void *context) {
+void coracle_store_scan(const char *table, coracle_range range, uint32_t limit, void visit(coracle_row, void *), void *context) {
     char bound[CORACLE_MAX_KEY + 1];
-    for (bool more = true; more && most;) {
+    for (bool more = true; more && limit;) {
         coracle_list page;
-        coracle_host_scan(table, strlen(table), range.start.at, range.start.size, range.end.at, range.end.size, range.reverse, most, &page);
+        coracle_host_scan(table, strlen(table), range.start.at, range.start.size, range.end.at, range.end.size, range.reverse, limit, &page);
         coracle_row row = {0};
-        for (const char *rest = page.at; rest < page.at + page.size; most--) {
+        for (const char *rest = page.at; rest < page.at + page.size; limit--) {
             row.key = coracle_take_sized(&rest);
             row.version = coracle_take_number(&rest, 4);
             row.value = coracle_take_sized(&rest);
             visit(row, context);
         }
-        // Nothing lies below the empty key, which as an end would be no bound.
+        // A reverse scan stops at the empty key: no key is smaller, and an empty `end` would mean no upper bound.
         more = page.size >= CORACLE_MAX_SCAN && (row.key.size || !range.reverse);
         if (more) {
             memcpy(bound, row.key.at, row.key.size);

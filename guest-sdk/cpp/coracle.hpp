@@ -1,22 +1,22 @@
-// The C++ SDK of Coracle. Include it in one file, before other headers. CORACLE(Counter) makes a machine of a struct
-// with the functions `apply` and `query`:
+// The C++ SDK of Coracle. Include it in one file, before other headers. CORACLE(Counter) defines a state machine from a
+// struct with the functions `apply` and `query`:
 //
 //     coracle::Result apply(std::int64_t add);
 //
-// They take nothing, bytes as std::span<const std::byte>, or what JSON can say: numbers, bool, std::string,
-// std::optional, lists, std::map from texts, and structs of all these. They return the same, or a std::unexpected text,
-// which refuses the command; what has changed stays changed.
+// Each function takes nothing, bytes as std::span<const std::byte>, or a type that maps to JSON: numbers, bool,
+// std::string, std::optional, lists, std::map with string keys, and structs of these. It returns one of those types, or
+// a std::unexpected string to refuse the command. Such a refusal does not undo earlier changes.
 //
-// The fields of the machine are its state. They go into snapshots as JSON, by their names, unless it has the functions
-// `void snapshot(std::ostream&)` and `void restore(std::istream&)`. A saved state that does not fit them is read into the
-// struct `Former`, if the machine has that and `void migrate(Former)`. `static constexpr auto version = "1.0.0";` is for
-// people.
+// The struct's fields are the state. Snapshots store them as JSON by name, unless the struct defines `void
+// snapshot(std::ostream&)` and `void restore(std::istream&)`. To migrate a saved state that does not match the fields,
+// define a nested struct `Former` and `void migrate(Former)`.
+// `static constexpr auto version = "1.0.0";` sets the plugin's display version.
 //
 // A machine with named methods, timers and events lists them instead of having `apply` and `query`:
 //
 //     CORACLE_METHODS(Reminder, command<&Reminder::remind>(), timer<&Reminder::ring>(), query<&Reminder::count>())
 //
-// A method takes a struct of arguments, of which a std::optional may be left out; or it takes nothing. Its result is
+// A method takes either nothing or a struct of arguments, whose std::optional fields the caller may omit. Its result is
 // JSON, and a refusal undoes the command.
 //
 // Output goes to the log of the node. std::chrono::system_clock, std::random_device and std::rand are the same on all
@@ -24,17 +24,17 @@
 #pragma once
 #pragma clang system_header
 
-// An index that is out of bounds ends the call instead of reading somewhere else, and so does an assert.
+// Make out-of-bounds indexes and failed assertions trap, even in optimised builds.
 #undef _LIBCPP_HARDENING_MODE
 #define _LIBCPP_HARDENING_MODE _LIBCPP_HARDENING_MODE_FAST
 #undef _LIBCPP_ASSERTION_SEMANTIC_DEFAULT
 #define _LIBCPP_ASSERTION_SEMANTIC_DEFAULT _LIBCPP_ASSERTION_SEMANTIC_ENFORCE
 #undef NDEBUG
 
-// The library's own says nothing, and cannot be replaced by its name.
+// The C library's abort logs nothing and cannot be overridden directly, so redirect it to another symbol.
 extern "C" [[noreturn]] void abort() __asm__("coracle_abort");
 
-// The author's code is checked for undefined behaviour, see below, but not this.
+// The undefined-behaviour checks below apply to the plugin's code, but not to the SDK.
 #pragma clang attribute push(__attribute__((no_sanitize("undefined"))), apply_to = function)
 
 #include <algorithm>
@@ -67,8 +67,8 @@ extern "C" [[noreturn]] void abort() __asm__("coracle_abort");
     constinit const coracle::Functions coracle::functions = coracle::functions_of<Machine>(#Machine); \
     std::optional<std::string> coracle::caller() { return coracle::plain_caller(); }
 
-// The host treats a plugin by what it imports. Only these macros name the functions of one kind of machine, so the linker
-// drops those of the other.
+// The host detects the kind of machine from the plugin's imports. Only these macros reference the functions that are
+// specific to one kind, so the linker drops the imports of the other kind.
 #define CORACLE_METHODS(Machine, ...) \
     constexpr auto coracle_methods = [] { \
         using namespace coracle::declarations; \
@@ -79,24 +79,24 @@ extern "C" [[noreturn]] void abort() __asm__("coracle_abort");
 
 namespace coracle {
 
-// What a command or a query is answered: what JSON can say, or bytes. Text has no quotes, and {} is null.
+// The reply to a command or query: JSON or raw bytes. Strings are not quoted, and {} is null.
 struct Answer {
     std::string text = "null";
-    // As the result of a method or the data of an event, it gets quotes.
+    // Whether `text` is a string, which is quoted when used as a method result or as event data.
     bool is_text = false;
     Answer() = default;
     template <class T> Answer(const T& value);
 };
 using Result = std::expected<Answer, std::string>;
 
-// The log index of the command. It never falls, but commands that came together have the same.
+// Returns the log index of the current command. The index never decreases, but commands in one batch share it.
 std::uint64_t index();
 
-// A setting that was given when the machine was created.
+// Returns a configuration value that was set when the fsm was created.
 std::optional<std::string> config(std::string_view key);
 
-// The name of the caller's access token. A machine without methods that asks gets its commands one by one, which takes
-// longer.
+// Returns the name of the caller's access token. A machine without named methods that uses this function receives its
+// commands one at a time, which is slower.
 std::optional<std::string> caller();
 
 enum class Level { trace, debug, info, warn, error };
@@ -114,15 +114,15 @@ template <auto function> struct Declaration {
     Options options;
 };
 
-// Clients call commands and queries, and timers call commands and timer methods. Coracle sets the timers of on_start and
-// on_members.
+// These functions declare methods. Clients can call commands and queries. Timers can call commands and timer methods.
+// Coracle itself schedules the timer methods on_start and on_members.
 namespace declarations {
 template <auto function> constexpr Declaration<function> command(Options options = {}) { return {Kind::command, options}; }
 template <auto function> constexpr Declaration<function> query(Options options = {}) { return {Kind::query, options}; }
 template <auto function> constexpr Declaration<function> timer(Options options = {}) { return {Kind::timer, options}; }
 } // namespace declarations
 
-// The arguments of on_members: the ids of the nodes that have the machine, since a log index.
+// The arguments of on_members: the ids of the nodes that host the fsm, as of the log index `index`.
 struct Members {
     std::uint64_t index;
     std::vector<std::uint64_t> voters, learners, witnesses;
@@ -135,15 +135,16 @@ template <class M, class R, class A> std::remove_cvref_t<A> arguments_of(R (M::*
 template <class M, class R, class A> std::remove_cvref_t<A> arguments_of(R (M::*)(A) const);
 template <auto function> using Arguments = decltype(arguments_of(function));
 
-// These are for commands and timer methods, and happen only if those succeed. A method with the same arguments is the same
-// timer, which is moved: after<&Reminder::ring>(60, {"tea"}). Times are nanoseconds since the Unix epoch.
+// These functions emit an event, or set or cancel a timer. Only commands and timer methods may call them, and they take
+// effect only if the method succeeds. A timer is identified by its method and arguments, so setting it again
+// reschedules it. Example: after<&Reminder::ring>(60, {"tea"}). Absolute times are nanoseconds since the Unix epoch.
 void emit(std::string_view topic, const Answer& data = {});
 template <auto function> void after(double seconds, const Arguments<function>& arguments = {});
 template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments = {});
 template <auto function> void cancel(const Arguments<function>& arguments = {});
 
-// What the sender is told of a message. The outcome is "ok", "refused", "failed" or "unknown". The result is the JSON that an
-// fsm has returned; status and body are a hook's.
+// The answer to a message. `outcome` is "ok", "refused", "failed" or "unknown". `result` is the JSON that a receiving
+// fsm returned. `status` and `body` are a webhook's HTTP response.
 struct MessageAnswer {
     std::string link, id, outcome, result, reason, body;
     int status = 0;
@@ -151,30 +152,31 @@ struct MessageAnswer {
     bool operator==(const MessageAnswer&) const = default;
 };
 
-// These call a method of the fsm or hook that a link leads to, if the command succeeds. The arguments are a struct or a map.
-// The callback is a timer method, for every answer (then) or for those that are not ok (bounced). Its arguments have a field
-// `MessageAnswer answer`, which the host fills.
+// These functions send a message that calls a method of the linked fsm or webhook, if the current command succeeds. The
+// callback is a timer method. The `then` variant calls it for every answer, and the `bounced` variant only for answers
+// that are not ok. `arguments` is a struct or a map. The callback's arguments need a field `MessageAnswer answer`,
+// which the host fills in.
 template <class T = NoArguments> void send(std::string_view link, std::string_view method, const T& arguments = {});
 template <auto callback, class T = NoArguments>
 void send_then(std::string_view link, std::string_view method, const T& arguments = {}, const Arguments<callback>& kept = {});
 template <auto callback, class T = NoArguments>
 void send_bounced(std::string_view link, std::string_view method, const T& arguments = {}, const Arguments<callback>& kept = {});
 
-// The time for which the running timer was set; 0 in the call of a client.
+// Returns the scheduled time of the running timer, or 0 in a client's call.
 std::uint64_t due();
 
-// Return this to say "not yet". A client that waits tries again after an event on the topic.
+// Return this value from a method to report "not yet". A waiting client retries after the next event on the topic.
 std::unexpected<std::string> wait(std::string topic);
 
-// The rest is how it works.
+// Implementation details follow.
 
-// The contract, wit/coracle-fsm.wit, as the core module of a component sees it.
+// Bindings for wit/coracle-fsm.wit, in the canonical ABI of the component model.
 
 struct Bytes {
     const char* at;
     std::size_t size;
 
-    // What came from the host is this module's to free.
+    // Copies the bytes into a string and frees them. The plugin owns memory that the host passes in.
     std::string take() const {
         std::string text(at, size);
         std::free(const_cast<char*>(at));
@@ -219,14 +221,14 @@ inline std::optional<std::string> plain_caller() {
     return name.is ? std::optional(name.value.take()) : std::nullopt;
 }
 
-// The former name.
+// The former name of `caller`.
 inline std::optional<std::string> client() { return caller(); }
 
 inline void log(Level level, std::string_view text) {
     host_log(level, text.data(), text.size());
 }
 
-// A bug ends the call, and the host undoes what it has changed.
+// Logs a bug and traps. The host then undoes the changes of the call.
 [[noreturn]] inline void panic(const char* file, int line, std::string_view what) {
     log(Level::error, std::string(file) + ":" + std::to_string(line) + ": " + std::string(what));
     __builtin_trap();
@@ -248,7 +250,7 @@ void abort() {
     __builtin_trap();
 }
 
-// zig c++ -fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,null
+// Handlers for zig c++ -fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,null
 #define CORACLE_CHECK(check, what, ...) \
     void __ubsan_handle_##check(const Place* place, __VA_ARGS__) { panic(place->file, place->line, what); }
 CORACLE_CHECK(add_overflow, "the sum is too large", int, int)
@@ -260,7 +262,7 @@ CORACLE_CHECK(shift_out_of_bounds, "a shift by too many bits", int, int)
 CORACLE_CHECK(out_of_bounds, "the index is out of bounds", int)
 CORACLE_CHECK(type_mismatch_v1, "the pointer is null", int)
 
-// The library's own generator would go on where the last command left it, and a snapshot does not know where that is.
+// Replaces the C library's generator, whose state would persist between commands without being saved in snapshots.
 int rand() {
     Bytes bytes;
     int number;
@@ -273,7 +275,7 @@ int rand() {
 
 } // namespace coracle
 
-// What libc++ calls instead of throwing, and if an index is out of bounds.
+// libc++ calls this function instead of throwing an exception, and when an index is out of bounds.
 void std::__libcpp_verbose_abort(const char* format, ...) noexcept {
     char text[1024];
     std::va_list arguments;
@@ -285,7 +287,7 @@ void std::__libcpp_verbose_abort(const char* format, ...) noexcept {
 
 namespace coracle {
 
-// JSON. The names of a struct's fields are in the names of functions that have a pointer to such a field as parameter.
+// JSON support. A field's name is extracted from the signature of a template instantiated with a pointer to that field.
 
 template <class T> extern const T example;
 template <auto field> consteval std::string_view name_of() {
@@ -303,7 +305,7 @@ template <class T> concept Map = requires { typename T::mapped_type; };
 template <class T> concept List = std::ranges::range<T> && !Map<T>;
 template <class T> constexpr bool known = Map<T> ? requires { typename T::key_compare; } : std::is_aggregate_v<T>;
 
-// Where a snapshot goes, or zero. The host takes it in pieces.
+// The handle of the snapshot being written, or zero. The snapshot is sent to the host in chunks.
 inline std::uint32_t sink = 0;
 
 inline void flush(std::string& text, std::size_t least = 65536) {
@@ -314,15 +316,15 @@ inline void flush(std::string& text, std::size_t least = 65536) {
     text.clear();
 }
 
-// Whether a character stands in JSON as it is.
+// Returns whether a character needs no escaping in a JSON string.
 inline bool is_plain(char c) {
     return static_cast<unsigned char>(c) >= ' ' && c != '"' && c != '\\';
 }
 
-// The way to what could not be written or read, such as `.jobs[3]`. Each level puts its step before it.
+// The path of the value that could not be written or read, such as `.jobs[3]`. Each level prepends its segment.
 inline std::string path;
 
-// The way to a field that the build does not have, from its name outwards. An item of a list has no name.
+// The path of a saved field that this build lacks, innermost segment first. List items have no name.
 inline std::vector<std::optional<std::string>> unknown_field;
 
 inline bool within(std::string_view name) {
@@ -337,13 +339,13 @@ inline bool within(std::size_t index) {
     return false;
 }
 
-// Says where something is, and forgets the way.
+// Formats the error path for a message, and clears it.
 inline std::string place() {
-    std::string way = std::exchange(path, "");
-    return way.empty() ? "" : " at `" + way.substr(way[0] == '.') + "`";
+    std::string segments = std::exchange(path, "");
+    return segments.empty() ? "" : " at `" + segments.substr(segments[0] == '.') + "`";
 }
 
-// False if a snapshot would not give the value back.
+// Appends `value` as JSON. Returns false if a snapshot could not restore the value exactly.
 template <class T> bool write(std::string& json, const T& value) {
     if constexpr (std::same_as<T, bool>) {
         json += value ? "true" : "false";
@@ -420,37 +422,38 @@ template <class T> Answer::Answer(const T& value) {
     } else {
         text.clear();
         write(text, value);
-        // The name of a number that is not finite is a text.
+        // NaN and the infinities are encoded as strings.
         is_text = text.starts_with('"');
         if (is_text) text = text.substr(1, text.size() - 2);
     }
 }
 
-// Whether a float is what these digits say. A fraction may be rounded, but in a state not that of a double to a float.
+// Returns whether a parsed float represents `digits` without loss. Fractions may be rounded, except that a 64-bit value
+// in a saved state must not lose precision in a narrower type.
 template <std::floating_point T> bool is_exact(T value, std::string_view digits, bool is_state) {
     if (digits.size() <= std::numeric_limits<T>::digits10) return true;
     char own[320];
-    auto spelled = [&](auto... how) { return std::string_view(own, std::to_chars(own, std::end(own), value, how...).ptr); };
+    auto printed = [&](auto... how) { return std::string_view(own, std::to_chars(own, std::end(own), value, how...).ptr); };
     auto widened = [](std::string_view text) {
         double wide = 0;
         std::from_chars(text.begin(), text.end(), wide);
         return wide;
     };
     if (digits.find_first_of(".eE") != digits.npos) {
-        return !is_state || !std::same_as<T, float> || spelled() == digits || widened(digits) == value ||
-               widened(digits) == widened(spelled());
+        return !is_state || !std::same_as<T, float> || printed() == digits || widened(digits) == value ||
+               widened(digits) == widened(printed());
     }
-    if (spelled(std::chars_format::fixed, 0) == digits) return true;
-    // Other languages write the fewest digits, and zeros behind them.
-    std::string fewest(spelled(std::chars_format::scientific));
-    std::erase(fewest, '.');
-    return is_state && fewest.substr(0, fewest.find('e')) == digits.substr(0, digits.find_last_not_of('0') + 1);
+    if (printed(std::chars_format::fixed, 0) == digits) return true;
+    // Other SDKs write the shortest digits that round-trip, padded with zeros.
+    std::string shortest(printed(std::chars_format::scientific));
+    std::erase(shortest, '.');
+    return is_state && shortest.substr(0, shortest.find('e')) == digits.substr(0, digits.find_last_not_of('0') + 1);
 }
 
 struct Reader {
     std::string_view rest;
     bool is_state = false;
-    std::string wanted = ""; // where it went wrong
+    std::string wanted = ""; // What the parser expected at the first error.
 
     bool fail(std::string what) {
         if (wanted.empty()) wanted = std::move(what);
@@ -478,7 +481,7 @@ struct Reader {
             if constexpr (std::floating_point<T>) {
                 if (rest.starts_with('"')) return read_infinite(value) || fail("a number");
             }
-            // JSON has no 007, and no .5 or inf.
+            // Reject forms that from_chars accepts but JSON does not, such as 007, .5 and inf.
             auto digits = rest.substr(rest.starts_with('-'), 2);
             bool octal = digits.size() == 2 && digits[0] == '0' && std::isdigit(digits[1]);
             bool json = !digits.empty() && std::isdigit(digits[0]) && !octal;
@@ -536,7 +539,8 @@ struct Reader {
         }
     }
 
-    // In a call the result is any JSON, and a later host may add members. A state has the result as a text.
+    // Reads a member of a MessageAnswer. In a call, `result` is arbitrary JSON, and unknown members from a newer host
+    // are skipped. In a saved state, `result` is a string.
     template <class T> bool read_answer_member(T& answer, const std::string& name) {
         bool is_typed = name != "result" && std::ranges::contains(names<T>, name);
         if (is_typed || is_state) return read_field(answer, name);
@@ -580,7 +584,7 @@ struct Reader {
             return true;
         }
         wchar_t code = c == 'u' ? read_unit() : -1;
-        // Large characters come in two halves.
+        // Combine a UTF-16 surrogate pair.
         if (code >= 0xd800 && code < 0xdc00 && rest.starts_with("\\u")) {
             rest.remove_prefix(2);
             wchar_t low = read_unit();
@@ -610,7 +614,7 @@ inline bool is_utf8(std::string_view input) {
     return true;
 }
 
-// Reads a command or a query, and returns what was wanted but is not there.
+// Parses a command or query. Returns a description of the expected input on failure, or "" on success.
 template <class T> std::string read(std::string_view input, T& value) {
     if (!is_utf8(input)) return "UTF-8";
     Reader reader{input};
@@ -624,7 +628,7 @@ inline std::string read(std::string_view input, std::span<const std::byte>& valu
     return "";
 }
 
-// The machine.
+// The state machine instance, and calls into it.
 
 template <class M, class R, class... P> std::tuple<std::remove_cvref_t<P>...> parameters_of(R (M::*)(P...));
 template <class M, class R, class... P> std::tuple<std::remove_cvref_t<P>...> parameters_of(R (M::*)(P...) const);
@@ -678,7 +682,7 @@ template <class M> Result restore(std::string text) {
             }
             wanted += "; or, as its `Former`, " + again.wanted + place();
         }
-        // The host asks so for the field that a rollback must drop.
+        // The host sets this key to find out which field a rollback must drop.
         if (config("coracle.unknown_field")) {
             std::string report = "{\"unknown_field\":";
             std::ranges::reverse(unknown);
@@ -695,7 +699,7 @@ struct Method {
     std::string_view name;
     Kind kind;
     Options options;
-    // Reads the arguments, and runs the method if they fit.
+    // Parses the arguments, sets `fits` to whether they are valid, and if so runs the method.
     Result (*call)(std::string_view arguments, bool& fits);
 };
 
@@ -706,13 +710,13 @@ struct Functions {
     Result (*query)(std::string_view);
     Result (*snapshot)();
     Result (*restore)(std::string);
-    // Null without methods.
+    // Declares the methods to the host. Null if the machine has no named methods.
     void (*declare)() = nullptr;
     std::span<const Method> methods = {};
 };
 extern const Functions functions;
 
-// Where the answer is until the host has read it.
+// The reply buffer, which must stay valid until the host has read it.
 inline std::string out;
 
 template <class T> void add_number(std::string& list, T number) {
@@ -743,21 +747,21 @@ template <class M> void apply_plain(const char* frame) {
     }
 }
 
-// Methods. docs/reference/contract.md has the formats.
+// Named methods. docs/reference/contract.md specifies the formats.
 
 enum class Effect : char { emit, set, cancel, send };
 enum class AnswersTaken : char { none, bounced, all };
 constexpr std::size_t max_topic_bytes = 256, max_name_bytes = 64;
 constexpr std::string_view kinds[] = {"command", "query", "timer"};
 
-// The call that is being answered.
+// The state of the current call.
 constinit inline struct Running {
     bool is_command = false, waits = false;
-    // Only the host can take back a write to a table.
+    // Whether the method has written to a table. Only the host can undo such a write.
     bool has_written = false;
     std::uint32_t position = 0, count = 0;
     std::uint64_t due = 0;
-    // There are `count` of them.
+    // The `count` encoded effects of the current command.
     std::string effects;
 } running;
 
@@ -766,7 +770,7 @@ constinit inline struct Running {
     __builtin_trap();
 }
 
-// The text ends in [function = &Reminder::ring].
+// Extracts a method's name from __PRETTY_FUNCTION__, which ends in [function = &Reminder::ring].
 template <auto function> consteval std::string_view name_of_method() {
     std::string_view text = __PRETTY_FUNCTION__;
     return text.substr(text.rfind(':') + 1, text.size() - text.rfind(':') - 2);
@@ -803,8 +807,8 @@ inline void emit(std::string_view topic, const Answer& data) {
     add_sized(running.effects, json_of(data));
 }
 
-// The form that all languages agree on, since these bytes name a timer: keys are sorted, and whole numbers have no
-// exponent. An empty optional among the arguments themselves is one that was not given.
+// Returns canonical JSON: keys are sorted, and whole numbers have no exponent. These bytes identify a timer, so all
+// SDKs must agree on them. Top-level arguments that are empty optionals are omitted.
 template <class T> std::string canonical(const T& value, bool is_arguments = false, bool is_callback = false) {
     std::string json;
     if constexpr (std::floating_point<T>) {
@@ -909,7 +913,7 @@ inline std::optional<std::string> method_caller() {
     return name.is ? std::optional(name.value.take()) : std::nullopt;
 }
 
-// Reads the arguments of a method, and returns what was wanted but is not there.
+// Parses a method's arguments. Returns a description of the expected input on failure, or "" on success.
 template <class T> std::string read_arguments(std::string_view input, T& arguments) {
     static_assert(std::is_aggregate_v<T> && !List<T>, "a method takes one simple struct of arguments, or nothing");
     Reader reader{input};
@@ -979,11 +983,11 @@ inline Outcome run_method(std::string_view call, Kind kind) {
     return {(running.waits ? not_yet : refused) | (is_unchanged ? 0 : undo), std::move(result.error())};
 }
 
-// Answers commands up to the first that has to be undone.
+// Applies a batch of commands, and stops after the first command that the host must undo.
 inline void apply_methods(const char* frame) {
     std::uint32_t count = take_number(frame);
     running.is_command = true;
-    // A timer has a call of its own.
+    // The host always delivers a timer in a batch of one.
     running.due = count == 1 ? host_due() : 0;
     for (bool must_undo = false; running.position < count && !must_undo; running.position++) {
         running.count = 0;
@@ -1004,7 +1008,7 @@ inline void apply_methods(const char* frame) {
 
 inline Result query_methods(std::string_view request) {
     auto [status, text] = run_method(request, Kind::query);
-    // A query has no status, so a mark begins its error.
+    // A query result has no status byte, so a prefix identifies the kind of error.
     if ((status & ~undo) == not_yet) text.insert(0, "\2not yet: ");
     if (status == bad_call) text.insert(0, "\3bad call: ");
     if (status != succeeded) return std::unexpected(std::move(text));
@@ -1043,7 +1047,7 @@ template <class M> consteval Functions functions_of(std::string_view name, std::
     return {name, version_of<M>(), create<M>, apply_methods, query_methods, snapshot<M>, restore<M>, declare_methods, methods};
 }
 
-// What the host calls.
+// The exports that the host calls.
 
 inline Option* finish(const Result& result) {
     static Option finished;
@@ -1055,7 +1059,7 @@ inline Option* finish(const Result& result) {
 [[clang::import_module("wasi_snapshot_preview1"), clang::import_name("coracle_line")]]
 void lend_line(char*, std::size_t);
 [[gnu::constructor]] inline void start() {
-    // Output comes in pieces, but the log wants lines: this is where they are put together.
+    // Provide the buffer in which partial writes are assembled into complete log lines.
     static char line[1024];
     lend_line(line, sizeof line);
     std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);

@@ -1,6 +1,7 @@
-// Ordered tables of bytes, which the node keeps on disk. They are for machines with methods.
+// Ordered key-value tables of bytes, which the node stores on disk. Only machines with named methods can use them.
 //
-// A table exists while it has rows. A write in a query is a bug, and so is one with a key or a value beyond these sizes.
+// A table exists as long as it has rows. A write traps if it occurs in a query, or if the key or value exceeds the
+// maximum size below.
 #pragma once
 #pragma clang system_header
 
@@ -12,18 +13,18 @@ constexpr std::size_t max_key_bytes = 1 << 10, max_value_bytes = 1 << 20;
 
 struct Row {
     std::string key;
-    // This is yours, to name the form of the value.
+    // The plugin chooses `version` to identify the format of the value.
     std::uint32_t version;
     std::string value;
 };
 
-// The keys from `start` to below `end`. An empty `end` is no bound.
+// A key range from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound.
 struct Range {
     std::string start = "", end = "";
     bool reverse = false;
 };
 
-// How many rows of a version a table has.
+// The number of rows in a table that have a given version.
 struct Count {
     std::string table;
     std::uint32_t version;
@@ -32,17 +33,17 @@ struct Count {
 
 std::optional<Row> get(std::string_view table, std::string_view key);
 void put(std::string_view table, std::string_view key, std::uint32_t version, std::string_view value);
-// Tells whether there was a row.
+// Deletes a row, and returns whether the row existed.
 bool remove(std::string_view table, std::string_view key);
-// Returns fewer than `most` rows only at the end of the range.
-std::vector<Row> scan(std::string_view table, Range range, std::uint32_t most);
+// Returns up to `limit` rows. Fewer rows are returned only at the end of the range.
+std::vector<Row> scan(std::string_view table, Range range, std::uint32_t limit);
 std::uint64_t count(std::string_view table);
 void clear(std::string_view table);
 std::vector<Count> tables();
 
-// The rest is how it works.
+// Implementation details follow.
 
-// The host ends the answer to a scan once it has so many bytes.
+// The size at which the host ends one page of scan results.
 constexpr std::size_t max_scan_bytes = 1 << 20;
 
 CORACLE_IMPORT("store", "get") void host_get(const char*, std::size_t, const char*, std::size_t, Bytes*);
@@ -73,17 +74,17 @@ inline bool remove(std::string_view table, std::string_view key) {
     return host_remove(table.data(), table.size(), key.data(), key.size());
 }
 
-inline std::vector<Row> scan(std::string_view table, Range range, std::uint32_t most) {
+inline std::vector<Row> scan(std::string_view table, Range range, std::uint32_t limit) {
     auto& [start, end, reverse] = range;
     std::vector<Row> rows;
-    while (rows.size() < most) {
+    while (rows.size() < limit) {
         Bytes answer;
-        host_scan(table.data(), table.size(), start.data(), start.size(), end.data(), end.size(), reverse, most - rows.size(), &answer);
+        host_scan(table.data(), table.size(), start.data(), start.size(), end.data(), end.size(), reverse, limit - rows.size(), &answer);
         std::string page = answer.take();
         for (const char* rest = page.data(); rest < page.data() + page.size();) {
             rows.push_back({std::string(take_sized(rest)), take_number(rest), std::string(take_sized(rest))});
         }
-        // Nothing lies below the empty key, which as an end would be no bound.
+        // A reverse scan stops at the empty key: no key is smaller, and an empty `end` would mean no upper bound.
         if (page.size() < max_scan_bytes || (reverse && rows.back().key.empty())) break;
         if (reverse) end = rows.back().key;
         else start = rows.back().key + '\0';

@@ -1,16 +1,18 @@
 //! The Zig SDK of Coracle. The machine is the public struct in main.zig that has the functions `apply` and `query`. Its
 //! fields are the state, and have default values.
 //!
-//! Commands, queries and answers may have any type that `std.json` knows; text has no quotes. An error refuses a
-//! command, except that the host undoes it if there is no memory left. The state goes into snapshots as JSON, unless the
-//! machine has `snapshot(*Machine, *std.Io.Writer) !void` and `restore(*std.Io.Reader) !Machine`. Its version is
-//! `pub const version = "1.0.0";`.
+//! Commands, queries and replies may have any type that `std.json` supports; strings are not quoted. Returning an error
+//! refuses a command without undoing it, but the host does undo a command that runs out of memory. Snapshots store the
+//! state as JSON, unless the machine defines `snapshot(*Machine, *std.Io.Writer) !void` and `restore(*std.Io.Reader)
+//! !Machine`. `pub const version = "1.0.0";` sets the plugin's version.
 //!
-//! In place of `apply` and `query` it may list named methods: `pub const commands = .{ .remind, .forget };`, and likewise
-//! `queries` and `timers`, which no client can call. A method takes the machine and at most one struct of arguments, and
-//! its result is JSON. An error undoes it, which `pub const checks_first = .{.forget};` spares those that change nothing
-//! before they fail. The host calls `onStart` after the creation, an upgrade and a restore, and `onMembers` with the
-//! `Members` at first and after each change, if the machine has them.
+//! Instead of `apply` and `query`, a machine may list named methods: `pub const commands = .{ .remind, .forget };`, and
+//! likewise `queries` and `timers`. Clients cannot call timer methods. A method takes the machine and at most one
+//! struct of arguments, and its result is JSON. Returning an error undoes the method. To skip the undo for methods that
+//! change nothing before they fail, list them: `pub const checks_first = .{.forget};`.
+//!
+//! If the machine defines `onStart`, the host calls it after creation, an upgrade or a restore. If the machine defines
+//! `onMembers`, the host calls it with the initial `Members` and after each membership change.
 
 const std = @import("std");
 const json = @import("coracle_json.zig");
@@ -31,46 +33,49 @@ const methods = if (has_methods)
 else
     @compileError("timers, events and waiting need `pub const commands` in place of `apply`");
 
-/// Memory for the state.
+/// The allocator for the state.
 pub const gpa = std.heap.wasm_allocator;
 
-/// Memory for an answer, which is free again after the call.
+/// The allocator for replies and temporary data, which are freed after the call.
 pub const arena = call_arena.allocator();
 var call_arena: std.heap.ArenaAllocator = .init(gpa);
 
-/// A command or a query that is neither text nor JSON.
+/// A command or query as raw bytes.
 pub const Bytes = struct { bytes: []const u8 };
 
-/// A list in the state, as std.json.ArrayHashMap is a map. A std.ArrayList would write its capacity into the snapshot.
+/// A list type for the state. Use it instead of std.ArrayList, which would write its capacity into the snapshot. For
+/// maps, use std.json.ArrayHashMap.
 pub const List = json.List;
 
 /// Ordered tables of bytes, which the node keeps on disk.
 pub const store = if (has_methods) @import("coracle_store.zig") else @compileError("tables need `pub const commands` in place of `apply`");
 
-/// An error that says more than its name. A named method is undone; what `apply` has changed before stays changed.
+/// Returns an error that refuses the call with a formatted message. A named method's changes are undone, but changes
+/// made by `apply` are not.
 pub fn refuse(comptime format: []const u8, arguments: anytype) error{Refused} {
     refusal = std.fmt.allocPrint(arena, format, arguments) catch @panic("out of memory");
     return error.Refused;
 }
 var refusal: []const u8 = undefined;
 
-/// An error that says "not yet". A client that waits tries the command again after an event on the topic.
+/// Return this value from a method to report "not yet". A waiting client retries after the next event on the topic.
 pub fn wait(topic: []const u8) error{NotYet} {
     return methods.wait(topic);
 }
 
-/// Tells those who watch or wait for the topic, if the command succeeds. A topic is 1 to 256 bytes of printable text.
+/// Emits an event to clients that watch or wait for the topic, if the command succeeds. A topic is 1 to 256 bytes of
+/// printable text.
 pub fn emit(topic: []const u8, data: anytype) void {
     methods.emit(topic, data);
 }
 
 /// Calls a timer or command later: `after(.fromSeconds(30), .ring, .{ .text = text })`. A timer with the same method and
-/// arguments is moved.
+/// arguments is rescheduled.
 pub fn after(delay: std.Io.Duration, comptime method: @EnumLiteral(), arguments: anytype) void {
     at(.fromNanoseconds(@max(delay.nanoseconds, 0) +| @as(i96, environment.time())), method, arguments);
 }
 
-/// Sets a timer as `after` does, for a time.
+/// Sets a timer for an absolute time. A timer with the same method and arguments is rescheduled.
 pub fn at(time: std.Io.Timestamp, comptime method: @EnumLiteral(), arguments: anytype) void {
     methods.timer(std.math.lossyCast(u64, time.nanoseconds), method, arguments);
 }
@@ -80,47 +85,50 @@ pub fn cancel(comptime method: @EnumLiteral(), arguments: anytype) void {
     methods.timer(null, method, arguments);
 }
 
-/// Calls a method of the fsm or hook that a link leads to, if the command succeeds: `send("audit", "note", .{ .text = text })`.
+/// Sends a message that calls a method of the linked fsm or webhook, if the command succeeds:
+/// `send("audit", "note", .{ .text = text })`.
 pub fn send(link: []const u8, method: []const u8, arguments: anytype) void {
     methods.send(link, method, arguments, .none);
 }
 
-/// Sends as `send` does, and one of the `timers` takes the answer. Its arguments are `kept`, and `answer: coracle.Answer`.
+/// Sends a message and passes its answer to `callback`, which must be listed in `timers`. The callback's arguments are
+/// the fields of `kept`, and `answer: coracle.Answer`.
 pub fn sendThen(link: []const u8, method: []const u8, arguments: anytype, comptime callback: @EnumLiteral(), kept: anytype) void {
     methods.send(link, method, arguments, .all);
     methods.addCallback(callback, kept);
 }
 
-/// Sends as `sendThen` does, but the callback takes only an answer that is not ok.
+/// Sends a message like `sendThen`, but calls `callback` only if the outcome is not ok.
 pub fn sendBounced(link: []const u8, method: []const u8, arguments: anytype, comptime callback: @EnumLiteral(), kept: anytype) void {
     methods.send(link, method, arguments, .bounced);
     methods.addCallback(callback, kept);
 }
 
-/// What the sender is told of a message: `link`, `id`, `outcome`, `result`, `reason`, `status`, `body` and `truncated`.
+/// The answer to a message: `link`, `id`, `outcome`, `result`, `reason`, `status`, `body` and `truncated`.
 pub const Answer = @import("coracle_methods.zig").Answer;
 
-/// The time that the running timer was set for. Null if a client calls.
+/// Returns the scheduled time of the running timer, or null in a client's call.
 pub fn due() ?std.Io.Timestamp {
     return .fromNanoseconds(methods.due() orelse return null);
 }
 
-/// What `onMembers` gets: the ids of the nodes that have the machine, as of this log index.
+/// The argument of `onMembers`: the ids of the nodes that host the fsm, as of the log index `index`.
 pub const Members = struct { index: u64, voters: []const u64, learners: []const u64, witnesses: []const u64 };
 
-/// The log index of the command. It never falls, but commands that came together have the same.
+/// Returns the log index of the current command. The index never decreases, but commands in one batch share it.
 pub fn index() u64 {
     return environment.index();
 }
 
-/// A setting that was given when the machine was created.
+/// Returns a configuration value that was set when the fsm was created.
 pub fn config(key: []const u8) ?[]const u8 {
     var value: Option = undefined;
     environment.config(key.ptr, key.len, &value);
     return value.get();
 }
 
-/// The name of the caller's access token. An `apply` that asks gets its commands one by one, which takes longer.
+/// Returns the name of the caller's access token. A machine without named methods that uses this function receives its
+/// commands one at a time, which is slower.
 pub fn caller() ?[]const u8 {
     var name: Option = undefined;
     if (has_methods) positions.client(methods.position, &name) else callers.client(&name);
@@ -130,7 +138,7 @@ pub fn caller() ?[]const u8 {
 /// Deprecated: the former name of `caller`.
 pub const client = caller;
 
-/// Time and random numbers, which are the same on all replicas, and output, which goes to the log of the node.
+/// Provides time and random numbers that are the same on all replicas, and sends output to the node's log.
 pub const io: std.Io = .{ .userdata = null, .vtable = &vtable };
 
 const vtable = vtable: {
@@ -158,7 +166,7 @@ fn random(_: ?*anyopaque, buffer: []u8) void {
     }
 }
 
-/// Text is printed in pieces, but the log wants lines.
+/// Buffers partial writes until a log line is complete.
 var line: std.ArrayList(u8) = .empty;
 
 fn operate(_: ?*anyopaque, operation: std.Io.Operation) std.Io.Cancelable!std.Io.Operation.Result {
@@ -222,7 +230,7 @@ pub const panic = std.debug.FullPanic(struct {
     }
 }.panic);
 
-// The contract, wit/coracle-fsm.wit, as the core module of a component sees it.
+// Bindings for wit/coracle-fsm.wit, in the canonical ABI of the component model.
 
 const environment = struct {
     extern "coracle:fsm/environment@0.1.0" fn time() u64;
@@ -275,7 +283,7 @@ comptime {
     check(Machine, &.{});
 }
 
-/// Where the host puts what it passes. No import may be called here, so nothing can be said in the log.
+/// Allocates memory for data from the host. This function must not call imports, so it cannot log a failure.
 export fn cabi_realloc(_: usize, _: usize, alignment: usize, len: usize) [*]u8 {
     if (len == 0) return @ptrFromInt(alignment);
     const memory = if (store_use.is_asking) store_use.answers.allocator() else arena;
@@ -284,7 +292,7 @@ export fn cabi_realloc(_: usize, _: usize, alignment: usize, len: usize) [*]u8 {
 
 var machine: Machine = .{};
 
-/// The answers, and where the host finds them after a call.
+/// The reply buffer, which the host reads through `returned` after a call.
 var out: std.Io.Writer.Allocating = .init(gpa);
 var returned: extern union { description: [2]Slice, answers: Slice, result: Result } = undefined;
 
@@ -304,7 +312,7 @@ const exports = struct {
     fn apply(frame: [*]const u8, len: usize) callconv(.c) *anyopaque {
         out.clearRetainingCapacity();
         if (has_methods) {
-            methods.apply(&machine, frame[0..len], &out) catch |why| std.debug.panic("{t}", .{why});
+            methods.apply(&machine, frame[0..len], &out) catch |err| std.debug.panic("{t}", .{err});
         } else applyAll(frame[0..len]) catch unreachable;
         _ = call_arena.reset(.retain_capacity);
         returned = .{ .answers = .of(out.written()) };
@@ -315,7 +323,7 @@ const exports = struct {
         out.clearRetainingCapacity();
         defer _ = call_arena.reset(.retain_capacity);
         if (!has_methods) return finish(call(Machine.query, request[0..len]));
-        return answer(methods.query(&machine, request[0..len], &out.writer) catch |why| std.debug.panic("{t}", .{why}));
+        return answer(methods.query(&machine, request[0..len], &out.writer) catch |err| std.debug.panic("{t}", .{err}));
     }
 
     fn snapshot(sink: u32) callconv(.c) *anyopaque {
@@ -352,25 +360,25 @@ fn applyAll(frame: []const u8) !void {
     }
 }
 
-/// If it is an error, its text is the answer.
+/// Returns whether `result` is an error, and if so writes the error message as the reply.
 fn isRefused(result: anyerror!void) bool {
-    out.writer.writeAll(if (result) return false else |why| reason(why)) catch unreachable;
+    out.writer.writeAll(if (result) return false else |err| reason(err)) catch unreachable;
     return true;
 }
 
-fn reason(why: anyerror) []const u8 {
-    return switch (why) {
-        // The state may be changed by half, which a panic undoes.
-        error.OutOfMemory, error.WriteFailed => std.debug.panic("{t}", .{why}),
+fn reason(err: anyerror) []const u8 {
+    return switch (err) {
+        // The state may be partly modified. Panic, so that the host undoes the changes.
+        error.OutOfMemory, error.WriteFailed => std.debug.panic("{t}", .{err}),
         error.Refused => refusal,
-        else => @errorName(why),
+        else => @errorName(err),
     };
 }
 
 fn call(comptime function: anytype, input: []const u8) !void {
     const types = @typeInfo(@TypeOf(function)).@"fn".param_types;
     const arguments = if (types.len == 1) .{&machine} else .{ &machine, try decode(types[1].?, input) };
-    // What is inlined has no name in the trace of a panic.
+    // An inlined function would be missing from the stack trace of a panic.
     const result = @call(.never_inline, function, arguments);
     try encode(if (@typeInfo(@TypeOf(result)) == .error_union) try result else result);
 }
@@ -378,17 +386,17 @@ fn call(comptime function: anytype, input: []const u8) !void {
 fn decode(comptime T: type, input: []const u8) !T {
     if (T == Bytes) return .{ .bytes = input };
     if (!std.unicode.utf8ValidateSlice(input)) return refuse("malformed: not UTF-8", .{});
-    // A list of numbers would fit as well.
+    // Return unquoted input unchanged, because std.json would also parse an array of numbers as a string.
     if (T == []const u8 and !std.mem.startsWith(u8, input, "\"")) return input;
-    return json.readCommand(T, arena, input) catch |why| {
-        // The standard library would read 1_000 from a text.
-        if (@typeInfo(T) == .int or @typeInfo(T) == .float or why == error.InexactNumber) return malformed(T, why);
-        return std.json.parseFromValueLeaky(T, arena, .{ .string = input }, .{}) catch malformed(T, why);
+    return json.readCommand(T, arena, input) catch |err| {
+        // Do not retry numbers as strings, because the standard library would accept forms such as 1_000.
+        if (@typeInfo(T) == .int or @typeInfo(T) == .float or err == error.InexactNumber) return malformed(T, err);
+        return std.json.parseFromValueLeaky(T, arena, .{ .string = input }, .{}) catch malformed(T, err);
     };
 }
 
-fn malformed(comptime T: type, why: anyerror) error{Refused} {
-    return refuse("malformed: {t}{f} where {s} is wanted", .{ why, json.path, @typeName(T) });
+fn malformed(comptime T: type, err: anyerror) error{Refused} {
+    return refuse("malformed: {t}{f} where {s} is wanted", .{ err, json.path, @typeName(T) });
 }
 
 fn encode(value: anytype) !void {
@@ -403,7 +411,7 @@ fn encode(value: anytype) !void {
     try out.writer.writeAll(if (is_text) try std.json.parseFromSliceLeaky([]const u8, arena, text, .{}) else text);
 }
 
-// Snapshots. There is one at a time.
+// Snapshots. Only one snapshot is read or written at a time.
 
 var handle: u32 = undefined;
 var chunk_buffer: [65536]u8 = undefined;
@@ -413,8 +421,8 @@ fn save(sink: u32) !void {
     var writer: std.Io.Writer = .{ .vtable = &.{ .drain = drain }, .buffer = &chunk_buffer };
     if (@hasDecl(Machine, "snapshot")) {
         try machine.snapshot(&writer);
-    } else if (try json.writeState(gpa, &writer, &machine)) |flaw| {
-        return refuse("the state cannot be saved{f}: {s}", .{ json.path, flaw });
+    } else if (try json.writeState(gpa, &writer, &machine)) |problem| {
+        return refuse("the state cannot be saved{f}: {s}", .{ json.path, problem });
     }
     try writer.flush();
 }
@@ -427,21 +435,22 @@ fn load(source: u32) !void {
         return;
     }
     var tokens: std.json.Reader = .init(arena, &reader);
-    machine = json.readAll(Machine, .state, gpa, &tokens) catch |why| {
+    machine = json.readAll(Machine, .state, gpa, &tokens) catch |err| {
         _ = reader.discardRemaining() catch {};
         if (mark_seen == mark.len) {
             return refuse("the snapshot is a marked state, with values that plain JSON does not have: Zig reads only plain states", .{});
         }
-        // The host asks so for the field that a rollback must drop.
+        // The host sets this key to find out which field a rollback must drop.
         if (config("coracle.unknown_field") != null) {
-            if (why != error.UnknownField) json.path = .{};
+            if (err != error.UnknownField) json.path = .{};
             return refuse("{{\"unknown_field\":[{f}]}}", .{std.fmt.alt(json.path, .formatSteps)});
         }
-        return refuse("the snapshot is another one: {t}{f}", .{ why, json.path });
+        return refuse("the snapshot is another one: {t}{f}", .{ err, json.path });
     };
 }
 
-/// What says of a state that it has tags, before or behind it; and how much of that has just been read.
+/// The marker that precedes or follows a state with tagged values, which this SDK cannot read. `mark_seen` counts the
+/// bytes matched so far, and starts at 1 because no newline precedes a marker at the start.
 const mark = "\n{\"~#state\":";
 var mark_seen: usize = 1;
 
@@ -474,7 +483,7 @@ fn stream(_: *std.Io.Reader, writer: *std.Io.Writer, limit: std.Io.Limit) std.Io
     return chunk.len;
 }
 
-/// Refuses to compile a state that would come back from a snapshot with a wrong capacity.
+/// Rejects at compile time a state that contains a std.ArrayList, whose capacity would be wrong after a restore.
 fn check(comptime T: type, comptime seen: []const type) void {
     for (seen) |known| if (T == known) return;
     const more = seen ++ .{T};

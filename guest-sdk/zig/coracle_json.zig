@@ -1,5 +1,5 @@
-//! JSON as `std.json` has it, but what is written comes back equal or is refused, no whole number is rounded, and an error
-//! has a path. A type with `jsonStringify` or `jsonParse` of its own is left to these.
+//! A stricter variant of `std.json`: values that would not round-trip are refused, integers are never rounded, and
+//! errors include a path. A type's own `jsonStringify` or `jsonParse` takes precedence.
 
 const std = @import("std");
 const Allocator = std.mem.Allocator;
@@ -31,7 +31,7 @@ fn isMap(comptime T: type) bool {
     return @typeInfo(Inner) == .@"struct" and @hasDecl(Inner, "KV") and T == std.json.ArrayHashMap(@FieldType(Inner.KV, "value"));
 }
 
-/// The way to the last error, or its end. Each level puts its step before it.
+/// The path of the value that caused the last error. Each level prepends its segment if it fits.
 pub var path: struct {
     bytes: [256]u8 = undefined,
     start: usize = 256,
@@ -43,7 +43,7 @@ pub var path: struct {
         _ = std.fmt.bufPrint(self.bytes[self.start..][0..len], step, .{argument}) catch unreachable;
     }
 
-    /// The steps as the items of a list in JSON: a text for each name, and null for each index.
+    /// Writes the segments as JSON array items: a string for each name, and null for each index.
     pub fn formatSteps(self: @This(), writer: *Writer) Writer.Error!void {
         var rest: []const u8 = self.bytes[self.start..];
         while (rest.len > 0) {
@@ -55,8 +55,8 @@ pub var path: struct {
     }
 
     pub fn format(self: @This(), writer: *Writer) Writer.Error!void {
-        const way = std.mem.trimStart(u8, self.bytes[self.start..], ".");
-        if (way.len > 0) try writer.print(" at `{s}`", .{way});
+        const segments = std.mem.trimStart(u8, self.bytes[self.start..], ".");
+        if (segments.len > 0) try writer.print(" at `{s}`", .{segments});
     }
 } = .{};
 
@@ -65,7 +65,7 @@ pub fn writeAnswer(writer: *Writer, value: anytype) !void {
     try saver.write(value);
 }
 
-/// Writes JSON again with its keys sorted. A timer is known by its bytes, also after an upgrade to another language.
+/// Rewrites JSON with sorted keys. These bytes identify a timer, even after an upgrade to another language.
 pub fn writeCanonical(arena: Allocator, writer: *Writer, text: []const u8) !void {
     var value = try std.json.parseFromSliceLeaky(std.json.Value, arena, text, .{ .parse_numbers = false });
     sortKeys(&value);
@@ -90,27 +90,27 @@ fn sortKeys(value: *std.json.Value) void {
     }
 }
 
-/// Answers what would not come back, if anything.
+/// Writes the state. Returns null on success, or the reason why the state could not be restored exactly.
 pub fn writeState(allocator: Allocator, writer: *Writer, state: anytype) !?[]const u8 {
     path = .{};
     var saver: Saver = .{ .writer = writer, .allocator = allocator };
     defer saver.seen.deinit(allocator);
-    saver.write(state) catch |why| return if (why == error.Unfaithful) saver.flaw else why;
+    saver.write(state) catch |err| return if (err == error.Unfaithful) saver.problem else err;
     return null;
 }
 
 const Saver = struct {
     writer: *Writer,
-    /// Only for a state: an answer is never refused.
+    /// Set only when writing a state. Replies are not checked for lossless encoding.
     allocator: ?Allocator,
-    /// The addresses and sizes of what can change, and has been reached through a pointer.
+    /// The address and size of each mutable value reached through a pointer, used to detect aliasing.
     seen: std.AutoHashMapUnmanaged([2]usize, void) = .empty,
-    flaw: []const u8 = "",
+    problem: []const u8 = "",
 
     const Error = error{ Unfaithful, OutOfMemory, WriteFailed };
 
-    fn refuse(saver: *Saver, flaw: []const u8) Error!void {
-        saver.flaw = flaw;
+    fn refuse(saver: *Saver, problem: []const u8) Error!void {
+        saver.problem = problem;
         if (saver.allocator != null) return error.Unfaithful;
     }
 
@@ -183,7 +183,7 @@ const Saver = struct {
                 try saver.refuse("a std.json.Value keeps only finite numbers");
                 return saver.write(number);
             } else if (saver.allocator != null and @floor(number) == number) {
-                // Without a point it would come back as an integer.
+                // Without a decimal point, the number would be restored as an integer.
                 return saver.writer.print("{d}.0", .{number});
             },
             else => {},
@@ -221,7 +221,8 @@ const Saver = struct {
 
 pub const Kind = enum { command, state };
 
-/// The standard library reads what is too deep for it to write, and then there could be no snapshot any more.
+/// Parses a command with a nesting limit. The standard library can read values that are too deep for it to write, and
+/// such a value in the state would make snapshots impossible.
 pub fn readCommand(comptime T: type, arena: Allocator, input: []const u8) !T {
     const max_depth = 128;
     path = .{};
@@ -234,7 +235,7 @@ pub fn readCommand(comptime T: type, arena: Allocator, input: []const u8) !T {
     return readAll(T, .command, arena, &scanner);
 }
 
-/// Reads all that a `std.json.Scanner` or a `std.json.Reader` has.
+/// Parses the entire input of a `std.json.Scanner` or `std.json.Reader`.
 pub fn readAll(comptime T: type, comptime kind: Kind, allocator: Allocator, source: anytype) !T {
     path = .{};
     const loader: Loader(kind, @TypeOf(source)) = .{ .allocator = allocator, .source = source };
@@ -290,7 +291,8 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
             if (!try self.take(token)) return error.UnexpectedToken;
         }
 
-        /// A string or a number. It lasts until the next token or `free`, unless it is always allocated.
+        /// Reads a string or number token. The bytes are valid until `free` if they were allocated, and otherwise until
+        /// the next token.
         fn text(self: Self, when: std.json.AllocWhen) Error!struct { bytes: []const u8, is_own: bool } {
             return switch (try self.source.nextAllocMax(self.allocator, when, options.max_value_len.?)) {
                 .string, .number => |bytes| .{ .bytes = bytes, .is_own = false },
@@ -310,7 +312,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
             return if (isExact(number, digits.bytes, kind)) number else error.InexactNumber;
         }
 
-        /// An array or a tuple.
+        /// Reads an array or a tuple.
         fn fixed(self: Self, comptime T: type) Error!T {
             var all: T = undefined;
             try self.expect(.array_begin);
@@ -327,7 +329,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
         }
 
         fn slice(self: Self, comptime T: type) Error![]T {
-            // Bytes may be a text.
+            // A byte slice may be encoded as a string.
             if (T == u8) return std.json.innerParse([]u8, self.allocator, self.source, options);
             var list: std.ArrayList(T) = .empty;
             try self.expect(.array_begin);
@@ -358,7 +360,7 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
             return all;
         }
 
-        /// Which of these names is next.
+        /// Reads a field name, and returns its index in `names`.
         fn known(self: Self, comptime names: []const [:0]const u8) Error!usize {
             const name = try self.text(.alloc_if_needed);
             defer self.free(name);
@@ -402,7 +404,8 @@ fn Loader(comptime kind: Kind, comptime Source: type) type {
     };
 }
 
-/// Whether a float is what these digits say. A fraction may be rounded, but in a state not that of an f64 to a narrower type.
+/// Returns whether a parsed float represents `digits` without loss. Fractions may be rounded, except that a 64-bit
+/// value in a saved state must not lose precision in a narrower type.
 fn isExact(number: anytype, digits: []const u8, kind: Kind) bool {
     const T = @TypeOf(number);
     const natural = std.mem.trimStart(u8, digits, "-+");
@@ -415,7 +418,7 @@ fn isExact(number: anytype, digits: []const u8, kind: Kind) bool {
     }
     if (kind == .command) return !is_whole;
     if (!is_whole and @bitSizeOf(T) >= 64) return true;
-    // A state has the fewest digits that name the float, or its f64, and perhaps zeros behind them.
+    // A saved state contains the shortest digits that identify the float or its f64 value, possibly padded with zeros.
     var buffer: [std.fmt.float.bufferSize(.decimal, f64)]u8 = undefined;
     const wide: f64 = @floatCast(number);
     if (!is_whole and wide == std.fmt.parseFloat(f64, digits) catch 0) return true;

@@ -7,14 +7,14 @@ const Writer = std.Io.Writer;
 
 const max_topic_bytes = 256;
 
-/// Most bytes of an unknown name that an error repeats.
+/// The maximum number of bytes of an invalid name that an error message quotes.
 const max_shown_bytes = 128;
 
 const Status = enum(u8) { ok, refused, not_yet, bad_call };
 const Effect = enum(u8) { emit, set, cancel, send };
 const AnswersTaken = enum(u8) { none, bounced, all };
 
-/// The answer to a message. Its texts and its result last for the call.
+/// The answer to a message. Its strings and result are valid until the call ends.
 pub const Answer = struct {
     link: []const u8 = "",
     id: []const u8 = "",
@@ -25,7 +25,8 @@ pub const Answer = struct {
     body: []const u8 = "",
     truncated: bool = false,
 
-    /// Neither a member of a later host nor a key that a result has twice may keep an answer from its method.
+    /// Parses leniently, so that neither a field from a newer host nor a duplicate key prevents the callback from
+    /// running.
     pub fn jsonParse(allocator: std.mem.Allocator, source: anytype, options: std.json.ParseOptions) !Answer {
         var lenient = options;
         lenient.ignore_unknown_fields = true;
@@ -35,7 +36,7 @@ pub const Answer = struct {
     }
 };
 
-/// Added to a status, it has the host put the memory back.
+/// The status flag that tells the host to undo the command's changes.
 const undo = 128;
 
 const host = struct {
@@ -43,24 +44,26 @@ const host = struct {
     extern "coracle:fsm/methods@0.1.0" fn due() u64;
 };
 
-/// What the running method has done with tables.
+/// The table access state of the running method.
 pub const store_use = struct {
-    /// Only the host can take back such a write.
+    /// Whether the method has written to a table. Only the host can undo such a write.
     pub var has_written = false;
-    /// While this is set, the host's lists go into `answers`.
+    /// Whether a table read is in progress. If so, data from the host is allocated in `answers`.
     pub var is_asking = false;
-    /// Freed after each method. The arena of the call would keep the rows of a whole frame.
+    /// Holds the results of table reads, and is freed after each method. The call's arena would retain the rows of a
+    /// whole batch.
     pub var answers: std.heap.ArenaAllocator = .init(std.heap.wasm_allocator);
 };
 
-/// `arena` lasts for a call. `reason` gives the words for an error of the author's.
+/// Returns the method dispatcher for `Machine`. `arena` is reset after each call, and `reason` converts a method's
+/// error to a message.
 pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime reason: fn (anyerror) []const u8) type {
     return struct {
         const all = schema.methods(Machine);
 
-        /// Of the running command in its frame.
+        /// The position of the running command in its batch.
         pub var position: u32 = 0;
-        /// Only while a command runs.
+        /// The encoded effects of the running command, or null outside a command.
         var effects: ?struct { count: u32 = 0, bytes: Writer.Allocating } = null;
         var awaited: []const u8 = "";
 
@@ -93,10 +96,10 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             }
         }
 
-        /// Answers whether it was refused.
+        /// Runs a query, and returns whether it was refused.
         pub fn query(machine: *Machine, request: []const u8, out: *Writer) !bool {
             const outcome = try call(machine, .query, request);
-            // A query has no status, so a mark begins its error.
+            // A query result has no status byte, so a prefix identifies the kind of error.
             if (outcome.status == .not_yet) try out.writeAll("\x02not yet: ");
             if (outcome.status == .bad_call) try out.writeAll("\x03bad call: ");
             try out.writeAll(outcome.text);
@@ -119,21 +122,21 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
 
         fn run(comptime method: schema.Method, machine: *Machine, text: []const u8) !Outcome {
             const function = @field(Machine, method.function);
-            const given = json.readCommand(schema.Arguments(function), arena, text) catch |why| {
-                if (why == error.OutOfMemory) return why;
-                return bad("{s}: the arguments do not fit: {t}{f}", .{ method.name, why, json.path });
+            const given = json.readCommand(schema.Arguments(function), arena, text) catch |err| {
+                if (err == error.OutOfMemory) return err;
+                return bad("{s}: the arguments do not fit: {t}{f}", .{ method.name, err, json.path });
             };
             const arguments = if (@typeInfo(@TypeOf(function)).@"fn".param_types.len == 1) .{machine} else .{ machine, given };
             store_use.has_written = false;
             defer _ = store_use.answers.reset(.free_all);
-            // What is inlined has no name in the trace of a panic.
+            // An inlined function would be missing from the stack trace of a panic.
             const result: anyerror!schema.Result(function) = @call(.never_inline, function, arguments);
-            const value = result catch |why| {
-                const waits = why == error.NotYet and awaited.len > 0;
+            const value = result catch |err| {
+                const waits = err == error.NotYet and awaited.len > 0;
                 defer awaited = "";
                 return .{
                     .status = if (waits) .not_yet else .refused,
-                    .text = if (waits) awaited else reason(why),
+                    .text = if (waits) awaited else reason(err),
                     .needs_undo = !method.checks_first or store_use.has_written,
                 };
             };
@@ -162,30 +165,30 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             add(.emit, null, &.{ topic, toJson(data) });
         }
 
-        /// Sets a timer, or cancels it if there is no time.
+        /// Sets a timer, or cancels it if `time` is null.
         pub fn timer(time: ?u64, comptime name: @EnumLiteral(), arguments: anytype) void {
-            const method = comptime for (all) |it| {
-                if (it.isReached(.timer) and std.mem.eql(u8, it.function, @tagName(name))) break it;
+            const method = comptime for (all) |entry| {
+                if (entry.isReached(.timer) and std.mem.eql(u8, entry.function, @tagName(name))) break entry;
             } else @compileError(@tagName(name) ++ " is in neither `timers` nor `commands`");
             const text = argumentsToJson(arguments);
-            _ = json.readCommand(schema.Arguments(@field(Machine, method.function)), arena, text) catch |why| {
-                std.debug.panic("a timer cannot call {s}: {t}{f}", .{ method.name, why, json.path });
+            _ = json.readCommand(schema.Arguments(@field(Machine, method.function)), arena, text) catch |err| {
+                std.debug.panic("a timer cannot call {s}: {t}{f}", .{ method.name, err, json.path });
             };
-            add(if (time == null) .cancel else .set, time, &.{spell(method.name, text)});
+            add(if (time == null) .cancel else .set, time, &.{encodeCall(method.name, text)});
         }
 
-        /// `addCallback` must follow, unless no answer is taken.
+        /// Records a message. Unless `taken` is `.none`, call `addCallback` next.
         pub fn send(link: []const u8, method: []const u8, arguments: anytype, taken: AnswersTaken) void {
             if (method.len == 0 or std.mem.findScalar(u8, method, ' ') != null) std.debug.panic("\"{s}\" is no name of a method", .{method});
             const text = argumentsToJson(arguments);
             if (text[0] != '{') std.debug.panic("the message {s} needs its arguments by name: give a struct", .{method});
-            add(.send, null, &.{ link, spell(method, text) });
+            add(.send, null, &.{ link, encodeCall(method, text) });
             effects.?.bytes.writer.writeByte(@backingInt(taken)) catch @panic("out of memory");
         }
 
         pub fn addCallback(comptime name: @EnumLiteral(), kept: anytype) void {
-            const method = comptime for (all) |it| {
-                if (it.kind == .timer and std.mem.eql(u8, it.function, @tagName(name))) break it;
+            const method = comptime for (all) |entry| {
+                if (entry.kind == .timer and std.mem.eql(u8, entry.function, @tagName(name))) break entry;
             } else @compileError(@tagName(name) ++ " cannot take an answer: list it in `timers`");
             const Arguments = schema.Arguments(@field(Machine, method.function));
             if (!@hasField(Arguments, "answer") or @FieldType(Arguments, "answer") != Answer) {
@@ -194,17 +197,17 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             if (@hasField(@TypeOf(kept), "answer")) @compileError("omit `answer`: the host passes it to " ++ method.function);
             const text = argumentsToJson(kept);
             const whole = std.mem.concat(arena, u8, &.{ "{\"answer\":{}", if (text.len > 2) "," else "", text[1..] }) catch @panic("out of memory");
-            _ = json.readCommand(Arguments, arena, whole) catch |why| {
-                std.debug.panic("an answer cannot call {s}: {t}{f}", .{ method.name, why, json.path });
+            _ = json.readCommand(Arguments, arena, whole) catch |err| {
+                std.debug.panic("an answer cannot call {s}: {t}{f}", .{ method.name, err, json.path });
             };
-            writeBytes(&effects.?.bytes.writer, spell(method.name, text)) catch @panic("out of memory");
+            writeBytes(&effects.?.bytes.writer, encodeCall(method.name, text)) catch @panic("out of memory");
         }
 
         fn argumentsToJson(arguments: anytype) []const u8 {
             return if (@TypeOf(arguments) == @TypeOf(.{})) "{}" else toJson(arguments);
         }
 
-        fn spell(name: []const u8, arguments: []const u8) []const u8 {
+        fn encodeCall(name: []const u8, arguments: []const u8) []const u8 {
             var command: Writer.Allocating = .init(arena);
             command.writer.print("{s} ", .{name}) catch @panic("out of memory");
             json.writeCanonical(arena, &command.writer, arguments) catch @panic("out of memory");

@@ -1,4 +1,4 @@
-//! The methods that a machine declares, and the schema that tells the host of them (docs/reference/contract.md).
+//! Collects a machine's methods, and generates the schema that describes them to the host (docs/reference/contract.md).
 
 const std = @import("std");
 const Writer = std.Io.Writer;
@@ -6,7 +6,7 @@ const Writer = std.Io.Writer;
 pub const Kind = enum { command, query, timer };
 
 pub const Method = struct {
-    /// As the host knows it.
+    /// The name in the schema, such as `on_start` for the function `onStart`.
     name: []const u8,
     function: []const u8,
     kind: Kind,
@@ -20,7 +20,7 @@ pub const Method = struct {
 /// The declarations that list methods.
 const lists = .{ .{ "commands", Kind.command }, .{ "queries", Kind.query }, .{ "timers", Kind.timer } };
 
-/// The functions that the host calls by itself, and its names for them.
+/// The lifecycle functions that only the host calls, with their names in the schema.
 const hooks = .{ .{ "onStart", "on_start" }, .{ "onMembers", "on_members" } };
 
 pub fn hasMethods(comptime T: type) bool {
@@ -29,7 +29,7 @@ pub fn hasMethods(comptime T: type) bool {
     return false;
 }
 
-/// Call it at compile time.
+/// Returns all methods of `Machine`. Must be called at compile time.
 pub fn methods(comptime Machine: type) []const Method {
     @setEvalBranchQuota(100_000);
     var all: []const Method = &.{};
@@ -46,7 +46,7 @@ pub fn methods(comptime Machine: type) []const Method {
 }
 
 fn checksFirst(comptime Machine: type, comptime name: []const u8) bool {
-    if (@hasDecl(Machine, "checks_first")) for (Machine.checks_first) |it| if (std.mem.eql(u8, @tagName(it), name)) return true;
+    if (@hasDecl(Machine, "checks_first")) for (Machine.checks_first) |entry| if (std.mem.eql(u8, @tagName(entry), name)) return true;
     return false;
 }
 
@@ -74,29 +74,29 @@ pub fn write(comptime Machine: type, writer: *Writer) !void {
             inline for (info.field_names, info.field_types, info.field_attrs, 0..) |name, Field, attributes, at| {
                 const is_optional = comptime attributes.defaultValue(Field) != null;
                 if (at > 0) try writer.writeByte(',');
-                try writer.print("{{\"name\":\"{s}\",\"optional\":{},\"type\":{s}}}", .{ name, is_optional, comptime described(Field) });
+                try writer.print("{{\"name\":\"{s}\",\"optional\":{},\"type\":{s}}}", .{ name, is_optional, comptime schemaOf(Field) });
             }
             try writer.writeByte(']');
         }
-        try writer.print(",\"result\":{s}}}", .{comptime described(Result(function))});
+        try writer.print(",\"result\":{s}}}", .{comptime schemaOf(Result(function))});
     }
     try writer.writeAll("]}");
 }
 
-/// Simple types in JSON Schema. Of the others it says nothing, and only the machine checks them.
-fn described(comptime T: type) []const u8 {
+/// Returns the JSON Schema of a simple type. Other types get an empty schema, so only the plugin validates them.
+fn schemaOf(comptime T: type) []const u8 {
     return switch (@typeInfo(T)) {
         .void => "{\"type\":\"null\"}",
         .bool => "{\"type\":\"boolean\"}",
         .int => |info| if (info.bits <= 64) "{\"type\":\"integer\"}" else "{}",
         .float => "{\"type\":\"number\"}",
-        .optional => |info| "{\"anyOf\":[" ++ described(info.child) ++ ",{\"type\":\"null\"}]}",
+        .optional => |info| "{\"anyOf\":[" ++ schemaOf(info.child) ++ ",{\"type\":\"null\"}]}",
         .pointer => |info| if (info.size != .slice)
             "{}"
         else if (info.child == u8)
             "{\"type\":\"string\"}"
         else
-            "{\"type\":\"array\",\"items\":" ++ described(info.child) ++ "}",
+            "{\"type\":\"array\",\"items\":" ++ schemaOf(info.child) ++ "}",
         else => "{}",
     };
 }

@@ -1,7 +1,7 @@
-//! Ordered tables of bytes, which the node keeps on disk. They are for machines with methods.
+//! Ordered key-value tables of bytes, which the node stores on disk. Only machines with named methods can use them.
 //!
-//! A table exists while it has rows. A write in a query is a bug, and so is one with a key or a value beyond these sizes.
-//! What the functions return is freed after the method, and may be part of its result.
+//! A table exists as long as it has rows. A write traps if it occurs in a query, or if the key or value exceeds the
+//! maximum size below. Returned data is freed after the method ends, and may be used in the method's result.
 
 const std = @import("std");
 const use = @import("coracle_methods.zig").store_use;
@@ -9,21 +9,21 @@ const use = @import("coracle_methods.zig").store_use;
 pub const max_key_bytes = 1 << 10;
 pub const max_value_bytes = 1 << 20;
 
-/// The host ends the answer to a scan once it has so many bytes.
+/// The size at which the host ends one page of scan results.
 const max_scan_bytes = 1 << 20;
 
-/// `version` is yours, to name the form of the value.
+/// A table row. The plugin chooses `version` to identify the format of the value.
 pub const Row = struct { key: []const u8, version: u32, value: []const u8 };
 
-/// The keys from `start` to below `end`. An empty `end` is no bound.
+/// A key range from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound.
 pub const Range = struct { start: []const u8 = "", end: []const u8 = "", reverse: bool = false };
 
-/// How many rows of a version a table has.
+/// The number of rows in a table that have a given version.
 pub const Count = struct { table: []const u8, version: u32, rows: u64 };
 
-/// The row with this key, if there is one.
+/// Returns the row with this key, or null.
 pub fn get(table: []const u8, key: []const u8) ?Row {
-    var answer = ask(host.get, .{ table.ptr, table.len, key.ptr, key.len });
+    var answer = callHost(host.get, .{ table.ptr, table.len, key.ptr, key.len });
     if (answer.len == 0) return null;
     const version = answer.number(u32);
     return .{ .key = key, .version = version, .value = answer.take(answer.len) };
@@ -35,32 +35,32 @@ pub fn put(table: []const u8, key: []const u8, version: u32, value: []const u8) 
     host.put(table.ptr, table.len, key.ptr, key.len, version, value.ptr, value.len);
 }
 
-/// Deletes a row, and tells whether there was one.
+/// Deletes a row, and returns whether the row existed.
 pub fn remove(table: []const u8, key: []const u8) bool {
     use.has_written = true;
     return host.remove(table.ptr, table.len, key.ptr, key.len);
 }
 
-/// Returns fewer than `most` rows only at the end of the range.
-pub fn scan(table: []const u8, range: Range, most: u32) []const Row {
+/// Returns up to `limit` rows. Fewer rows are returned only at the end of the range.
+pub fn scan(table: []const u8, range: Range, limit: u32) []const Row {
     var rows: std.ArrayList(Row) = .empty;
     var start, var end = .{ range.start, range.end };
-    while (rows.items.len < most) {
-        var page = ask(host.scan, .{ table.ptr, table.len, start.ptr, start.len, end.ptr, end.len, range.reverse, most - rows.items.len });
+    while (rows.items.len < limit) {
+        var page = callHost(host.scan, .{ table.ptr, table.len, start.ptr, start.len, end.ptr, end.len, range.reverse, limit - rows.items.len });
         const is_last = page.len < max_scan_bytes;
         while (page.len > 0) {
             rows.append(memory, .{ .key = page.sized(), .version = page.number(u32), .value = page.sized() }) catch @panic("out of memory");
         }
         if (is_last) break;
         const last = rows.items[rows.items.len - 1].key;
-        // Nothing lies below the empty key, which as an end would be no bound.
+        // A reverse scan stops at the empty key: no key is smaller, and an empty `end` would mean no upper bound.
         if (range.reverse and last.len == 0) break;
         if (range.reverse) end = last else start = std.mem.concat(memory, u8, &.{ last, "\x00" }) catch @panic("out of memory");
     }
     return rows.items;
 }
 
-/// How many rows the table has.
+/// Returns the number of rows in the table.
 pub fn count(table: []const u8) u64 {
     return host.count(table.ptr, table.len);
 }
@@ -74,7 +74,7 @@ pub fn clear(table: []const u8) void {
 /// Lists each table once for each version that its rows have.
 pub fn tables() []const Count {
     var counts: std.ArrayList(Count) = .empty;
-    var answer = ask(host.tables, .{});
+    var answer = callHost(host.tables, .{});
     while (answer.len > 0) {
         const table = answer.sized();
         for (0..answer.number(u32)) |_| {
@@ -86,7 +86,7 @@ pub fn tables() []const Count {
 
 const memory = use.answers.allocator();
 
-fn ask(comptime function: anytype, arguments: anytype) Answer {
+fn callHost(comptime function: anytype, arguments: anytype) Answer {
     var answer: Answer = undefined;
     use.is_asking = true;
     defer use.is_asking = false;
@@ -94,7 +94,7 @@ fn ask(comptime function: anytype, arguments: anytype) Answer {
     return answer;
 }
 
-/// What is left of a list of the host.
+/// The unread part of a response from the host.
 const Answer = extern struct {
     ptr: [*]const u8,
     len: usize,

@@ -42,7 +42,7 @@ def libraries() -> dict[str, str]:
             "c",
             "c",
             [
-                of_headers.header(SDKS / "c/coracle.h", "// For people."),
+                of_headers.header(SDKS / "c/coracle.h", "// The plugin's display name"),
                 of_headers.header(SDKS / "c/coracle_store.h", "enum { CORACLE_MAX_KEY"),
             ],
         ),

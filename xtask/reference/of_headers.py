@@ -7,7 +7,7 @@ from pathlib import Path
 from outline import declarations, overview
 from pages import Entry, Part, gathered, read
 
-END = "// The rest is how it works."
+END = "// Implementation details follow."
 # Zig's standard library requires these names to be public. Plugins do not use them.
 ZIG_HOOKS = {"panic", "std_options", "std_options_debug_io"}
 
