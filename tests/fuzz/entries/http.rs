@@ -131,7 +131,7 @@ async fn connect(
             client: Arc::new(Arc::new(Clients::default()).add()),
         },
     };
-    let serve = connection.speak(protocol, node, closed);
+    let serve = connection.serve_protocol(protocol, node, closed);
     let (from, mut to) = tokio::io::split(client);
     let talk = async {
         for piece in pieces {
