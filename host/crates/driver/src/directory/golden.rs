@@ -609,7 +609,7 @@ fn a_state_with_a_history_has_its_golden_bytes() {
             ..revision()
         }),
     ] {
-        with.histories.take(GroupId(9), step);
+        with.histories.apply(GroupId(9), step);
     }
     check(
         "golden/directory-state.v7.hex",
