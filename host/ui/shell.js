@@ -1,11 +1,11 @@
-// The frame: which pages there are, who sees them, and the keys that lead there.
+// The application shell: the list of pages, their required permissions and their keyboard shortcuts.
 
 /** @import { Child } from "./core/dom.js" */
 /** @import { IconName } from "./parts/icon.js" */
 import { h } from "./core/dom.js";
 import { DOT, clock, nodeName } from "./core/format.js";
 import { navigation, outlet, segments } from "./core/route.js";
-import { may, mayOnCluster, scope, session, signOut } from "./core/session.js";
+import { hasRole, hasClusterRole, scope, session, signOut } from "./core/session.js";
 import { auditPage } from "./pages/audit.js";
 import { backupsPage } from "./pages/backups.js";
 import { fsmsPage } from "./pages/fsms.js";
@@ -15,8 +15,8 @@ import { pluginsPage } from "./pages/plugins.js";
 import { slowPage } from "./pages/slow.js";
 import { tenantsPage } from "./pages/tenants.js";
 import { tokensPage } from "./pages/tokens.js";
-import { facts, heading } from "./parts/blocks.js";
-import { tell, toasts } from "./parts/controls.js";
+import { definitionList, heading } from "./parts/blocks.js";
+import { infoDialog, toasts } from "./parts/controls.js";
 import { icon } from "./parts/icon.js";
 import { switchTheme } from "./parts/theme.js";
 
@@ -31,15 +31,15 @@ import { switchTheme } from "./parts/theme.js";
 
 /** @type {Page[]} */
 const PAGES = [
-  { id: "overview", title: "Overview", key: "o", make: overviewPage, allowed: () => mayOnCluster("monitor") },
-  { id: "nodes", title: "Nodes", key: "n", make: nodesPage, allowed: () => mayOnCluster("monitor") },
-  { id: "fsms", title: "State machines", key: "f", make: fsmsPage, allowed: () => may("read") },
-  { id: "plugins", title: "Plugins", key: "p", make: pluginsPage, allowed: () => may("deploy") },
-  { id: "slow", title: "Slow commands", key: "s", make: slowPage, allowed: () => may("read") },
-  { id: "backups", title: "Backups", key: "b", make: backupsPage, allowed: () => mayOnCluster("admin") },
-  { id: "tenants", title: "Tenants", key: "t", make: tenantsPage, allowed: () => may("read") && !session.fsm },
-  { id: "tokens", title: "Tokens", key: "k", make: tokensPage, allowed: () => may("read") },
-  { id: "audit", title: "Audit trail", key: "a", make: auditPage, allowed: () => may("admin") && !session.fsm },
+  { id: "overview", title: "Overview", key: "o", make: overviewPage, allowed: () => hasClusterRole("monitor") },
+  { id: "nodes", title: "Nodes", key: "n", make: nodesPage, allowed: () => hasClusterRole("monitor") },
+  { id: "fsms", title: "State machines", key: "f", make: fsmsPage, allowed: () => hasRole("read") },
+  { id: "plugins", title: "Plugins", key: "p", make: pluginsPage, allowed: () => hasRole("deploy") },
+  { id: "slow", title: "Slow commands", key: "s", make: slowPage, allowed: () => hasRole("read") },
+  { id: "backups", title: "Backups", key: "b", make: backupsPage, allowed: () => hasClusterRole("admin") },
+  { id: "tenants", title: "Tenants", key: "t", make: tenantsPage, allowed: () => hasRole("read") && !session.fsm },
+  { id: "tokens", title: "Tokens", key: "k", make: tokensPage, allowed: () => hasRole("read") },
+  { id: "audit", title: "Audit trail", key: "a", make: auditPage, allowed: () => hasRole("admin") && !session.fsm },
 ];
 
 export const brand = () => h("div", "brand", h("img", { src: "icon.svg", alt: "", width: 28, height: 28 }), "Coracle");
@@ -49,11 +49,11 @@ export function shell(signal) {
   const pages = PAGES.filter((page) => page.allowed());
   const main = h("main", { class: "sheet", tabindex: -1 });
   main.append(
-    outlet(signal, 2, (life) => {
+    outlet(signal, 2, (pageSignal) => {
       document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
       main.focus();
       scrollTo(0, 0);
-      return current(life, pages[0]);
+      return renderCurrentPage(pageSignal, pages[0]);
     }),
   );
   listenToKeys(signal, pages);
@@ -71,13 +71,16 @@ export function shell(signal) {
 }
 
 /** @param {AbortSignal} signal @param {Page} home */
-function current(signal, home) {
+function renderCurrentPage(signal, home) {
   const [id, name] = segments();
-  const page = id ? PAGES.find((it) => it.id === id) : home;
+  const page = id ? PAGES.find((candidate) => candidate.id === id) : home;
   document.title = [name, page?.title, "Coracle"].filter(Boolean).join(DOT);
   if (!page) return heading("Page not found", "Choose a page from the menu.");
   if (page.allowed()) return page.make(signal, name);
-  return heading(page.title, `This page requires more permissions than your token has: ${session.role} on ${scope(session)}.`);
+  return heading(
+    page.title,
+    `This page requires more permissions than your token has: ${session.role} on ${scope(session)}.`,
+  );
 }
 
 /** @param {Page[]} pages */
@@ -100,22 +103,23 @@ function account(pages) {
 function listenToKeys(signal, pages) {
   let previous = "";
   /** @param {KeyboardEvent} event */
-  const pressed = (event) => {
+  const onKeyDown = (event) => {
     // A dialog that was just closed may keep the focus until the next frame.
     const target = event.target instanceof Element && !event.target.closest("dialog:not([open])") && event.target;
     const typing = target && target.closest("input, textarea, select, dialog");
     const modified = event.ctrlKey || event.metaKey || event.altKey;
     if (typing && modified && event.key === "Enter") typing.closest("form")?.requestSubmit();
     if (typing || modified) return;
-    const page = previous === "g" && pages.find((it) => it.key === event.key);
+    const page = previous === "g" && pages.find((candidate) => candidate.key === event.key);
     previous = event.key;
     if (page) location.hash = `#/${page.id}`;
     else if (event.key === "?") showKeys(pages);
-    else if (event.key === "/") [...document.querySelectorAll("input")].find((it) => it.type === "search")?.focus();
+    else if (event.key === "/")
+      [...document.querySelectorAll("input")].find((input) => input.type === "search")?.focus();
     else return;
     event.preventDefault();
   };
-  addEventListener("keydown", pressed, { signal });
+  addEventListener("keydown", onKeyDown, { signal });
 }
 
 /** @param {Page[]} pages */
@@ -127,5 +131,5 @@ function showKeys(pages) {
     ["Show shortcuts", "?"],
   ];
   const shown = keys.map(([title, ...presses]) => [title, presses.map((key) => [" ", h("kbd", "", key)])]);
-  tell("Keyboard shortcuts", facts(Object.fromEntries(shown)));
+  infoDialog("Keyboard shortcuts", definitionList(Object.fromEntries(shown)));
 }

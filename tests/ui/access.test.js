@@ -1,4 +1,4 @@
-// Who gets in, and what they see.
+// Tests sign-in, sessions, and the pages that each role can see.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -57,12 +57,12 @@ test("a page on another port can neither read, write nor frame", async (t) => {
         fetch(`${url}/v1/fsms`, { credentials: "include" }),
         fetch(`${url}/v1/fsms/payroll/apply`, { ...write, headers: { "Coracle-Console": leaked } }),
       ]);
-      return tried.map((it) => it.status);
+      return tried.map((result) => result.status);
     },
     [cluster.url, secret],
   );
   assert.deepEqual(outcomes, ["rejected", "rejected"]);
-  assert.equal((await cluster.ask("POST", "/v1/fsms/payroll/query", "get planted")).status, 422);
+  assert.equal((await cluster.request("POST", "/v1/fsms/payroll/query", "get planted")).status, 422);
   assert.match(other.frames()[1].url(), /^chrome-error:/);
 });
 
@@ -106,7 +106,7 @@ for (const rights of ["admin --tenant shop", "deploy --fsm shop/orders", "read -
       browser,
       await cluster.link(await cluster.run(`token create access visitor --role ${rights}`)),
     );
-    ui.page.on("response", (it) => it.status() === 403 && ui.faults.push(it.url()));
+    ui.page.on("response", (response) => response.status() === 403 && ui.faults.push(response.url()));
     /** @param {string} menu */
     const visit = async (menu) => {
       const links = await ui.part(menu).getByRole("link").all();
@@ -166,7 +166,7 @@ test("a tenant is made, changed and removed, but never overwritten", async (t) =
   await ui.fill({ fsms: "5" });
   await ui.press("Save");
   await ui.sees("bakery 0 of 5");
-  assert.match(await (await cluster.ask("GET", "/v1/tenants/bakery")).text(), /"memory_bytes":9007199254740993/);
+  assert.match(await (await cluster.request("GET", "/v1/tenants/bakery")).text(), /"memory_bytes":9007199254740993/);
   await ui.inspect("tenants");
   await ui.press("Remove", ui.row("bakery"));
   await ui.press("Remove");

@@ -1,4 +1,5 @@
-// Headless Chromium. A test fails if its page throws, breaks the content policy, or asks another host.
+// Drives headless Chromium. A test fails if its page throws, violates the content security policy, or contacts another
+// origin.
 
 /** @import { TestContext } from "node:test" */
 /** @import { Browser, Locator, Page } from "playwright-core" */
@@ -6,14 +7,14 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { chromium } from "playwright-core";
-import { PATIENCE_MS, eventually } from "./nodes.js";
+import { TIMEOUT_MS, eventually } from "./nodes.js";
 
 const WIDE = { width: 1280, height: 860 };
 const NARROW = { width: 360, height: 740 };
 
 export function launch() {
   const executablePath = process.env.PATH?.split(delimiter)
-    .map((it) => join(it, "chromium"))
+    .map((directory) => join(directory, "chromium"))
     .find(existsSync);
   assert.ok(executablePath, "chromium is not on PATH: apt-get install chromium");
   const args = [
@@ -31,18 +32,21 @@ export function launch() {
   return chromium.launch({ executablePath, args });
 }
 
-/** Opens `link` in a profile of its own, until the test ends. @param {TestContext} t @param {Browser} browser @param {string} link */
+/**
+ * Opens `link` in a new browser context, which closes when the test ends.
+ * @param {TestContext} t @param {Browser} browser @param {string} link
+ */
 export async function open(t, browser, link) {
   const context = await browser.newContext({ viewport: WIDE, reducedMotion: "reduce", ignoreHTTPSErrors: true });
-  context.setDefaultTimeout(PATIENCE_MS);
+  context.setDefaultTimeout(TIMEOUT_MS);
   const page = await context.newPage();
   /** @type {unknown[]} */
   const faults = [];
   page.on("pageerror", (error) => faults.push(error));
-  page.on("request", (it) => new URL(it.url()).origin === new URL(link).origin || faults.push(it.url()));
-  page.on("console", (it) => it.text().startsWith("violated ") && faults.push(it.text()));
+  page.on("request", (request) => new URL(request.url()).origin === new URL(link).origin || faults.push(request.url()));
+  page.on("console", (message) => message.text().startsWith("violated ") && faults.push(message.text()));
   await page.addInitScript(() =>
-    document.addEventListener("securitypolicyviolation", (it) => console.log(`violated ${it.violatedDirective}`)),
+    document.addEventListener("securitypolicyviolation", (event) => console.log(`violated ${event.violatedDirective}`)),
   );
   t.after(async () => {
     await context.close();
@@ -53,7 +57,7 @@ export async function open(t, browser, link) {
   return new Console(page, faults);
 }
 
-/** What a user does with the console. While a dialog is open, that is all there is. */
+/** A page object for the console. While a dialog is open, lookups are limited to that dialog. */
 export class Console {
   /** @param {Page} page @param {unknown[]} faults */
   constructor(page, faults) {
@@ -93,7 +97,7 @@ export class Console {
     return this.button(name, within).click();
   }
 
-  /** @param {string} label Its first words. */
+  /** @param {string} label The first words of the field's label. */
   field(label) {
     const has = this.page.locator("span").filter({ hasText: new RegExp(`^${label}\\b`) });
     return this.front.locator("label").filter({ has }).locator("input, select, textarea");
@@ -114,7 +118,10 @@ export class Console {
     return this.page.locator("tbody tr").filter({ hasText }).first();
   }
 
-  /** Waits for text, in which any white space counts as one space. @param {string | RegExp} wanted @param {Locator} within */
+  /**
+   * Waits for text to appear. Each run of whitespace counts as one space.
+   * @param {string | RegExp} wanted @param {Locator} within
+   */
   sees(wanted, within = this.front) {
     return eventually(async () => {
       const text = (await within.allInnerTexts()).join(" ").replace(/\s+/g, " ");
@@ -127,7 +134,7 @@ export class Console {
 
   /**
    * Checks that the page fits a wide and a narrow screen, shows no missing value, and names its controls.
-   * Saves pictures if CORACLE_PICTURES names a folder.
+   * Saves screenshots if CORACLE_PICTURES names a directory.
    * @param {string} name
    */
   async inspect(name) {
@@ -135,17 +142,19 @@ export class Console {
     await page.locator(".loading").first().waitFor({ state: "detached" });
     assert.doesNotMatch(await this.front.innerText(), /undefined|NaN|\[object /);
     assert.equal(await page.locator(":is(input, select, textarea):not(label *, [aria-label])").count(), 0);
-    for (const look of ["narrow", "dark", "light"]) {
-      await page.setViewportSize(look === "narrow" ? NARROW : WIDE);
-      await page.emulateMedia({ colorScheme: look === "dark" ? "dark" : "light" });
-      const folder = process.env.CORACLE_PICTURES;
-      if (folder) await page.screenshot({ path: join(folder, `${name}-${look}.png`), fullPage: true });
+    for (const variant of ["narrow", "dark", "light"]) {
+      await page.setViewportSize(variant === "narrow" ? NARROW : WIDE);
+      await page.emulateMedia({ colorScheme: variant === "dark" ? "dark" : "light" });
+      const directory = process.env.CORACLE_PICTURES;
+      if (directory) await page.screenshot({ path: join(directory, `${name}-${variant}.png`), fullPage: true });
       const tooWide = await page
         .locator("html, dialog, .card")
         .evaluateAll((all) =>
-          all.filter((it) => it.scrollWidth > it.clientWidth + 1).map((it) => it.className || it.tagName),
+          all
+            .filter((element) => element.scrollWidth > element.clientWidth + 1)
+            .map((element) => element.className || element.tagName),
         );
-      assert.deepEqual(tooWide, [], `${name}, ${look}`);
+      assert.deepEqual(tooWide, [], `${name}, ${variant}`);
     }
   }
 }

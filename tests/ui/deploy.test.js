@@ -12,7 +12,7 @@ after(() => Promise.all([browser.close(), cluster.stop()]));
 before(() => cluster.start(1));
 
 test("a signed plugin is uploaded, and an fsm is made of it and removed", async (t) => {
-  const file = join(cluster.folder, "kv.wasm");
+  const file = join(cluster.directory, "kv.wasm");
   copyFileSync(plugin("kv"), file);
   await cluster.run("plugin key signer.pem");
   await cluster.run("plugin sign kv.wasm --key signer.pem");
@@ -140,11 +140,11 @@ test("an upgrade that would be refused is not offered, and another goes on proba
 
 test("backups are scheduled, verified by the line that is shown, seen to fail, and stopped", async (t) => {
   await cluster.run("fsm create saved", plugin("kv"));
-  const folder = join(cluster.folder, "ship's backups");
+  const directory = join(cluster.directory, "ship's backups");
   const ui = await open(t, browser, await cluster.link());
   await ui.go("backups");
   await ui.press("Set a schedule");
-  await ui.fill({ Destination: folder, Every: "6", "Backups to keep": "3" });
+  await ui.fill({ Destination: directory, Every: "6", "Backups to keep": "3" });
   await ui.press("Save");
   await ui.sees("Every 6 h Keeps 3 backups");
   await ui.press("Restore\u2026");
@@ -155,8 +155,8 @@ test("backups are scheduled, verified by the line that is shown, seen to fail, a
   await ui.inspect("schedule");
   await ui.press("Save");
   await ui.sees(/Next in .* Every 6 h Keeps 4 backups .* ok .* ok /);
-  rmSync(folder, { recursive: true });
-  writeFileSync(folder, "in the way");
+  rmSync(directory, { recursive: true });
+  writeFileSync(directory, "in the way");
   await ui.press("Back up now");
   await ui.sees(/The last .*runs? failed/);
   await ui.inspect("backups");

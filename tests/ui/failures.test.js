@@ -29,10 +29,10 @@ test("it follows a cluster from health to no quorum, where a new session still b
 
   await ui.go("overview");
   await cluster.kill(cluster.children[2]);
-  await ui.sees(/Degraded .* no further failure.* 2 of 3 .* n3 does not answer Remedy: start it/);
+  await ui.sees(/Degraded .* no further failure.* 2 of 3 .* n3 does not answer Remedy: start the node,/);
   await cluster.kill(cluster.children[1]);
   // After half a minute alone, a node refuses most requests.
-  await eventually(async () => assert.equal((await cluster.ask("GET", "/v1/fsms/kv")).status, 503), 120_000);
+  await eventually(async () => assert.equal((await cluster.request("GET", "/v1/fsms/kv")).status, 503), 120_000);
   const late = await open(t, browser, await cluster.link());
   await late.sees(/Unavailable .* Leader none .* 1 of 3 .* no majority .* Remedy: start the nodes/);
   await late.inspect("no-quorum");
@@ -62,7 +62,7 @@ test("in the demo one kills the leader, sees the election, and restarts nodes af
   await ui.sees(new RegExp(`The cluster elected (?!${leader})n\\d`), ui.part("Activity"));
   await ui.inspect("demo");
   const nodes = ["n1", "n2", "n3"];
-  for (const node of nodes.filter((it) => it !== leader)) await ui.press(`Kill ${node}`);
+  for (const node of nodes.filter((name) => name !== leader)) await ui.press(`Kill ${node}`);
   await ui.sees("No node is running");
   await ui.page.reload();
   await ui.sees(/Unavailable .* 0 of 3/);

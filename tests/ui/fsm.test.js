@@ -1,4 +1,4 @@
-// Calling an fsm, and seeing what it does.
+// Tests the method forms and the other tabs of an fsm's page.
 
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -14,7 +14,7 @@ after(() => Promise.all([browser.close(), cluster.stop()]));
 before(async () => {
   await cluster.start(1);
   for (const name of ["probe", "kv"]) await cluster.run(`fsm create ${name}`, plugin(name));
-  // With the default, `spin` may outlast its request.
+  // With the default fuel limit, `spin` may run longer than the request timeout.
   await cluster.run("fsm create hostile --limit command_fuel=50000000", plugin("hostile"));
 });
 
@@ -48,7 +48,7 @@ test("64-bit integers keep every digit in forms, replies and events", async (t) 
 
 test("refusals, waits and traps are told apart", async (t) => {
   const ui = await open(t, browser, await cluster.link());
-  for (const [method, said] of [
+  for (const [method, expected] of [
     ["refuse", "refused no"],
     ["wait_for", "not yet retry after an event on this topic total"],
     ["trap", "trap was called"],
@@ -56,7 +56,7 @@ test("refusals, waits and traps are told apart", async (t) => {
     await ui.go(`fsms/probe/methods/${method}`);
     if (method === "wait_for") await ui.fill({ total: "999999" });
     await ui.press("Send command");
-    await ui.sees(said, ui.part("Response"));
+    await ui.sees(expected, ui.part("Response"));
   }
   await ui.inspect("trap");
   await ui.go("fsms/probe/details");
@@ -96,23 +96,26 @@ test("the line for curl does in a shell what the form would, and holds no secret
   await ui.go("fsms/kv");
   await ui.fill({ Command: `put k \u001b[2J\t\u202e${value}` });
   await runLine();
-  assert.equal(await (await cluster.ask("POST", "/v1/fsms/kv/query", "get k")).text(), `\u001b[2J\t\u202e${value}`);
+  assert.equal(await (await cluster.request("POST", "/v1/fsms/kv/query", "get k")).text(), `\u001b[2J\t\u202e${value}`);
   await ui.fill({ Command: "@no-such-file" });
   assert.match((await runLine()).stdout, /unknown command/);
-  assert.ok(!existsSync(join(cluster.folder, "made")));
+  assert.ok(!existsSync(join(cluster.directory, "made")));
 });
 
 test("markup in replies, topics, the log, config and addresses stays text", async (t) => {
   const name = "w".repeat(63);
   await cluster.run(`fsm create ${name} probe --config`, `note=${MARKUP}`);
-  await cluster.ask("POST", `/v1/fsms/${name}/call/put`, { key: MARKUP, value: `${MARKUP}\u202e${"W".repeat(3000)}` });
+  await cluster.request("POST", `/v1/fsms/${name}/call/put`, {
+    key: MARKUP,
+    value: `${MARKUP}\u202e${"W".repeat(3000)}`,
+  });
   const ui = await open(t, browser, await cluster.link());
   await ui.go(`fsms/${name}/methods/get`);
   await ui.fill({ key: MARKUP });
   await ui.press("Run query");
   await ui.sees(`${MARKUP}\\u202eWWW`, ui.part("Response"));
   await ui.inspect("hostile-reply");
-  for (const [at, address] of [
+  for (const [index, address] of [
     `${name}/events`,
     `${name}/log`,
     `${name}/details`,
@@ -121,13 +124,13 @@ test("markup in replies, topics, the log, config and addresses stays text", asyn
     await ui.go(`fsms/${address}`);
     await ui.sees(MARKUP);
     assert.equal(await ui.page.locator("main img, main script").count(), 0);
-    await ui.inspect(`hostile-${at}`);
+    await ui.inspect(`hostile-${index}`);
   }
 });
 
 test("a plugin's own name and output stay text", async (t) => {
-  // Texts of the same length leave the file valid.
-  const [line, file] = ["<img src=x>\u001b[2J<script>", join(cluster.folder, "marked.wasm")];
+  // Replacing strings with others of the same length keeps the Wasm file valid.
+  const [line, file] = ["<img src=x>\u001b[2J<script>", join(cluster.directory, "marked.wasm")];
   const marked = readFileSync(plugin("hostile"), "latin1")
     .replace("hostile was told to log", line)
     .replaceAll("hostile", "<b>x<i>");
@@ -248,7 +251,10 @@ test("a link that does not move shows why as text, and can be retried or given u
   await ui.inspect("links-stuck");
   await ui.press("Retry");
   await ui.sees("Retrying billing");
-  for (const [verb, done] of Object.entries({ "Give up": "Gave up the backlog", "Drop answers": "Dropped the dormant" })) {
+  for (const [verb, done] of Object.entries({
+    "Give up": "Gave up the backlog",
+    "Drop answers": "Dropped the dormant",
+  })) {
     await ui.press(verb);
     await ui.press(verb, ui.page.getByRole("dialog"));
     await ui.sees(done);
@@ -260,7 +266,7 @@ test("charts follow the commands, and the log pages back through them", async (t
   const ui = await open(t, browser, await cluster.link());
   await ui.go("fsms/kv/log");
   await eventually(async () => {
-    for (let n = 0; n < 30; n++) await cluster.ask("POST", "/v1/fsms/kv/apply", `put boat ${n}`);
+    for (let n = 0; n < 30; n++) await cluster.request("POST", "/v1/fsms/kv/apply", `put boat ${n}`);
     const figures = await ui.page.locator(".chart strong").allInnerTexts();
     assert.match(figures.join("|"), /^[1-9]\S*\/s\|[\d.]+ .?s\|[\d.]+ .iB\|[1-9]\S*\/s$/);
     assert.match((await ui.part("Mean latency").locator(".line").first().getAttribute("d")) ?? "", /L/);
@@ -277,7 +283,7 @@ test("charts follow the commands, and the log pages back through them", async (t
 
 test("a slow command shows where its time went", async (t) => {
   await cluster.run("config set metrics.slow_command_ms 1");
-  await cluster.ask("POST", "/v1/fsms/hostile/apply", "spin");
+  await cluster.request("POST", "/v1/fsms/hostile/apply", "spin");
   await cluster.run("call probe grow mib=8");
   const ui = await open(t, browser, await cluster.link());
   await ui.go("slow");
@@ -295,7 +301,7 @@ test("the keyboard alone finds an fsm and calls it, and updates leave the focus 
   const tabTo = (target) =>
     eventually(async () => {
       await keyboard.press("Tab");
-      assert.ok(await target.evaluate((it) => it.matches(":focus-visible")));
+      assert.ok(await target.evaluate((element) => element.matches(":focus-visible")));
     });
   await keyboard.type("?");
   await ui.sees("State machines g f");
@@ -335,7 +341,10 @@ test("10,000 fsms are fetched and drawn a page at a time (the listing is mocked)
     state: n === 7000 ? "halted" : "running",
   }));
   const ui = await open(t, browser, await cluster.link());
-  ui.page.on("request", (it) => /\/v1\/(fsms|status|leader)$|\/metrics/.test(it.url()) && ui.faults.push(it.url()));
+  ui.page.on(
+    "request",
+    (request) => /\/v1\/(fsms|status|leader)$|\/metrics/.test(request.url()) && ui.faults.push(request.url()),
+  );
   await ui.page.route(/\/v1\/stats/, (route) => {
     const {
       contains = "",
@@ -343,7 +352,7 @@ test("10,000 fsms are fetched and drawn a page at a time (the listing is mocked)
       limit,
       state,
     } = Object.fromEntries(new URL(route.request().url()).searchParams);
-    const found = all.filter((it) => it.name.includes(contains) && (!state || it.state === state));
+    const found = all.filter((fsm) => fsm.name.includes(contains) && (!state || fsm.state === state));
     const fsms = found.slice(Number(offset)).slice(0, Number(limit));
     return route.fulfill({ json: { ...real, matching: found.length, states: { running: 9999, halted: 1 }, fsms } });
   });

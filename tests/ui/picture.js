@@ -1,4 +1,5 @@
-// Makes docs/operators/console.png: the overview of three real nodes under a light load. The fonts-inter package gives its type.
+// Generates docs/operators/console.png: the overview of three real nodes under a light load. Requires the fonts-inter
+// package.
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,7 +22,7 @@ try {
   await cluster.start(3);
   await cluster.run("tenant create shop");
   for (const [name, code] of FSMS) await cluster.run(`fsm create ${name}`, plugin(code));
-  const load = Promise.all(FSMS.map(([name, , command], at) => keepBusy(name, command, at)));
+  const load = Promise.all(FSMS.map(([name, , command], index) => keepBusy(name, command, index)));
   const page = await browser.newPage({ viewport: { width: 1280, height: 850 } });
   await page.goto(await cluster.link());
   await sleep(LOAD_MS);
@@ -43,7 +44,7 @@ try {
 /** Sends commands at a rate that rises and falls. @param {string} name @param {string} command @param {number} rank */
 async function keepBusy(name, command, rank) {
   while (loaded) {
-    await (await cluster.ask("POST", `/v1/fsms/${encodeURIComponent(name)}/apply`, command)).text();
+    await (await cluster.request("POST", `/v1/fsms/${encodeURIComponent(name)}/apply`, command)).text();
     await sleep((rank + 1) * (30 + 16 * Math.sin(Date.now() / (4000 + 900 * rank))));
   }
 }

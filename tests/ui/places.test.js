@@ -1,4 +1,4 @@
-// The pages of nodes, replicas and plugins, and addresses that lead to them.
+// Tests the node, replica and plugin pages, and direct URLs to them.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -8,7 +8,7 @@ import { Cluster, plugin } from "./nodes.js";
 const [browser, cluster] = [await launch(), new Cluster()];
 after(() => Promise.all([browser.close(), cluster.stop()]));
 before(async () => {
-  await cluster.start(3, () => cluster.configure(2, (it) => `zone = "north"\n${it}`));
+  await cluster.start(3, () => cluster.configure(2, (config) => `zone = "north"\n${config}`));
   await cluster.run("tenant create shop");
   for (const name of ["payroll", "shop/orders"]) await cluster.run(`fsm create ${name}`, plugin("kv"));
 });
@@ -19,7 +19,7 @@ test("an address opens in a second tab, and signing out ends both", async (t) =>
   await second.sees(/shop\/orders .* batch_reply_bytes/);
   await first.press("Sign out");
   await second.sees("The session has ended");
-  // Chromium may never close a profile in which a page is just being loaded again.
+  // Wait for the reload, because Chromium can hang when it closes a context with a loading page.
   await first.sees("Open the console with a link");
   assert.doesNotMatch(await second.page.evaluate(() => JSON.stringify([localStorage, sessionStorage])), /secret/);
 });
@@ -79,11 +79,11 @@ test("limits are changed, a node is drained, and full quotas leave room for thei
 
   const rates = { commands_per_second: 20_000, fuel_per_second: 2e9, connections: 1000 };
   const quotas = { fsms: 100, plugins: 100, memory_bytes: 2 ** 36, snapshot_bytes: 2 ** 39, ...rates };
-  await cluster.ask("PUT", "/v1/tenants/shop", { quotas });
+  await cluster.request("PUT", "/v1/tenants/shop", { quotas });
   await ui.go("tenants");
   await ui.sees("1 of 100");
   await ui.inspect("quotas");
-  assert.ok(await ui.page.locator(".scroll").evaluate((it) => it.scrollWidth <= it.clientWidth));
+  assert.ok(await ui.page.locator(".scroll").evaluate((element) => element.scrollWidth <= element.clientWidth));
 });
 
 test("a token for a missing fsm gets a warning, and an expired one a mark", async (t) => {

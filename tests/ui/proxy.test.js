@@ -1,4 +1,4 @@
-// The console behind nginx. The browser finds every name that ends in `.test` on this machine.
+// Tests the console behind nginx. The browser resolves every `.test` host name to loopback.
 
 /** @import { TestContext } from "node:test" */
 /** @import { Console } from "./browser.js" */
@@ -17,13 +17,14 @@ const VERSION_1_1 = "proxy_http_version 1.1;";
 const [browser, cluster] = [await launch(), new Cluster()];
 after(() => Promise.all([browser.close(), cluster.stop()]));
 before(async () => {
-  await cluster.start(1, () => cluster.configure(1, (it) => `allowed_origins = ["http://known.test"]\n${it}`));
+  await cluster.start(1, () => cluster.configure(1, (config) => `allowed_origins = ["http://known.test"]\n${config}`));
   await cluster.run("tenant create shop");
   await cluster.run("fsm create shop/sums", plugin("probe"));
 });
 
-/** @param {TestContext} t @param {string} origin @param {Cluster} at */
-const enter = async (t, origin, at = cluster) => open(t, browser, (await at.link()).replace(at.url, origin));
+/** @param {TestContext} t @param {string} origin @param {Cluster} target */
+const enter = async (t, origin, target = cluster) =>
+  open(t, browser, (await target.link()).replace(target.url, origin));
 
 /** The plugin `kv`, with a custom section `x` of 2 MiB. */
 function largePlugin() {
@@ -80,7 +81,7 @@ for (const [title, site, more, encryptsToNode] of [
 
     await ui.go("fsms/shop%2Fsums/events");
     await ui.sees("elected n1", ui.part("Activity"));
-    await cluster.ask("POST", "/v1/fsms/shop%2Fsums/call/emit", { topic: "late", data: origin });
+    await cluster.request("POST", "/v1/fsms/shop%2Fsums/call/emit", { topic: "late", data: origin });
     await ui.sees(`late "${origin}"`);
     await ui.press("Sign out");
     await ui.sees(`coracle ui --endpoint ${origin}`);
@@ -131,10 +132,10 @@ test("without tokens the console works, and a page whose name leads to the proxy
         fetch("/v1/fsms/kv/apply", { ...write, headers: { ...headers, "Coracle-Console": "guessed" } }),
         fetch("/v1/console/links", { ...write, body: "{}" }),
       ]);
-      return answers.map((it) => it.status);
+      return answers.map((response) => response.status);
     });
     assert.ok(
-      statuses.every((it) => it === 401 || it === 403),
+      statuses.every((status) => status === 401 || status === 403),
       `${more} ${statuses}`,
     );
   }

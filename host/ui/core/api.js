@@ -3,14 +3,14 @@
 /** @import { Problem } from "./model.js" */
 import { parse, stringify } from "./json.js";
 
-/** Where the browser reaches the node, which may be a proxy. */
+/** The node's base URL as the browser sees it, which may be the address of a proxy. */
 export const ROOT = new URL("../..", import.meta.url).href.slice(0, -1);
 
 const READ_SECONDS = 3;
 const CHANGE_SECONDS = 15;
-/** The timeout of what compiles a plugin or moves a state. */
-export const LONG = { seconds: 300 };
-/** So long after its own deadline, a node counts as silent. */
+/** Request options for slow operations that compile a plugin or transfer a state. */
+export const LONG_TIMEOUT = { seconds: 300 };
+/** How long the browser waits beyond the node's own timeout before it aborts a request. */
 const GRACE_SECONDS = 5;
 
 /** @typedef {{headers?: Record<string, string>, seconds?: number, signal?: AbortSignal}} Options */
@@ -27,19 +27,28 @@ export class ApiError extends Error {
 let credentials = {};
 let onEnded = () => {};
 
-/** @param {string} secret Makes the session's cookie count. @param {() => void} ended */
+/**
+ * Sets the session secret that later requests send along with the cookie. `ended` is called on a 401 response.
+ * @param {string} secret @param {() => void} ended
+ */
 export function authorize(secret, ended) {
   credentials = { "Coracle-Console": secret };
   onEnded = ended;
 }
 
-/** Whether `error` is a problem with one of these codes, or exact codes. @param {unknown} error @param {string[]} codes */
-export function is(error, ...codes) {
+/**
+ * Returns whether `error` is an `ApiError` whose code, or more specific type, is one of `codes`.
+ * @param {unknown} error @param {string[]} codes
+ */
+export function hasCode(error, ...codes) {
   if (!(error instanceof ApiError)) return false;
   return codes.some((code) => error.problem.code === code || error.problem.type?.endsWith(`:${code}`));
 }
 
-/** A template tag that escapes what it is given. @param {TemplateStringsArray} raw @param {(string | number)[]} values */
+/**
+ * A template tag that percent-encodes the interpolated values.
+ * @param {TemplateStringsArray} raw @param {(string | number)[]} values
+ */
 export const path = (raw, ...values) => String.raw(raw, ...values.map(encodeURIComponent));
 
 /** @template Answer @param {string} url @param {AbortSignal} [signal] @returns {Promise<Answer>} */
@@ -57,21 +66,27 @@ export async function send(method, url, body, options = {}) {
   return /** @type {Answer} */ (parse(await response.text()));
 }
 
-/** @param {string} method @param {string} url @param {BodyInit | undefined} body @param {Options} options */
+/**
+ * Sends a request with a timeout, which both the node and the browser enforce.
+ * @param {string} method @param {string} url @param {BodyInit | undefined} body @param {Options} options
+ */
 export function request(method, url, body, { headers, signal, seconds = CHANGE_SECONDS }) {
-  const late = AbortSignal.timeout((seconds + GRACE_SECONDS) * 1000);
+  const timeout = AbortSignal.timeout((seconds + GRACE_SECONDS) * 1000);
   return connect(url, {
     method,
     body,
     headers: { "Coracle-Timeout": `${seconds}s`, ...headers },
-    signal: signal ? AbortSignal.any([signal, late]) : late,
+    signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
   });
 }
 
-/** A request without a deadline. Throws an `ApiError` unless it succeeds. @param {string} url @param {RequestInit} init */
+/**
+ * Sends a request without a timeout. Throws an `ApiError` if the request fails.
+ * @param {string} url @param {RequestInit} init
+ */
 export async function connect(url, init) {
   /** @param {string} detail @returns {Problem} */
-  const lost = (detail) => ({
+  const unreachable = (detail) => ({
     code: "unreachable",
     detail,
     hint:
@@ -81,28 +96,31 @@ export async function connect(url, init) {
     outcome: "unknown",
     retryable: true,
   });
-  // A proxy hides from the node which origin is its own. No page of another origin can send this header.
+  // Behind a proxy, the node cannot know its public origin. A cross-origin page cannot send this header.
   const headers = { ...init.headers, ...credentials, "Coracle-Origin": location.origin };
   const response = await fetch(ROOT + url, { ...init, cache: "no-store", headers }).catch(() => {
-    throw new ApiError(lost("The node does not respond."));
+    throw new ApiError(unreachable("The node does not respond."));
   });
   if (response.ok) return response;
   if (response.status === 401) onEnded();
   const problem = await response.json().catch(() => null);
-  throw new ApiError(typeof problem?.detail === "string" ? problem : ofProxy(response.status, lost));
+  throw new ApiError(typeof problem?.detail === "string" ? problem : proxyProblem(response.status, unreachable));
 }
 
-/** An error that is no problem document, and so not a node's. @param {number} status @param {(detail: string) => Problem} lost */
-function ofProxy(status, lost) {
+/**
+ * Describes an error response that has no problem document, and therefore came from a proxy.
+ * @param {number} status @param {(detail: string) => Problem} unreachable
+ */
+function proxyProblem(status, unreachable) {
   if (status === 413) {
     const hint = "Raise the proxy's body size limit. In nginx, set `client_max_body_size`.";
     return { code: "too-large", detail: "The request exceeds the body size limit of a proxy.", hint };
   }
   if (status === 504) {
     const detail = "A proxy timed out waiting for the node. In nginx, raise `proxy_read_timeout`.";
-    return { ...lost(detail), type: "console:proxy-timeout" };
+    return { ...unreachable(detail), type: "console:proxy-timeout" };
   }
-  return lost(
+  return unreachable(
     status === 502 ? "The proxy cannot reach the node." : `The request failed with HTTP status ${status}.`,
   );
 }

@@ -1,40 +1,46 @@
-// Who belongs to the cluster and who leads, as well as that can be known just now.
+// Loads the cluster's members and leader from the nodes that are currently reachable.
 
 /** @import { Member, Members, NodeRow, Releases, Resources } from "./model.js" */
 import { get } from "./api.js";
 import { session } from "./session.js";
 
 /**
- * Only the demo knows `running`, and only `loadNodes` the rest.
+ * A cluster member. `running` is set only in the demo, and the other optional fields only by `loadNodes`.
  * @typedef {Member & {running?: boolean, version?: string, zone?: string, resources?: Resources}} ClusterNode
  */
 /** @typedef {Omit<Members, "members"> & {members: ClusterNode[]}} Cluster */
 
-/** @param {AbortSignal} signal @returns {Promise<Cluster>} */
+/**
+ * Loads the members. In the demo, a killed node is shown as down before its peers notice.
+ * @param {AbortSignal} signal @returns {Promise<Cluster>}
+ */
 export async function loadCluster(signal) {
   if (!session.demo) return get("/v1/members", signal);
   /** @type {{nodes: {node: number, running: boolean}[]}} */
   const { nodes } = await get("/v1/demo", signal);
   /** @param {number | null} id */
-  const runs = (id) => nodes.find((it) => it.node === id)?.running;
+  const isRunning = (id) => nodes.find((entry) => entry.node === id)?.running;
   /** @type {Members} */
-  const seen = nodes.some((it) => it.running)
+  const reported = nodes.some((entry) => entry.running)
     ? await get("/v1/members", signal)
     : { view: 0, leader: null, term: 0, pending: [], members: nodes.map(({ node }) => ({ node, reachable: false })) };
   return {
-    ...seen,
-    leader: runs(seen.leader) === false ? null : seen.leader,
-    members: seen.members.map((it) => ({
-      ...it,
-      running: runs(it.node),
-      reachable: it.reachable && runs(it.node) !== false,
+    ...reported,
+    leader: isRunning(reported.leader) === false ? null : reported.leader,
+    members: reported.members.map((member) => ({
+      ...member,
+      running: isRunning(member.node),
+      reachable: member.reachable && isRunning(member.node) !== false,
     })),
   };
 }
 
-/** Loads the cluster with what each node says of itself. @param {AbortSignal} signal @returns {Promise<Cluster>} */
+/**
+ * Loads the members with each node's version, zone and resource usage.
+ * @param {AbortSignal} signal @returns {Promise<Cluster>}
+ */
 export async function loadNodes(signal) {
-  // The members are worth showing without it.
+  // The member list is still useful if these requests fail.
   /** @param {string} url */
   const optional = (url) => get(url, signal).catch(() => ({ nodes: [] }));
   /** @type {[Cluster, Releases, {nodes: NodeRow[]}]} */
@@ -43,17 +49,17 @@ export async function loadNodes(signal) {
     optional("/v1/releases"),
     optional("/v1/nodes"),
   ]);
-  const furthest = Math.max(0, ...nodes.map((it) => it.resources?.directory_index ?? 0));
+  const maxIndex = Math.max(0, ...nodes.map((row) => row.resources?.directory_index ?? 0));
   const members = cluster.members.map((member) => {
-    const row = nodes.find((it) => it.node === member.node);
+    const row = nodes.find((entry) => entry.node === member.node);
     const resources = row?.resources ?? undefined;
     return {
       ...member,
-      version: releases.nodes.find((it) => it.node === member.node)?.version,
+      version: releases.nodes.find((entry) => entry.node === member.node)?.version,
       zone: row?.zone ?? undefined,
       resources,
-      // Only the leader knows it of a node that is silent.
-      lag: member.lag ?? (resources && furthest - resources.directory_index),
+      // Prefer the leader's figure, which is also available for an unreachable node.
+      lag: member.lag ?? (resources && maxIndex - resources.directory_index),
     };
   });
   return { ...cluster, members };

@@ -1,4 +1,4 @@
-// Builds and updates elements. A string only ever becomes a text node, so nobody's text can become markup.
+// Builds and updates DOM elements. Strings always become text nodes, so untrusted text cannot inject markup.
 
 /** @typedef {Node | string | number | bigint | false | null | undefined} Leaf */
 /** @typedef {Leaf | Children} Child */
@@ -6,15 +6,15 @@
 /** @typedef {Record<string, string | number | boolean | undefined | ((event: Event) => unknown)>} Attributes */
 
 /** Characters that are invisible or reorder their neighbours, except for tabs and line feeds. */
-const UNSEEN = /(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
+const INVISIBLE = /(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
 
-/** Spells such characters out, as JSON would. @param {string} text */
+/** Replaces invisible and bidirectional control characters with JSON-style escapes. @param {string} text */
 export function printable(text) {
-  return text.replace(UNSEEN, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  return text.replace(INVISIBLE, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 /**
- * An HTML element. A string in place of the attributes is its class.
+ * Creates an HTML element. If `attributes` is a string, it is used as the class.
  * @template {keyof HTMLElementTagNameMap} Tag
  * @param {Tag} tag @param {Attributes | string} attributes @param {Child[]} children
  */
@@ -27,20 +27,20 @@ export function svg(tag, attributes, ...children) {
   return fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
 }
 
-/** Replaces what `parent` holds. @param {Element} parent @param {Child[]} children */
+/** Replaces the children of `parent`. @param {Element} parent @param {Child[]} children */
 export function put(parent, ...children) {
   parent.replaceChildren(...nodes(children));
 }
 
 /**
- * Makes `parent` look as after `put`, but keeps the elements it has, and so focus, selection and scrolling.
- * Of the handlers only `onclick` is carried over: forms belong outside of what is patched.
+ * Updates the children of `parent` in place, which preserves focus, selection and scroll position. Only the `onclick`
+ * handler is copied, so forms must stay outside patched content.
  * @param {Element} parent @param {Child[]} children
  */
 export function patch(parent, ...children) {
   const [old, wanted] = [[...parent.childNodes], nodes(children)];
   old.slice(wanted.length).forEach((node) => node.remove());
-  wanted.forEach((node, at) => (old[at] ? update(old[at], node) : parent.append(node)));
+  wanted.forEach((node, index) => (old[index] ? update(old[index], node) : parent.append(node)));
 }
 
 /** @param {ChildNode} old @param {Node} wanted */
@@ -51,7 +51,7 @@ function update(old, wanted) {
     return;
   }
   for (const name of old.getAttributeNames()) {
-    // A running action owns this one.
+    // A running action sets aria-busy, and removes it on completion.
     if (!wanted.hasAttribute(name) && name !== "aria-busy") old.removeAttribute(name);
   }
   for (const { name, value } of wanted.attributes) {

@@ -1,11 +1,11 @@
-// JSON that keeps every digit. A JavaScript number holds 53 bits, and fsms count in 64.
+// Lossless JSON parsing and serialization. JavaScript numbers have 53 bits of precision, but fsms use 64-bit integers.
 
 const { rawJSON } = /** @type {JSON & {rawJSON: (text: string) => object}} */ (JSON);
 
-/** Older browsers would round silently. */
-export const keepsDigits = typeof rawJSON === "function";
+/** Whether the browser supports `JSON.rawJSON`, without which large integers would be rounded silently. */
+export const supportsRawJson = typeof rawJSON === "function";
 
-/** Integers beyond 2^53 become bigints. @param {string} text @returns {unknown} */
+/** Parses JSON. Integers beyond 2^53 become bigints. @param {string} text @returns {unknown} */
 export function parse(text) {
   // A reviver makes parsing several times slower, and most documents need none.
   if (!/(^|[\s:,[-])\d{16}/.test(text)) return JSON.parse(text);
@@ -14,20 +14,23 @@ export function parse(text) {
   );
 }
 
-/** For values that are only passed on: `stringify` writes each number as it was read. @param {string} text */
-export function verbatim(text) {
+/**
+ * Parses JSON that is only passed on. Numbers stay opaque, and `stringify` reproduces their original text.
+ * @param {string} text
+ */
+export function parseVerbatim(text) {
   return withNumbers(text, rawJSON);
 }
 
 /** @param {unknown} value @param {number} [indent] */
 export function stringify(value, indent) {
-  return JSON.stringify(value, (_, it) => (typeof it === "bigint" ? rawJSON(String(it)) : it), indent);
+  return JSON.stringify(value, (_, item) => (typeof item === "bigint" ? rawJSON(String(item)) : item), indent);
 }
 
 /** Indents JSON, and leaves other text as it is. @param {string} text */
 export function pretty(text) {
   try {
-    return stringify(verbatim(text), 2);
+    return stringify(parseVerbatim(text), 2);
   } catch {
     return text;
   }

@@ -1,4 +1,4 @@
-// The documents of the HTTP interface, as far as the pages read them. /openapi.json describes each in full.
+// Types of the HTTP API's responses, limited to the fields that the console uses. /openapi.json has the full schemas.
 
 /**
  * @typedef {object} Problem
@@ -19,7 +19,7 @@
  * @property {string} role
  * @property {string | null} tenant
  * @property {string | null} fsm
- * @property {string | null} token Its id.
+ * @property {string | null} token The id of the token.
  * @property {number | null} session_seconds
  * @property {number} node
  */
@@ -30,7 +30,7 @@
  * @typedef {object} Health
  * @property {number} node
  * @property {string} condition
- * @property {number} survives
+ * @property {number} survives The number of node failures that the cluster tolerates.
  * @property {number} nodes
  * @property {number} answering
  * @property {FsmCounts} [fsms]
@@ -56,7 +56,7 @@
 
 /**
  * @typedef {object} Members
- * @property {number} view
+ * @property {number} view The id of the node that reported this list.
  * @property {string} [cluster]
  * @property {number | null} leader
  * @property {number} term
@@ -66,7 +66,7 @@
 
 /** @typedef {{nodes: {node: number, version?: string}[]}} Releases */
 
-/** @typedef {{total_bytes: number, free_bytes: number, log_bytes: number, snapshot_bytes: number, row_bytes: number, plugin_bytes: number}} Disk */
+/** @typedef {Record<`${"total" | "free" | "log" | "snapshot" | "row" | "plugin"}_bytes`, number>} Disk */
 
 /**
  * @typedef {object} Resources
@@ -126,7 +126,8 @@
  * @property {number} node
  * @property {string} role
  * @property {boolean} answers
- * @property {{state: string, leader: number | null, plugin: string, applied_index: number, memory_bytes: number} | null} replica
+ * @property {{state: string, leader: number | null, plugin: string,
+ *   applied_index: number, memory_bytes: number} | null} replica
  * @property {string | null} chain
  */
 
@@ -232,7 +233,10 @@
 
 /** @typedef {{index: number, command: string, was: string, would_be: string}} Difference */
 
-/** @typedef {{count: number, examples: {index?: number, name: string, was?: string, would_be?: string}[]}} Differences */
+/**
+ * The number of differences of one kind, with examples.
+ * @typedef {{count: number, examples: {index?: number, name: string, was?: string, would_be?: string}[]}} Differences
+ */
 
 /**
  * @typedef {object} Replay
@@ -250,7 +254,7 @@
  */
 
 /**
- * @typedef {object} Way
+ * @typedef {object} RollbackOption
  * @property {"code" | "replay"} way
  * @property {boolean} open
  * @property {boolean} [untried]
@@ -273,9 +277,9 @@
  * @property {Probation} [probation]
  */
 
-/** @typedef {{plugin: Plugin, until_ms: number, bytes: number, max_bytes: number}} Kept */
+/** @typedef {{plugin: Plugin, until_ms: number, bytes: number, max_bytes: number}} RetainedState */
 
-/** @typedef {{changes: Change[], kept?: Kept, ways: Way[]}} History */
+/** @typedef {{changes: Change[], kept?: RetainedState, ways: RollbackOption[]}} History */
 
 /** @typedef {{verified: boolean, reason?: string}} Verification */
 
@@ -291,11 +295,11 @@
  * @property {Differences} [changed_values]
  * @property {{name: string, limit: number, before?: number, after?: number}[]} limits
  * @property {string} [refusal]
- * @property {Verification} rehearsal
+ * @property {Verification} rehearsal The result of the dry run.
  * @property {Replay} [replay]
  * @property {string} [no_replay]
- * @property {Way} way_back
- * @property {Way} [way_back_by_replay]
+ * @property {RollbackOption} way_back Whether a code rollback would be possible.
+ * @property {RollbackOption} [way_back_by_replay]
  * @property {{table: string, rows: number, actions: string[]}[]} [tables]
  * @property {boolean} [sampled]
  */
@@ -326,7 +330,14 @@
  * @property {boolean} [sampled]
  */
 
-/** @typedef {{to: string, every_seconds: number, keep: number, key_file: string | null, verify_every_seconds?: number}} Schedule */
+/**
+ * @typedef {object} Schedule
+ * @property {string} to
+ * @property {number} every_seconds
+ * @property {number} keep
+ * @property {string | null} key_file
+ * @property {number} [verify_every_seconds]
+ */
 
 /**
  * @typedef {object} BackupRun
@@ -348,7 +359,7 @@
  * @property {number | null} age_seconds
  * @property {number} failures
  * @property {number | null} [verified_age_seconds]
- * @property {number} [hurt]
+ * @property {number} [hurt] The number of damaged backups.
  * @property {BackupRun[]} runs
  */
 
@@ -372,7 +383,7 @@
  */
 
 /**
- * @typedef {object} Deed
+ * @typedef {object} AuditRecord
  * @property {number} time_ms
  * @property {string} principal
  * @property {string} token

@@ -1,8 +1,8 @@
-// Repeats work while a page is open and somebody can see it.
+// Polls while a page is open and its tab is visible.
 
 const wakers = new EventTarget();
 
-/** Ends every pause, because something has changed. */
+/** Wakes all polling loops immediately. Call it after a change. */
 export function refresh() {
   wakers.dispatchEvent(new Event("wake"));
 }
@@ -11,15 +11,15 @@ document.addEventListener("visibilitychange", refresh);
 
 /**
  * Runs `step` until `signal` aborts, never twice at once.
- * @param {AbortSignal} signal @param {number} pauseMs @param {() => Promise<unknown>} step Handles its own failures.
+ * @param {AbortSignal} signal @param {number} intervalMs @param {() => Promise<unknown>} step Handles its own failures.
  */
-export async function repeat(signal, pauseMs, step) {
+export async function repeat(signal, intervalMs, step) {
   while (!signal.aborted) {
     const { promise: woken, resolve: wake } = Promise.withResolvers();
-    // Listening begins first: an answer that is under way may be older than the change.
+    // Listen before running the step: a response that is already in flight may predate the change.
     wakers.addEventListener("wake", wake);
     if (!document.hidden) await step();
-    const timer = setTimeout(wake, pauseMs);
+    const timer = setTimeout(wake, intervalMs);
     await woken;
     clearTimeout(timer);
     wakers.removeEventListener("wake", wake);

@@ -1,4 +1,5 @@
-// Addresses such as #/fsms/kv/methods/put. Each part of a page follows its own segments, so the rest stays as it is.
+// Routing for URL fragments such as #/fsms/kv/methods/put. A component is rendered again only when its own segments
+// change.
 
 /** @import { Child } from "./dom.js" */
 import { h, put } from "./dom.js";
@@ -12,30 +13,32 @@ export function segments() {
 }
 
 /**
- * Shows what `make` returns, anew whenever one of the first `depth` segments changes.
+ * Returns an element that shows the result of `make`, and calls `make` again when one of the first `depth` segments
+ * changes.
  * @param {AbortSignal} signal @param {number} depth
- * @param {(signal: AbortSignal) => Child} make Its signal aborts when its result is taken away.
+ * @param {(signal: AbortSignal) => Child} make Receives a signal that aborts when the content is removed.
  */
 export function outlet(signal, depth, make) {
   const element = h("div", "stack");
-  let [shown, life] = ["", new AbortController()];
-  signal.addEventListener("abort", () => life.abort());
+  let [shown, lifetime] = ["", new AbortController()];
+  signal.addEventListener("abort", () => lifetime.abort());
   follow(signal, () => {
     const wanted = JSON.stringify(segments().slice(0, depth));
     if (wanted === shown) return;
-    life.abort();
-    [shown, life] = [wanted, new AbortController()];
-    put(element, make(life.signal));
+    lifetime.abort();
+    [shown, lifetime] = [wanted, new AbortController()];
+    put(element, make(lifetime.signal));
   });
   return element;
 }
 
 /**
- * Links, of which the one for the present address is marked, or else the first.
- * @param {AbortSignal} signal @param {string} label @param {string} look @param {[href: string, content: Child][]} links
+ * Returns a navigation menu that marks the link for the current URL, or the first link if none matches.
+ * @param {AbortSignal} signal @param {string} label @param {string} className
+ * @param {[href: string, content: Child][]} links
  */
-export function navigation(signal, label, look, links) {
-  const element = h("nav", { class: look, "aria-label": label });
+export function navigation(signal, label, className, links) {
+  const element = h("nav", { class: className, "aria-label": label });
   put(
     element,
     links.map(([href, content]) => h("a", { href }, content)),
@@ -45,14 +48,14 @@ export function navigation(signal, label, look, links) {
       0,
       links.findIndex(([href]) => `${location.hash}/`.startsWith(`${href}/`)),
     );
-    [...element.children].forEach((link, at) => (link.ariaCurrent = at === current ? "page" : null));
+    [...element.children].forEach((link, index) => (link.ariaCurrent = index === current ? "page" : null));
   });
   return element;
 }
 
 /** @param {AbortSignal} signal @param {() => void} show */
 function follow(signal, show) {
-  // Before `show`, so that outer parts hear of a change first and end the inner ones.
+  // Register before calling `show`, so that outer components are notified first and can abort the inner ones.
   addEventListener("hashchange", show, { signal });
   show();
 }

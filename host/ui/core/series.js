@@ -1,38 +1,45 @@
-// Turns the nodes' counters into rates over time. Nodes keep no past, so a series begins when the page first asks.
+// Converts the nodes' counters into time series of rates. Nodes keep no history, so a series starts at the first poll.
 
 /** @import { Counters, FsmSummary, Stats } from "./model.js" */
 
-const KEPT_MS = 300_000;
+const RETENTION_MS = 300_000;
 const MAX_SERIES = 200;
-/** A shorter step says little, and a longer one means that nobody was looking. */
+/** The usable interval between samples. Shorter intervals are noisy, and longer ones mean that polling was paused. */
 const [MIN_STEP_MS, MAX_STEP_MS] = [500, 15_000];
 
 /**
- * Rates are per second, latencies in milliseconds. What is not known for a step is left out.
+ * Rates are per second, and latencies are in milliseconds. Unknown measures are omitted.
  * @typedef {"rate" | "queries" | "failed" | "mean" | "p99" | "memory" | "fuel"} Measure
  * @typedef {{ms: number} & Partial<Record<Measure, number>>} Point
  */
 
-/** The least recently used come first. @type {Map<string, {source: string, counters: Counters, points: Point[]}>} */
-const all = new Map();
+/**
+ * All series by key, least recently used first.
+ * @type {Map<string, {source: string, counters: Counters, points: Point[]}>}
+ */
+const seriesByKey = new Map();
 
-/** Adds a reading to the series `key`, and answers its points. @param {string} key @param {Stats} stats @param {Counters} counters */
+/**
+ * Adds a sample to the series `key`, and returns the points of the series.
+ * @param {string} key @param {Stats} stats @param {Counters} counters
+ */
 export function record(key, stats, counters) {
-  const before = all.get(key);
+  const before = seriesByKey.get(key);
   const source = `${stats.node} ${stats.nodes}`;
   const stepMs = stats.time_ms - (before?.points.at(-1)?.ms ?? 0);
   if (before && stepMs >= 0 && stepMs < MIN_STEP_MS) return before.points;
+  // Counters are sums over the responding nodes, so a different set of nodes would cause a false spike.
   const comparable = before?.source === source && stepMs > 0 && stepMs <= MAX_STEP_MS;
-  const points = (before?.points ?? []).filter(({ ms }) => ms < stats.time_ms && ms >= stats.time_ms - KEPT_MS);
+  const points = (before?.points ?? []).filter(({ ms }) => ms < stats.time_ms && ms >= stats.time_ms - RETENTION_MS);
   if (points.length > 0 && stepMs > MAX_STEP_MS) points.push({ ms: stats.time_ms - 1 });
   points.push({
     ms: stats.time_ms,
     memory: counters.memory_bytes,
     ...(comparable && rates(before.counters, counters, stepMs / 1000, stats.bounds_ms)),
   });
-  all.delete(key);
-  all.set(key, { source, counters, points });
-  if (all.size > MAX_SERIES) all.delete([...all.keys()][0]);
+  seriesByKey.delete(key);
+  seriesByKey.set(key, { source, counters, points });
+  if (seriesByKey.size > MAX_SERIES) seriesByKey.delete([...seriesByKey.keys()][0]);
   return points;
 }
 
@@ -50,9 +57,9 @@ export function recordFsm(stats, fsm) {
  */
 export function quantile(share, buckets, bounds) {
   let rank = share * buckets.reduce((sum, count) => sum + count, 0);
-  for (const [at, count] of buckets.entries()) {
-    const low = bounds[at - 1] ?? 0;
-    if (count > 0 && rank <= count) return low + (((bounds[at] ?? low) - low) * rank) / count;
+  for (const [index, count] of buckets.entries()) {
+    const low = bounds[index - 1] ?? 0;
+    if (count > 0 && rank <= count) return low + (((bounds[index] ?? low) - low) * rank) / count;
     rank -= count;
   }
   return undefined;
@@ -63,18 +70,18 @@ function rates(before, now, seconds, bounds) {
   /** @param {(counters: Counters) => number} read */
   const rate = (read) => (read(now) - read(before)) / seconds;
   const found = {
-    rate: rate((it) => it.commands.count),
-    queries: rate((it) => it.queries.count),
-    failed: rate((it) => it.commands.failed),
-    fuel: rate((it) => Number(it.fuel)),
+    rate: rate((sample) => sample.commands.count),
+    queries: rate((sample) => sample.queries.count),
+    failed: rate((sample) => sample.commands.failed),
+    fuel: rate((sample) => Number(sample.fuel)),
   };
-  // Something has started again, and counts from zero.
-  if (Object.values(found).some((it) => it < 0)) return {};
+  // A negative rate means that a restart has reset the counters.
+  if (Object.values(found).some((value) => value < 0)) return {};
   if (found.rate === 0) return found;
-  const buckets = now.commands.buckets.map((count, at) => count - before.commands.buckets[at]);
+  const buckets = now.commands.buckets.map((count, index) => count - before.commands.buckets[index]);
   return {
     ...found,
-    mean: (1000 * rate((it) => it.commands.seconds)) / found.rate,
+    mean: (1000 * rate((sample) => sample.commands.seconds)) / found.rate,
     p99: quantile(0.99, buckets, bounds),
   };
 }

@@ -2,44 +2,44 @@
 
 import { ApiError, connect } from "./api.js";
 
-/** Nodes send a heartbeat every five seconds. */
-const SILENCE_MS = 15_000;
+/** The idle time after which a stream is considered dead. Nodes send a heartbeat every five seconds. */
+const IDLE_TIMEOUT_MS = 15_000;
 
 /** @typedef {{event?: string, id?: string, data?: string}} Message */
 
 /**
- * Hands over messages as they come. Ends when the stream does, falls silent, or the tab is hidden: all tabs together
- * have only six connections to a node.
- * @param {string} url @param {AbortSignal} signal @param {(messages: Message[]) => void} take
+ * Passes messages to the callback as they arrive. Returns when the stream ends or times out, or when the tab is hidden,
+ * because all tabs share a limit of six connections to a node.
+ * @param {string} url @param {AbortSignal} signal @param {(messages: Message[]) => void} onMessages
  */
-export async function listen(url, signal, take) {
-  const over = new AbortController();
-  const end = () => over.abort();
-  document.addEventListener("visibilitychange", end, { signal: over.signal });
-  let silence = setTimeout(end, SILENCE_MS);
+export async function listen(url, signal, onMessages) {
+  const controller = new AbortController();
+  const end = () => controller.abort();
+  document.addEventListener("visibilitychange", end, { signal: controller.signal });
+  let idleTimer = setTimeout(end, IDLE_TIMEOUT_MS);
   try {
-    const response = await connect(url, { method: "GET", signal: AbortSignal.any([signal, over.signal]) });
+    const response = await connect(url, { method: "GET", signal: AbortSignal.any([signal, controller.signal]) });
     const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
     for (let rest = ""; ;) {
       const read = await reader?.read().catch(() => undefined);
       if (!read || read.done) return;
-      clearTimeout(silence);
-      silence = setTimeout(end, SILENCE_MS);
+      clearTimeout(idleTimer);
+      idleTimer = setTimeout(end, IDLE_TIMEOUT_MS);
       const blocks = (rest + read.value).split("\n\n");
       rest = blocks.pop() ?? "";
-      const messages = blocks.map(message);
-      const problem = messages.find((it) => it.event === "problem");
-      take(messages.filter((it) => it !== problem));
+      const messages = blocks.map(parseMessage);
+      const problem = messages.find((entry) => entry.event === "problem");
+      onMessages(messages.filter((entry) => entry !== problem));
       if (problem?.data) throw new ApiError(JSON.parse(problem.data));
     }
   } finally {
-    clearTimeout(silence);
+    clearTimeout(idleTimer);
     end();
   }
 }
 
 /** @param {string} block @returns {Message} */
-function message(block) {
+function parseMessage(block) {
   /** @type {Record<string, string>} */
   const fields = {};
   for (const line of block.split("\n")) {

@@ -1,19 +1,19 @@
-// Sends a plugin to the node, also through a proxy that takes only small bodies and waits only a minute.
+// Uploads a plugin in parts and with retries, to work within a proxy's default body size limit and timeout.
 
-import { LONG, is, path, request } from "./api.js";
+import { LONG_TIMEOUT, hasCode, path, request } from "./api.js";
 import { sha256 } from "./sha256.js";
 
-/** The largest body that nginx takes unless it is told otherwise. */
+/** The size of each part, which is nginx's default body size limit. */
 const PART_BYTES = 1 << 20;
 const RETRY_MS = 1000;
 
-/** Answers its digest. @param {ArrayBuffer} content */
+/** Uploads a plugin and returns its digest. @param {ArrayBuffer} content */
 export async function uploadPlugin(content) {
   const digest = sha256(new Uint8Array(content));
   /** @param {string} rest @param {ArrayBuffer} [body] */
   const put = (rest, body) =>
     request("PUT", path`/v1/plugins/${digest}` + rest, body, {
-      ...LONG,
+      ...LONG_TIMEOUT,
       headers: { "Content-Type": "application/octet-stream" },
     });
   const send = async () => {
@@ -23,13 +23,13 @@ export async function uploadPlugin(content) {
     }
     return put(`?in_parts=${content.byteLength}`);
   };
-  for (const deadline = Date.now() + LONG.seconds * 1000; ;) {
+  for (const deadline = Date.now() + LONG_TIMEOUT.seconds * 1000; ;) {
     try {
       await send();
       return digest;
     } catch (error) {
-      // The node goes on compiling when the proxy gives up, and storing a plugin twice does no harm.
-      if (!is(error, "proxy-timeout", "busy") || Date.now() > deadline) throw error;
+      // The node continues compiling after a proxy timeout, and storing a plugin is idempotent.
+      if (!hasCode(error, "proxy-timeout", "busy") || Date.now() > deadline) throw error;
       await new Promise((done) => setTimeout(done, RETRY_MS));
     }
   }

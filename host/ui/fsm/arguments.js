@@ -2,19 +2,19 @@
 
 /** @import { Param, Type } from "../core/model.js" */
 import { h } from "../core/dom.js";
-import { clipped } from "../core/format.js";
-import { stringify, verbatim } from "../core/json.js";
+import { truncate } from "../core/format.js";
+import { stringify, parseVerbatim } from "../core/json.js";
 import { field, select } from "../parts/controls.js";
 
-/** Objects that lie deeper are typed as JSON. */
+/** The maximum nesting of field groups. Deeper objects are entered as JSON. */
 const MAX_DEPTH = 3;
 
-/** @typedef {{element: HTMLElement, read: () => unknown}} Editor `read` throws if the text does not fit. */
+/** @typedef {{element: HTMLElement, read: () => unknown}} Editor `read` throws if the input is invalid. */
 
-/** @param {Param[] | undefined} params Without them the method takes any object. @returns {Editor} */
+/** @param {Param[] | undefined} params If undefined, the method takes any object. @returns {Editor} */
 export function argumentsEditor(params) {
-  if (params) return group(params, 0);
-  const any = single({ name: "arguments", type: { type: "object" }, optional: true }, 0);
+  if (params) return groupEditor(params, 0);
+  const any = fieldEditor({ name: "arguments", type: { type: "object" }, optional: true }, 0);
   return { ...any, read: () => any.read() ?? {} };
 }
 
@@ -28,32 +28,32 @@ export function typeName(type = {}) {
 }
 
 /** @param {Param[]} params @param {number} depth @returns {Editor} */
-function group(params, depth) {
-  const editors = params.map((param) => single(param, depth));
+function groupEditor(params, depth) {
+  const editors = params.map((param) => fieldEditor(param, depth));
   return {
     element: h(
       "div",
       "stack",
-      editors.map((it) => it.element),
+      editors.map((editor) => editor.element),
     ),
-    read: () => Object.fromEntries(params.map(({ name }, at) => [name, editors[at].read()])),
+    read: () => Object.fromEntries(params.map(({ name }, index) => [name, editors[index].read()])),
   };
 }
 
 /** @param {Param} param @param {number} depth @returns {Editor} */
-function single({ name, type: declared = {}, optional }, depth) {
-  const label = [name, " ", h("small", "", clipped(typeName(declared), 80), optional && ", optional")];
-  const others = declared.anyOf?.filter((it) => it.type !== "null");
+function fieldEditor({ name, type: declared = {}, optional }, depth) {
+  const label = [name, " ", h("small", "", truncate(typeName(declared), 80), optional && ", optional")];
+  const others = declared.anyOf?.filter((variant) => variant.type !== "null");
   const nullable = declared.anyOf?.length === 2 && others?.length === 1;
-  const type = plain(nullable ? others[0] : declared);
+  const type = collapseBigInt(nullable ? others[0] : declared);
   const required = !optional && !nullable;
   if (type.properties && !type.additionalProperties && required && depth < MAX_DEPTH) {
     // Older SDKs sort the properties by name, but `required` is in the author's order.
     /** @param {string} key */
     const rank = (key) => (type.required?.includes(key) ? type.required.indexOf(key) : Number.MAX_SAFE_INTEGER);
     const members = Object.entries(type.properties).sort(([a], [b]) => rank(a) - rank(b));
-    const inner = group(
-      members.map(([key, it]) => ({ name: key, type: it, optional: !type.required?.includes(key) })),
+    const inner = groupEditor(
+      members.map(([key, schema]) => ({ name: key, type: schema, optional: !type.required?.includes(key) })),
       depth + 1,
     );
     return { ...inner, element: h("fieldset", "", h("legend", "", label), inner.element) };
@@ -61,13 +61,16 @@ function single({ name, type: declared = {}, optional }, depth) {
   const input = control(type, required ? "" : optional ? "omitted" : "null");
   const read = () => {
     if (input.value === "" && !required) return optional ? undefined : null;
-    return value(name, type, input.value);
+    return parseValue(name, type, input.value);
   };
   return { element: field(label, input), read };
 }
 
-/** A `BigInt` takes a number or its digits as text, and needs only one field. @param {Type} type @returns {Type} */
-function plain(type) {
+/**
+ * Collapses the schema of a `BigInt` (an integer or a string of digits) into one type, so that it gets one field.
+ * @param {Type} type @returns {Type}
+ */
+function collapseBigInt(type) {
   const [first, second, ...more] = type.anyOf ?? [];
   return first?.type === "integer" && second?.type === "string" && more.length === 0
     ? { type: "integer or string" }
@@ -76,19 +79,21 @@ function plain(type) {
 
 /** @param {Type} type @param {string} blank What an empty field means, if it may be empty. */
 function control(type, blank) {
-  const choices = (type.enum ?? (type.type === "boolean" ? [false, true] : undefined))?.map((it) => stringify(it));
+  const choices = (type.enum ?? (type.type === "boolean" ? [false, true] : undefined))?.map((option) =>
+    stringify(option),
+  );
   if (choices) return select(blank ? [["", blank], ...choices] : choices);
   if (type.type === "string") return h("input", { placeholder: blank });
   if (type.type === "integer or string") return h("input", blank ? { placeholder: blank } : { value: 0 });
   const sample = stringify(example(type));
-  // Not `type=number`, which rounds.
+  // Avoid `type=number`, which rounds large integers.
   if (type.type === "integer" || type.type === "number")
     return h("input", blank ? { placeholder: blank } : { value: sample });
   return h("textarea", { rows: 3, placeholder: blank && `${blank}, or a value such as ${sample}` }, !blank && sample);
 }
 
 /** @param {string} name @param {Type} type @param {string} text */
-function value(name, type, text) {
+function parseValue(name, type, text) {
   if (type.type === "string" && !type.enum) return text;
   if (type.type === "integer or string" && !text.startsWith('"')) return /^-?\d+$/.test(text) ? BigInt(text) : text;
   if (type.type === "integer") {
@@ -99,7 +104,7 @@ function value(name, type, text) {
     return number;
   }
   try {
-    return verbatim(text);
+    return parseVerbatim(text);
   } catch (cause) {
     const wanted = type.type === "number" ? "a number" : "JSON, with strings in double quotes";
     throw new Error(`${name} must be ${wanted}.`, { cause });
@@ -121,7 +126,7 @@ function example(type = {}) {
     case "array":
       return (type.prefixItems ?? (type.items ? [type.items] : [])).map(example);
     case "object":
-      return Object.fromEntries(Object.entries(type.properties ?? {}).map(([key, it]) => [key, example(it)]));
+      return Object.fromEntries(Object.entries(type.properties ?? {}).map(([key, schema]) => [key, example(schema)]));
     default:
       return null;
   }

@@ -1,14 +1,14 @@
-// The form that calls one method, with the same call for curl beside it.
+// The form that calls a method, and the equivalent curl command.
 
 /** @import { Child } from "../core/dom.js" */
 /** @import { Method } from "../core/model.js" */
-import { ApiError, ROOT, is, request } from "../core/api.js";
+import { ApiError, ROOT, hasCode, request } from "../core/api.js";
 import { curl } from "../core/curl.js";
 import { h, patch, put } from "../core/dom.js";
 import { DOT, duration } from "../core/format.js";
 import { pretty } from "../core/json.js";
-import { may } from "../core/session.js";
-import { badge, failure, listing, prose } from "../parts/blocks.js";
+import { hasRole } from "../core/session.js";
+import { badge, errorNotice, codeBlock, prose } from "../parts/blocks.js";
 import { copyable, field, form, select } from "../parts/controls.js";
 import { typeName } from "./arguments.js";
 
@@ -24,7 +24,7 @@ export function callForm(method, { url, json, fields, body }) {
     "Content-Type": json ? "application/json" : "application/octet-stream",
     ...(consistency.value && { "Coracle-Consistency": consistency.value }),
   });
-  const [line, answer] = [
+  const [line, responseBox] = [
     h("div"),
     h("section", { class: "stack tight", "aria-label": "Response", "aria-live": "polite" }),
   ];
@@ -35,13 +35,19 @@ export function callForm(method, { url, json, fields, body }) {
       patch(line, h("h3", "", "With curl"), h("p", "muted", error instanceof Error && error.message));
     }
   };
-  const send = isQuery ? post : once();
+  const send = isQuery ? post : idempotentSender();
   const submit = async () => {
-    put(answer);
-    const [text, began] = [body(), performance.now()];
-    put(answer, await send(url, text, headers()).then((it) => reply(it, json, performance.now() - began), refusal));
+    put(responseBox);
+    const [text, startedMs] = [body(), performance.now()];
+    put(
+      responseBox,
+      await send(url, text, headers()).then(
+        (response) => reply(response, json, performance.now() - startedMs),
+        renderError,
+      ),
+    );
   };
-  const disabled = !isQuery && !may("write");
+  const disabled = !isQuery && !hasRole("write");
   const inputs = [
     fields,
     isQuery && field("Consistency", consistency),
@@ -59,7 +65,7 @@ export function callForm(method, { url, json, fields, body }) {
     { class: "call padded", oninput: showLine },
     form([about, inputs], isQuery ? "Run query" : "Send command", submit, { disabled }),
     line,
-    answer,
+    responseBox,
   );
 }
 
@@ -68,28 +74,33 @@ function post(url, body, headers) {
   return request("POST", url, body, { headers });
 }
 
-/** A command whose outcome is unknown keeps its key, so that sending it again cannot apply it twice. @returns {typeof post} */
-function once() {
+/**
+ * Returns a sender that reuses the idempotency key after an unknown outcome, so that a retry cannot apply the command
+ * twice.
+ * @returns {typeof post}
+ */
+function idempotentSender() {
   /** @type {{body: string, key: string} | undefined} */
-  let unsure;
+  let unresolved;
   return async (url, body, headers) => {
-    const key = unsure?.body === body ? unsure.key : newKey();
+    const key = unresolved?.body === body ? unresolved.key : newKey();
     try {
       const response = await post(url, body, { ...headers, "Idempotency-Key": key });
-      unsure = undefined;
+      unresolved = undefined;
       return response;
     } catch (error) {
       const problem = error instanceof ApiError ? error.problem : undefined;
       if (problem?.outcome === "unknown") {
-        unsure = { body, key };
-        problem.hint = "The command may have been applied. Resending it unchanged from this form will not apply it twice.";
-      } else if (!problem?.retryable) unsure = undefined;
+        unresolved = { body, key };
+        problem.hint =
+          "The command may have been applied. Resending it unchanged from this form will not apply it twice.";
+      } else if (!problem?.retryable) unresolved = undefined;
       throw error;
     }
   };
 }
 
-/** Not `crypto.randomUUID`, which a page lacks that came over plain HTTP. */
+/** Returns a random idempotency key. `crypto.randomUUID` is unavailable over plain HTTP. */
 function newKey() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
@@ -107,18 +118,18 @@ async function reply(response, json, ms) {
     notes.push("not UTF-8, shown in hex");
   }
   if (!text) notes.push("empty");
-  return [outcome(badge("ok", "good"), notes.join(DOT)), listing(json ? pretty(text) : text)];
+  return [outcome(badge("ok", "good"), notes.join(DOT)), codeBlock(json ? pretty(text) : text)];
 }
 
 /** @param {unknown} error */
-function refusal(error) {
+function renderError(error) {
   if (!(error instanceof ApiError)) throw error;
   const { code, reply, reply_base64 } = error.problem;
-  if (code !== "refused") return [outcome(badge(code, "bad")), failure(error)];
-  const [word, note] = is(error, "not-yet")
+  if (code !== "refused") return [outcome(badge(code, "bad")), errorNotice(error)];
+  const [word, note] = hasCode(error, "not-yet")
     ? ["not yet", "retry after an event on this topic"]
     : ["refused", reply_base64 && "in base64"];
-  return [outcome(badge(word, "warn"), note), listing(reply ?? reply_base64 ?? "")];
+  return [outcome(badge(word, "warn"), note), codeBlock(reply ?? reply_base64 ?? "")];
 }
 
 /** @param {Child} mark @param {string} [note] */

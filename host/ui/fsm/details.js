@@ -1,17 +1,20 @@
-// An fsm's tables, its calls by method, its limits and config, and its removal.
+// The Details tab: table sizes, call statistics, limits, configuration and removal of an fsm.
 
 /** @import { Fsm, Stats } from "../core/model.js" */
-import { LONG, get, path, send } from "../core/api.js";
+import { LONG_TIMEOUT, get, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { NONE, amount, bytes, duration, whole } from "../core/format.js";
+import { NONE, amount, bytes, duration, integer } from "../core/format.js";
 import { quantile } from "../core/series.js";
-import { may } from "../core/session.js";
-import { card, empty, facts } from "../parts/blocks.js";
-import { ask, button, field } from "../parts/controls.js";
+import { hasRole } from "../core/session.js";
+import { card, empty, definitionList } from "../parts/blocks.js";
+import { confirmDialog, button, field } from "../parts/controls.js";
 import { live } from "../parts/live.js";
 import { table } from "../parts/table.js";
 
-/** Nodes still send the former names of limits, and take both. @type {Record<string, string>} */
+/**
+ * Maps former limit names to current names. Nodes send the former names and accept both.
+ * @type {Record<string, string>}
+ */
 const RENAMED = { group_reply_bytes: "batch_reply_bytes" };
 
 /** @param {AbortSignal} signal @param {string} name */
@@ -37,9 +40,9 @@ function tables({ fsms }) {
   const list = table(
     all,
     [
-      ["Name", (it) => h("code", "", it.name)],
-      ["Rows", (it) => whole(it.rows), "number"],
-      ["Size", (it) => bytes(it.bytes), "number"],
+      ["Name", (row) => h("code", "", row.name)],
+      ["Rows", (row) => integer(row.rows), "number"],
+      ["Size", (row) => bytes(row.bytes), "number"],
     ],
     "",
   );
@@ -49,15 +52,15 @@ function tables({ fsms }) {
 /** @param {Stats} stats */
 function calls({ fsms, bounds_ms }) {
   const list = table(
-    fsms[0]?.methods?.filter((it) => it.count > 0) ?? [],
+    fsms[0]?.methods?.filter((row) => row.count > 0) ?? [],
     [
-      ["Method", (it) => h("code", "", it.method || NONE)],
-      ["Kind", (it) => it.kind],
-      ["Calls", (it) => whole(it.count), "number"],
-      ["Refused", (it) => whole(it.refused), "number"],
-      ["Failed", (it) => whole(it.failed), "number"],
-      ["Mean", (it) => duration((1000 * it.seconds) / it.count), "number"],
-      ["p99", (it) => duration(quantile(0.99, it.buckets, bounds_ms) ?? 0), "number"],
+      ["Method", (row) => h("code", "", row.method || NONE)],
+      ["Kind", (row) => row.kind],
+      ["Calls", (row) => integer(row.count), "number"],
+      ["Refused", (row) => integer(row.refused), "number"],
+      ["Failed", (row) => integer(row.failed), "number"],
+      ["Mean", (row) => duration((1000 * row.seconds) / row.count), "number"],
+      ["p99", (row) => duration(quantile(0.99, row.buckets, bounds_ms) ?? 0), "number"],
     ],
     "This fsm has not been called yet.",
   );
@@ -79,14 +82,14 @@ function settings(name, { config, limits }) {
     "halves",
     card(
       "Limits",
-      facts(Object.fromEntries(amounts.sort())),
-      may("deploy") && button("Change", () => change(name, named)),
+      definitionList(Object.fromEntries(amounts.sort())),
+      hasRole("deploy") && button("Change", () => change(name, named)),
     ),
     h(
       "div",
       "stack",
-      card("Config", Object.keys(config).length ? facts(config) : empty("This fsm has no configuration.")),
-      may("deploy") && removal,
+      card("Config", Object.keys(config).length ? definitionList(config) : empty("This fsm has no configuration.")),
+      hasRole("deploy") && removal,
     ),
   );
 }
@@ -99,10 +102,12 @@ function change(name, limits) {
       h("input", { name: key, required: true, pattern: "[0-9]+", title: "A whole number", value: String(limits[key]) }),
     );
   const fields = inputs.map((input) => field(input.name, input));
-  ask(`Limits of ${name}`, h("div", "pairs", fields), "Save", async () => {
-    const changed = inputs.filter((it) => it.value !== it.defaultValue).map((it) => [it.name, BigInt(it.value)]);
+  confirmDialog(`Limits of ${name}`, h("div", "pairs", fields), "Save", async () => {
+    const changed = inputs
+      .filter((input) => input.value !== input.defaultValue)
+      .map((input) => [input.name, BigInt(input.value)]);
     if (changed.length === 0) return "Nothing has changed.";
-    await send("PATCH", path`/v1/fsms/${name}/limits`, { limits: Object.fromEntries(changed) }, LONG);
+    await send("PATCH", path`/v1/fsms/${name}/limits`, { limits: Object.fromEntries(changed) }, LONG_TIMEOUT);
     return `Changed the limits of ${name}.`;
   });
 }
@@ -112,15 +117,21 @@ function remove(name) {
   const typed = h("input", { required: true });
   const act = async () => {
     if (typed.value !== name) throw new Error(`Type ${name} to remove it.`);
-    await send("DELETE", path`/v1/fsms/${name}`, undefined, LONG);
+    await send("DELETE", path`/v1/fsms/${name}`, undefined, LONG_TIMEOUT);
     location.hash = "#/fsms";
     return `Removed ${name}.`;
   };
-  ask(
+  confirmDialog(
     `Remove ${name}?`,
     [
       h("p", "", "The fsm's data is deleted on every node, and can then be restored only from a backup."),
-      h("p", "", "If the fsm has lost its majority, ", h("code", "", `coracle fsm recover ${name}`), " can keep its data."),
+      h(
+        "p",
+        "",
+        "If the fsm has lost its majority, ",
+        h("code", "", `coracle fsm recover ${name}`),
+        " can keep its data.",
+      ),
       field("Type the name to confirm", typed),
     ],
     "Remove",

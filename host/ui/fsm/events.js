@@ -1,15 +1,15 @@
-// The events that an fsm emits, from the oldest that it keeps, and then as they come.
+// The Events tab: streams an fsm's events, starting with the oldest retained event.
 
 /** @import { FsmEvent } from "../core/model.js" */
-import { is, path } from "../core/api.js";
+import { hasCode, path } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
-import { clipped } from "../core/format.js";
+import { truncate } from "../core/format.js";
 import { parse, stringify } from "../core/json.js";
 import { repeat } from "../core/poll.js";
-import { mayOnCluster } from "../core/session.js";
+import { hasClusterRole } from "../core/session.js";
 import { listen } from "../core/stream.js";
 import { activity } from "../parts/activity.js";
-import { failure, notice, time } from "../parts/blocks.js";
+import { errorNotice, notice, time } from "../parts/blocks.js";
 import { choice } from "../parts/controls.js";
 import { PagedTable } from "../parts/table.js";
 
@@ -19,16 +19,16 @@ const [DRAW_MS, RETRY_MS] = [250, 1000];
 
 /** @param {AbortSignal} signal @param {string} fsm */
 export function eventsTab(signal, fsm) {
-  const [trouble, gap, paused] = [h("div"), h("small"), h("input", { type: "checkbox" })];
+  const [errorBox, gap, paused] = [h("div"), h("small"), h("input", { type: "checkbox" })];
   /** @type {PagedTable<ReturnType<typeof row>>} */
   const list = new PagedTable({
     columns: [
-      ["Time", (it) => time(it.time_ms)],
-      ["Index", (it) => it.index],
-      ["Topic", (it) => h("strong", "", it.topic)],
-      ["Data", (it) => it.text, "text"],
+      ["Time", (event) => time(event.time_ms)],
+      ["Index", (event) => event.index],
+      ["Topic", (event) => h("strong", "", event.topic)],
+      ["Data", (event) => event.text, "text"],
     ],
-    words: (it) => [it.topic, it.text],
+    words: (event) => [event.topic, event.text],
     none: "Waiting for events.",
     tools: [choice(paused, "Pause"), gap],
   });
@@ -38,21 +38,21 @@ export function eventsTab(signal, fsm) {
   repeat(signal, RETRY_MS, async () => {
     try {
       await listen(path`/v1/fsms/${fsm}/watch` + from, signal, (messages) => {
-        patch(trouble);
+        patch(errorBox);
         list.element.hidden = false;
-        const cursor = messages.findLast((it) => it.id)?.id;
+        const cursor = messages.findLast((message) => message.id)?.id;
         if (cursor) from = path`?after=${cursor}`;
         const fresh = messages.flatMap(({ event, data }) => (data && !event ? [data] : [])).slice(-MAX_EVENTS);
         events = [...fresh.map(row).reverse(), ...events].slice(0, MAX_EVENTS);
       });
     } catch (error) {
-      if (is(error, "reset", "compacted")) {
+      if (hasCode(error, "reset", "compacted")) {
         from = "";
         patch(gap, "Some earlier events are no longer retained.");
-      } else if (is(error, "no-methods")) {
+      } else if (hasCode(error, "no-methods")) {
         list.element.hidden = true;
-        patch(trouble, notice("info", "Only an fsm with methods emits events."));
-      } else patch(trouble, failure(error));
+        patch(errorBox, notice("info", "Only an fsm with methods emits events."));
+      } else patch(errorBox, errorNotice(error));
     }
   });
   repeat(signal, DRAW_MS, async () => {
@@ -60,7 +60,7 @@ export function eventsTab(signal, fsm) {
     drawn = events;
     list.draw(events);
   });
-  return [trouble, list.element, mayOnCluster("read") && activity(signal, fsm)];
+  return [errorBox, list.element, hasClusterRole("read") && activity(signal, fsm)];
 }
 
 /** @param {string} json */
@@ -68,6 +68,6 @@ function row(json) {
   const { data, data_base64, ...event } = /** @type {FsmEvent} */ (parse(json));
   return {
     ...event,
-    text: clipped(data_base64 === undefined ? stringify(data ?? null) : `base64: ${data_base64}`, MAX_CHARACTERS),
+    text: truncate(data_base64 === undefined ? stringify(data ?? null) : `base64: ${data_base64}`, MAX_CHARACTERS),
   };
 }

@@ -1,20 +1,21 @@
-// The upgrades and restores of an fsm, and the two ways back. Each says first what it loses.
+// The History tab: an fsm's upgrades and restores, and both rollback options. A rollback first shows what would be
+// lost.
 
-/** @import { Change, History, RollbackPlan, Way } from "../core/model.js" */
-import { LONG, get, path, send } from "../core/api.js";
+/** @import { Change, History, RollbackPlan, RollbackOption } from "../core/model.js" */
+import { LONG_TIMEOUT, get, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { NONE, bytes, clock, duration, spaced } from "../core/format.js";
-import { may } from "../core/session.js";
+import { hasRole } from "../core/session.js";
 import { badge, card, notice, prose, time } from "../parts/blocks.js";
-import { ask, button, choice } from "../parts/controls.js";
+import { confirmDialog, button, choice } from "../parts/controls.js";
 import { live } from "../parts/live.js";
 import { pluginName } from "../parts/plugin.js";
 import { table } from "../parts/table.js";
-import { outlook, sampleNotice } from "./outlook.js";
+import { rollbackCaveats, sampleNotice } from "./outlook.js";
 import { changePlugin } from "./progress.js";
-import { differing, replayReport } from "./replay.js";
+import { differencesNotice, replayReport } from "./replay.js";
 
-const WAYS = {
+const ROLLBACK_LABELS = {
   code: [
     "Code rollback",
     "Runs the previous plugin on the current state. Fields and timers that the previous plugin lacks are dropped.",
@@ -32,15 +33,18 @@ export function historyTab(signal, fsm) {
     const list = table(
       changes.toReversed(),
       [
-        ["Time", (it) => time(it.time_ms)],
-        ["Change", (it) => badge(it.kind.replace("_", ": "), it.kind === "upgrade" ? "info" : "warn")],
+        ["Time", (change) => time(change.time_ms)],
+        ["Change", (change) => badge(change.kind.replace("_", ": "), change.kind === "upgrade" ? "info" : "warn")],
         [
           "Plugin",
-          (it) => [pluginName(it.to), it.from.digest !== it.to.digest && h("small", "", "from ", pluginName(it.from))],
+          (change) => [
+            pluginName(change.to),
+            change.from.digest !== change.to.digest && h("small", "", "from ", pluginName(change.from)),
+          ],
           "wide",
         ],
-        ["By", (it) => it.by || NONE],
-        ["Index", (it) => it.index],
+        ["By", (change) => change.by || NONE],
+        ["Index", (change) => change.index],
         ["Notes", notes, "wide"],
       ],
       "This fsm has never been upgraded or restored.",
@@ -51,7 +55,7 @@ export function historyTab(signal, fsm) {
         h(
           "div",
           "halves even",
-          ways.map((way) => wayCard(fsm, way)),
+          ways.map((way) => rollbackCard(fsm, way)),
         ),
       kept &&
         h(
@@ -60,7 +64,7 @@ export function historyTab(signal, fsm) {
           "The state of ",
           pluginName(kept.plugin),
           ` is kept until ${clock(kept.until_ms)}.`,
-` Together with later commands, it uses ${bytes(kept.bytes)} of ${bytes(kept.max_bytes)}.`,
+          ` Together with later commands, it uses ${bytes(kept.bytes)} of ${bytes(kept.max_bytes)}.`,
         ),
     ];
   };
@@ -72,40 +76,44 @@ function notes({ probation, dropped }) {
   return [
     probation && [
       `Probation ${spaced(probation.state)}`,
-      h("small", "", probation.reason ?? `${probation.percent} % of commands may fail, for ${duration(probation.duration_ms)}`),
+      h(
+        "small",
+        "",
+        probation.reason ?? `${probation.percent} % of commands may fail, for ${duration(probation.duration_ms)}`,
+      ),
     ],
     dropped.length > 0 && h("small", "", `Dropped: ${dropped.join(", ")}`),
   ];
 }
 
-/** @param {string} fsm @param {Way} option */
-function wayCard(fsm, option) {
+/** @param {string} fsm @param {RollbackOption} option */
+function rollbackCard(fsm, option) {
   const { way, open, untried, reason } = option;
-  const [title, meaning] = WAYS[way];
+  const [title, meaning] = ROLLBACK_LABELS[way];
   const action =
     (open || untried) &&
-    may("deploy") &&
+    hasRole("deploy") &&
     h(
       "div",
       "",
       button("Roll back\u2026", () => rollBack(fsm, way)),
     );
-  const details = [reason && h("p", "", prose(reason)), outlook(option)];
+  const details = [reason && h("p", "", prose(reason)), rollbackCaveats(option)];
   const body = h("div", "stack padded", h("p", "muted", meaning), details, action);
   return card(title, body, open ? badge("available", "good") : badge(untried ? "not checked" : "unavailable"));
 }
 
-/** @param {string} fsm @param {Way["way"]} way */
+/** @param {string} fsm @param {RollbackOption["way"]} way */
 async function rollBack(fsm, way) {
   /** @type {RollbackPlan} */
-  const plan = await send("POST", path`/v1/fsms/${fsm}/rollback/plan`, { way }, LONG);
+  const plan = await send("POST", path`/v1/fsms/${fsm}/rollback/plan`, { way }, LONG_TIMEOUT);
   const { from, to, losses, replay, upgrade } = plan;
   const accepted = h("input", { type: "checkbox", required: true });
   const body = [
     h("p", "", pluginName(from), " \u2192 ", pluginName(to)),
-    h("p", "muted", WAYS[way][1]),
+    h("p", "muted", ROLLBACK_LABELS[way][1]),
     plan.sampled && sampleNotice(),
-    differing("State values", plan.changed_values),
+    differencesNotice("State values", plan.changed_values),
     replay && replayReport(replay),
     losses.length === 0
       ? notice("good", "Nothing is lost")
@@ -123,10 +131,10 @@ async function rollBack(fsm, way) {
         ],
   ];
   const act = async () => {
-    // `upgrade` and `through` have the node refuse anything but the plan that was shown.
-    const order = { way, upgrade, through: replay?.through, accept_losses: accepted.checked };
-    const done = await changePlugin(path`/v1/fsms/${fsm}/rollback`, order);
+    // `upgrade` and `through` make the node reject the rollback if the displayed plan is out of date.
+    const request = { way, upgrade, through: replay?.through, accept_losses: accepted.checked };
+    const done = await changePlugin(path`/v1/fsms/${fsm}/rollback`, request);
     return done ? `Rolled ${fsm} back.` : `The rollback of ${fsm} continues in the background.`;
   };
-  ask(`Roll ${fsm} back?`, body, "Roll back", act, { danger: true });
+  confirmDialog(`Roll ${fsm} back?`, body, "Roll back", act, { danger: true });
 }

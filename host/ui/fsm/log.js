@@ -1,9 +1,9 @@
-// The entries of an fsm's log, from the newest back.
+// The Log tab: an fsm's log entries, newest first.
 
 /** @import { Entry } from "../core/model.js" */
 import { get, path } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { NONE, bytes, whole } from "../core/format.js";
+import { NONE, bytes, integer } from "../core/format.js";
 import { refresh } from "../core/poll.js";
 import { card, time } from "../parts/blocks.js";
 import { live } from "../parts/live.js";
@@ -11,10 +11,10 @@ import { PAGE_ROWS, table } from "../parts/table.js";
 
 /** @param {AbortSignal} signal @param {string} fsm */
 export function logTab(signal, fsm) {
-  /** Zero follows the end of the log. */
+  /** The page shows entries before this index. Zero shows the newest entries. */
   let before = 0;
   /** @param {string} label @param {boolean} disabled @param {number} index */
-  const turn = (label, disabled, index) => {
+  const pageButton = (label, disabled, index) => {
     const onclick = () => {
       before = index;
       refresh();
@@ -28,9 +28,9 @@ export function logTab(signal, fsm) {
     const list = table(
       entries.toReversed(),
       [
-        ["Index", (it) => it.index],
-        ["Term", (it) => it.term],
-        ["Time", (it) => (it.time_ms ? time(it.time_ms) : NONE)],
+        ["Index", (entry) => entry.index],
+        ["Term", (entry) => entry.term],
+        ["Time", (entry) => (entry.time_ms ? time(entry.time_ms) : NONE)],
         ["Entry", content, "text"],
       ],
       "These entries have been compacted into a snapshot.",
@@ -39,21 +39,21 @@ export function logTab(signal, fsm) {
     return card(
       "Entries",
       list,
-      h("div", "row pager", kept, turn("Newest", !before, 0), turn("Older", oldest <= first, oldest)),
+      h("div", "row pager", kept, pageButton("Newest", !before, 0), pageButton("Older", oldest <= first, oldest)),
     );
   });
 }
 
 /** @param {Entry} entry */
 function content({ text, count, commands }) {
-  const lines = commands.map((it) => {
-    const cut = new TextEncoder().encode(it.command).length < it.bytes;
+  const lines = commands.map((entry) => {
+    const isTruncated = new TextEncoder().encode(entry.command).length < entry.bytes;
     return h(
       "div",
       "",
-      it.command,
-      h("span", "muted", cut && `\u2026 (${bytes(it.bytes)})`, it.caller && `  by ${it.caller}`),
+      entry.command,
+      h("span", "muted", isTruncated && `\u2026 (${bytes(entry.bytes)})`, entry.caller && `  by ${entry.caller}`),
     );
   });
-  return [lines, h("span", "muted", text, count > commands.length && `and ${whole(count - commands.length)} more`)];
+  return [lines, h("span", "muted", text, count > commands.length && `and ${integer(count - commands.length)} more`)];
 }

@@ -1,7 +1,7 @@
-// The methods of an fsm. One without methods gets the two that every fsm has, `apply` and `query`.
+// The Methods tab: a form for each method, or for raw `apply` and `query` calls if the fsm has no named methods.
 
 /** @import { Method } from "../core/model.js" */
-import { get, is, path } from "../core/api.js";
+import { get, hasCode, path } from "../core/api.js";
 import { h, put } from "../core/dom.js";
 import { stringify } from "../core/json.js";
 import { navigation, outlet, segments } from "../core/route.js";
@@ -14,7 +14,7 @@ import { callForm } from "./call.js";
 const SCHEMA_PAUSE_MS = 5000;
 
 /** @type {Method[]} */
-const PLAIN = [
+const RAW_METHODS = [
   { name: "apply", kind: "command", doc: "Sends a command as raw bytes. A command may change the state." },
   { name: "query", kind: "query", doc: "Sends a query as raw bytes. A query only reads the state." },
 ];
@@ -22,26 +22,26 @@ const PLAIN = [
 /** @param {AbortSignal} signal @param {string} fsm */
 export function methodsTab(signal, fsm) {
   const body = h("div");
-  let [shown, life] = ["", new AbortController()];
-  signal.addEventListener("abort", () => life.abort());
+  let [shown, lifetime] = ["", new AbortController()];
+  signal.addEventListener("abort", () => lifetime.abort());
   const update = async () => {
     /** @type {Method[]} */
     const methods = await get(path`/v1/fsms/${fsm}/schema`, signal).then(
       (schema) => schema.methods,
-      (error) => (is(error, "no-methods") ? PLAIN : Promise.reject(error)),
+      (error) => (hasCode(error, "no-methods") ? RAW_METHODS : Promise.reject(error)),
     );
-    // What was typed stays, unless an upgrade has changed the methods.
+    // Preserve the user's input unless an upgrade has changed the methods.
     if (stringify(methods) === shown) return;
-    life.abort();
-    [shown, life] = [stringify(methods), new AbortController()];
-    put(body, chooser(life.signal, fsm, methods));
+    lifetime.abort();
+    [shown, lifetime] = [stringify(methods), new AbortController()];
+    put(body, chooser(lifetime.signal, fsm, methods));
   };
   return polled(signal, body, update, SCHEMA_PAUSE_MS);
 }
 
 /** @param {AbortSignal} signal @param {string} fsm @param {Method[]} methods */
 function chooser(signal, fsm, methods) {
-  const callable = methods.filter((it) => it.kind !== "timer");
+  const callable = methods.filter((candidate) => candidate.kind !== "timer");
   if (callable.length === 0) return empty("This fsm has no method that clients can call.");
   const menu = navigation(
     signal,
@@ -52,11 +52,15 @@ function chooser(signal, fsm, methods) {
       [h("code", "", name), " ", h("small", "", kind)],
     ]),
   );
-  /** Each form keeps its text and its answer while another is shown. @type {Map<Method, HTMLElement>} */
+  /**
+   * Caches the forms, so that switching methods preserves their input and response.
+   * @type {Map<Method, HTMLElement>}
+   */
   const forms = new Map();
   const chosen = outlet(signal, 4, () => {
-    const method = callable.find((it) => it.name === segments()[3]) ?? callable[0];
-    if (!forms.has(method)) forms.set(method, methods === PLAIN ? plainForm(fsm, method) : typedForm(fsm, method));
+    const method = callable.find((candidate) => candidate.name === segments()[3]) ?? callable[0];
+    if (!forms.has(method))
+      forms.set(method, methods === RAW_METHODS ? plainForm(fsm, method) : typedForm(fsm, method));
     return forms.get(method);
   });
   return h("div", "card methods", menu, chosen);

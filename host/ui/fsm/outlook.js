@@ -1,12 +1,15 @@
-// The limits of a plan: what closes a rollback option later, and what a trial has not checked.
+// The caveats of a plan: when a rollback option becomes unavailable, and what a dry run has not checked.
 
-/** @import { Way } from "../core/model.js" */
+/** @import { RollbackOption } from "../core/model.js" */
 import { h } from "../core/dom.js";
 import { notice, prose } from "../parts/blocks.js";
 
-/** @param {Way} way */
-export function outlook({ closes_when = [], losses = [] }) {
-  const lines = [...closes_when.map((event) => `Becomes unavailable when ${event}.`), ...losses.map((loss) => `Loss: ${loss}.`)];
+/** @param {RollbackOption} way */
+export function rollbackCaveats({ closes_when = [], losses = [] }) {
+  const lines = [
+    ...closes_when.map((event) => `Becomes unavailable when ${event}.`),
+    ...losses.map((loss) => `Loss: ${loss}.`),
+  ];
   const items = lines.map((line) => h("li", "", prose(line)));
   return items.length > 0 && h("ul", "", items);
 }

@@ -1,4 +1,4 @@
-// What the plugin has printed and logged on this node.
+// The Output tab: the lines that the plugin has printed or logged on this node.
 
 /** @import { OutputLine } from "../core/model.js" */
 import { get, path } from "../core/api.js";
@@ -7,7 +7,7 @@ import { badge, time } from "../parts/blocks.js";
 import { choice } from "../parts/controls.js";
 import { liveTable } from "../parts/table.js";
 
-/** Lines that follow each other so closely belong together, as those of a stack trace do. */
+/** Lines logged within this interval, such as a stack trace, are shown as one burst. */
 const BURST_MS = 10;
 
 /** @param {AbortSignal} signal @param {string} fsm */
@@ -21,17 +21,20 @@ export function outputTab(signal, fsm) {
   };
   return liveTable(signal, load, {
     columns: [
-      ["Time", (it) => time(it.time_ms)],
+      ["Time", (line) => time(line.time_ms)],
       ["Level", ({ level }) => badge(level, level === "error" ? "bad" : level === "warn" ? "warn" : "")],
-      ["Line", (it) => it.text, "text"],
+      ["Line", (line) => line.text, "text"],
     ],
-    words: (it) => [it.level, it.text],
+    words: (line) => [line.level, line.text],
     none: "The plugin has no recent output on this node.",
     tools: choice(paused, "Pause"),
   });
 }
 
-/** Joins the lines of each burst, so that they stay in their order when the newest comes first. @param {OutputLine[]} lines */
+/**
+ * Joins the lines of each burst, so that they stay in order when the list is sorted newest first.
+ * @param {OutputLine[]} lines
+ */
 function bursts(lines) {
   /** @type {OutputLine[]} */
   const joined = [];

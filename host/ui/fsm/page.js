@@ -7,7 +7,7 @@ import { h, patch } from "../core/dom.js";
 import { DOT, nodeName } from "../core/format.js";
 import { navigation, outlet, segments } from "../core/route.js";
 import { recordFsm } from "../core/series.js";
-import { may } from "../core/session.js";
+import { hasRole } from "../core/session.js";
 import { slowCommands } from "../pages/slow.js";
 import { fsmAddress, fsmBadge, heading } from "../parts/blocks.js";
 import { charts } from "../parts/chart.js";
@@ -44,7 +44,7 @@ const TABS = [
 
 /** @param {AbortSignal} signal @param {string} name */
 export function fsmPage(signal, name) {
-  const tabs = TABS.filter((tab) => may(tab.role));
+  const tabs = TABS.filter((tab) => hasRole(tab.role));
   const [about, figures] = [h("div", "row"), h("div", "brief")];
   const update = async () => {
     /** @type {Stats} */
@@ -68,12 +68,12 @@ export function fsmPage(signal, name) {
       "tabs",
       tabs.map(({ id, title }) => [fsmAddress(name, id), title]),
     ),
-    outlet(signal, 3, (life) => {
+    outlet(signal, 3, (tabSignal) => {
       const [, , id, ...rest] = segments();
       if (!id || name.includes("/") || TABS.some((tab) => tab.id === id)) {
-        return (tabs.find((tab) => tab.id === id) ?? tabs[0]).make(life, name);
+        return (tabs.find((tab) => tab.id === id) ?? tabs[0]).make(tabSignal, name);
       }
-      // People write a tenant's fsm as `#/fsms/shop/orders`.
+      // Accept an unescaped slash between tenant and fsm, as in `#/fsms/shop/orders`.
       location.replace(fsmAddress(`${name}/${id}`, ...rest));
       return null;
     }),

@@ -1,22 +1,22 @@
 // The progress of an upgrade or code rollback that converts tables, and the last failure.
 
 /** @import { PendingUpgrade, UpgradeStatus } from "../core/model.js" */
-import { LONG, get, is, path, send } from "../core/api.js";
+import { LONG_TIMEOUT, get, hasCode, path, send } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
-import { duration, whole } from "../core/format.js";
+import { duration, integer } from "../core/format.js";
 import { repeat } from "../core/poll.js";
-import { may } from "../core/session.js";
+import { hasRole } from "../core/session.js";
 import { notice, prose } from "../parts/blocks.js";
-import { ask, button } from "../parts/controls.js";
+import { confirmDialog, button } from "../parts/controls.js";
 import { pluginName } from "../parts/plugin.js";
 
-const PAUSE_MS = 2000;
+const POLL_INTERVAL_MS = 2000;
 
 /** @param {AbortSignal} signal @param {string} fsm */
 export function upgradeProgress(signal, fsm) {
   const body = h("div", "contents");
   let wasPending = false;
-  repeat(signal, PAUSE_MS, async () => {
+  repeat(signal, POLL_INTERVAL_MS, async () => {
     try {
       /** @type {UpgradeStatus} */
       const { pending, aborted } = await get(path`/v1/fsms/${fsm}/upgrade`, signal);
@@ -32,13 +32,13 @@ export function upgradeProgress(signal, fsm) {
 
 /**
  * Sends an upgrade or a rollback. Returns null if the operation continues after the request has timed out.
- * @param {string} url @param {object} order @returns {Promise<{index: number} | null>}
+ * @param {string} url @param {object} request @returns {Promise<{index: number} | null>}
  */
-export async function changePlugin(url, order) {
+export async function changePlugin(url, request) {
   try {
-    return await send("POST", url, order, LONG);
+    return await send("POST", url, request, LONG_TIMEOUT);
   } catch (error) {
-    if (is(error, "upgrade-pending")) return null;
+    if (hasCode(error, "upgrade-pending")) return null;
     throw error;
   }
 }
@@ -51,8 +51,9 @@ function pendingNotice(fsm, { to, rollback, rows_done, rows_total, remaining_ms 
   return notice(
     "info",
     [rollback ? "Rolling back to " : "Upgrading to ", pluginName(to)],
-    `${whole(rows_done)} of ${whole(rows_total)} rows, ${estimate}. The current plugin handles requests until the switch.`,
-    may("deploy") && cancel,
+    `${integer(rows_done)} of ${integer(rows_total)} rows, ${estimate}. ` +
+      `The current plugin handles requests until the switch.`,
+    hasRole("deploy") && cancel,
   );
 }
 
@@ -66,9 +67,9 @@ function failureNotice(aborted) {
 /** @param {string} fsm @param {string} operation */
 function confirmCancel(fsm, operation) {
   const act = async () => {
-    await send("DELETE", path`/v1/fsms/${fsm}/upgrade`, undefined, LONG);
+    await send("DELETE", path`/v1/fsms/${fsm}/upgrade`, undefined, LONG_TIMEOUT);
     return `Cancelled the ${operation} of ${fsm}.`;
   };
   const body = h("p", "", "The fsm keeps its plugin and its rows. Another attempt starts from the first row.");
-  ask(`Cancel the ${operation} of ${fsm}?`, body, `Stop the ${operation}`, act, { danger: true });
+  confirmDialog(`Cancel the ${operation} of ${fsm}?`, body, `Stop the ${operation}`, act, { danger: true });
 }

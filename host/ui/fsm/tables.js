@@ -2,10 +2,10 @@
 
 import { get, path, request } from "../core/api.js";
 import { h, put } from "../core/dom.js";
-import { bytes, clipped, counted } from "../core/format.js";
-import { stringify, verbatim } from "../core/json.js";
-import { empty, failure, listing, notice } from "../parts/blocks.js";
-import { button, field, form, select, tell } from "../parts/controls.js";
+import { bytes, truncate, pluralize } from "../core/format.js";
+import { stringify, parseVerbatim } from "../core/json.js";
+import { empty, errorNotice, codeBlock, notice } from "../parts/blocks.js";
+import { button, field, form, select, infoDialog } from "../parts/controls.js";
 import { cursorPages } from "../parts/pages.js";
 import { PAGE_ROWS, table } from "../parts/table.js";
 
@@ -20,20 +20,20 @@ export function tablesTab(signal, fsm) {
   /** @param {{tables: TableSize[]}} list */
   const show = ({ tables }) =>
     put(body, tables.length > 0 ? tableBrowser(signal, fsm, tables) : notice("info", "This fsm has no tables."));
-  get(path`/v1/fsms/${fsm}/tables`, signal).then(show, (error) => put(body, failure(error)));
+  get(path`/v1/fsms/${fsm}/tables`, signal).then(show, (error) => put(body, errorNotice(error)));
   return body;
 }
 
 /** @param {AbortSignal} signal @param {string} fsm @param {TableSize[]} tables */
 function tableBrowser(signal, fsm, tables) {
   const chosen = select(
-    tables.map((size) => [size.name, `${size.name} (${counted(size.rows, "row")}, ${bytes(size.bytes)})`]),
+    tables.map((size) => [size.name, `${size.name} (${pluralize(size.rows, "row")}, ${bytes(size.bytes)})`]),
   );
   const [key, pages] = [h("input", { required: true }), h("div", "contents")];
-  /** Keeps every number as it is stored. @param {string} rest */
+  /** Fetches rows of the selected table without rounding numbers. @param {string} rest */
   const read = async (rest) => {
     const response = await request("GET", path`/v1/fsms/${fsm}/tables/${chosen.value}/` + rest, undefined, { signal });
-    return verbatim(await response.text());
+    return parseVerbatim(await response.text());
   };
   /** @param {string} after */
   const load = (after) =>
@@ -51,8 +51,8 @@ function rowTable({ rows }) {
   return table(
     rows,
     [
-      ["Key", (row) => h("code", "", clipped(stringify(row.key), MAX_CELL_CHARACTERS))],
-      ["Value", (row) => clipped(valueText(row), MAX_CELL_CHARACTERS), "text"],
+      ["Key", (row) => h("code", "", truncate(stringify(row.key), MAX_CELL_CHARACTERS))],
+      ["Value", (row) => truncate(valueText(row), MAX_CELL_CHARACTERS), "text"],
       ["Actions", (row) => button("Show", () => showRow(row)), "actions"],
     ],
     "There are no rows.",
@@ -64,5 +64,5 @@ const valueText = ({ value, text, base64 }) => text ?? (base64 ? `base64:${base6
 
 /** @param {unknown} row */
 function showRow(row) {
-  tell("Row", listing(stringify(row, 2)));
+  infoDialog("Row", codeBlock(stringify(row, 2)));
 }

@@ -1,11 +1,11 @@
-// How many timers an fsm has, which have failed, and which are pending.
+// The Timers tab: an fsm's timer counts, recent failures and pending timers.
 
 /** @import { Timers } from "../core/model.js" */
-import { get, is, path } from "../core/api.js";
+import { get, hasCode, path } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { NONE, clipped, relative, whole } from "../core/format.js";
-import { may } from "../core/session.js";
-import { badge, card, facts, notice, time } from "../parts/blocks.js";
+import { NONE, truncate, relative, integer } from "../core/format.js";
+import { hasRole } from "../core/session.js";
+import { badge, card, definitionList, notice, time } from "../parts/blocks.js";
 import { live } from "../parts/live.js";
 import { cursorPages } from "../parts/pages.js";
 import { PAGE_ROWS, table } from "../parts/table.js";
@@ -18,14 +18,14 @@ const MAX_ARGUMENT_CHARACTERS = 1000;
 export function timersTab(signal, fsm) {
   const load = () =>
     get(path`/v1/fsms/${fsm}/timers`, signal).catch((error) =>
-      is(error, "no-methods") ? null : Promise.reject(error),
+      hasCode(error, "no-methods") ? null : Promise.reject(error),
     );
   const summary = live(signal, load, (timers) =>
     timers ? view(timers) : notice("info", "Only an fsm with methods has timers."),
   );
   /** @param {string} after @returns {Promise<Page>} */
   const loadPage = (after) => get(path`/v1/fsms/${fsm}/timers/pending?limit=${PAGE_ROWS}` + after, signal);
-  return [summary, may("deploy") && cursorPages("Pending timers", loadPage, pendingTable)];
+  return [summary, hasRole("deploy") && cursorPages("Pending timers", loadPage, pendingTable)];
 }
 
 /** @param {Page} page */
@@ -36,7 +36,7 @@ function pendingTable({ timers }) {
       ["Due", (timer) => time(timer.due_ms)],
       ["State", (timer) => (timer.dormant ? badge("dormant", "warn") : badge("pending"))],
       ["Method", (timer) => h("code", "", timer.method)],
-      ["Arguments", (timer) => clipped(timer.arguments, MAX_ARGUMENT_CHARACTERS), "text"],
+      ["Arguments", (timer) => truncate(timer.arguments, MAX_ARGUMENT_CHARACTERS), "text"],
     ],
     "No timer is set.",
   );
@@ -45,24 +45,25 @@ function pendingTable({ timers }) {
 /** @param {Timers} timers */
 function view({ pending, next_ms, dormant, failed, failures }) {
   const figures = {
-    Pending: whole(pending),
+    Pending: integer(pending),
     "Next is due": next_ms ? relative(next_ms) : NONE,
-    Dormant: whole(dormant),
-    Failed: whole(failed),
+    Dormant: integer(dormant),
+    Failed: integer(failed),
   };
   const list = table(
     failures,
     [
-      ["Due", (it) => time(it.due_ms)],
-      ["Method", (it) => h("code", "", it.method)],
-      ["Outcome", (it) => badge(it.code, it.code === "refused" ? "warn" : "bad")],
-      ["Reason", (it) => it.reason, "text"],
+      ["Due", (timer) => time(timer.due_ms)],
+      ["Method", (timer) => h("code", "", timer.method)],
+      ["Outcome", (timer) => badge(timer.code, timer.code === "refused" ? "warn" : "bad")],
+      ["Reason", (timer) => timer.reason, "text"],
     ],
     "No timer has failed.",
   );
   return [
-    h("div", "card padded", facts(figures, "figures")),
-    dormant > 0 && notice("warn", "Dormant timers have failed. They are retried after an upgrade, a restore or a change of limits."),
+    h("div", "card padded", definitionList(figures, "figures")),
+    dormant > 0 &&
+      notice("warn", "Dormant timers have failed. They are retried after an upgrade, a restore or a change of limits."),
     card("Recent failures", list),
   ];
 }

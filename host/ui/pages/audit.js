@@ -1,36 +1,36 @@
-// Who has changed what.
+// The Audit trail page: recent administrative operations.
 
-/** @import { Deed } from "../core/model.js" */
+/** @import { AuditRecord } from "../core/model.js" */
 import { get } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { short } from "../core/format.js";
+import { shortDigest } from "../core/format.js";
 import { badge, heading, time } from "../parts/blocks.js";
 import { liveTable } from "../parts/table.js";
 
 /** @param {AbortSignal} signal */
 export function auditPage(signal) {
-  /** @returns {Promise<Deed[]>} */
+  /** @returns {Promise<AuditRecord[]>} */
   const load = async () => (await get("/v1/audit", signal)).deeds.reverse();
   return [
     heading("Audit trail", "Recent administrative operations. Commands and queries are not recorded."),
     liveTable(signal, load, {
       columns: [
-        ["Time", (it) => time(it.time_ms)],
-        ["Principal", (it) => h("strong", { title: `token ${it.token}` }, it.principal)],
-        ["Operation", (it) => it.operation],
+        ["Time", (record) => time(record.time_ms)],
+        ["Principal", (record) => h("strong", { title: `token ${record.token}` }, record.principal)],
+        ["Operation", (record) => record.operation],
         ["Outcome", ({ outcome }) => (outcome ? badge(outcome, outcome === "ok" ? "good" : "bad") : badge("started"))],
         [
           "Target",
-          (it) =>
+          (record) =>
             h(
               "code",
-              { title: it.target },
-              it.target.replace(/[0-9a-f]{64}/, (all) => `${short(all)}\u2026`),
+              { title: record.target },
+              record.target.replace(/[0-9a-f]{64}/, (all) => `${shortDigest(all)}\u2026`),
             ),
         ],
-        ["From", (it) => h("span", "muted", it.from)],
+        ["From", (record) => h("span", "muted", record.from)],
       ],
-      words: (it) => [it.principal, it.token, it.operation, it.target, it.outcome, it.from],
+      words: (record) => [record.principal, record.token, record.operation, record.target, record.outcome, record.from],
       none: "Nothing has been recorded yet.",
     }),
   ];

@@ -1,12 +1,12 @@
-// The schedule of backups, and its runs.
+// The Backups page: the backup schedule and its recent runs.
 
 /** @import { BackupRun, Backups, Schedule } from "../core/model.js" */
-import { LONG, get, send } from "../core/api.js";
-import { quoted } from "../core/curl.js";
+import { LONG_TIMEOUT, get, send } from "../core/api.js";
+import { shellQuote } from "../core/curl.js";
 import { h } from "../core/dom.js";
-import { NONE, bytes, counted, duration, nodeName, relative, whole } from "../core/format.js";
-import { badge, card, empty, facts, heading, notice, time } from "../parts/blocks.js";
-import { ask, button, copyable, field, select, tell, toast } from "../parts/controls.js";
+import { NONE, bytes, pluralize, duration, nodeName, relative, integer } from "../core/format.js";
+import { badge, card, empty, definitionList, heading, notice, time } from "../parts/blocks.js";
+import { confirmDialog, button, copyable, field, select, infoDialog, toast } from "../parts/controls.js";
 import { live } from "../parts/live.js";
 import { table } from "../parts/table.js";
 
@@ -39,10 +39,11 @@ function view({ schedule, running_on, next, age_seconds, verified_age_seconds, h
       "div",
       "",
       failures > 0 &&
-        notice("bad", `The last ${failures > 1 ? counted(failures, "run") : "run"} failed`, runs[0]?.error),
-      hurt > 0 && notice("bad", `Damaged: ${counted(hurt, "backup")}`, "Run `coracle backup verify --all` for details."),
+        notice("bad", `The last ${failures > 1 ? pluralize(failures, "run") : "run"} failed`, runs[0]?.error),
+      hurt > 0 &&
+        notice("bad", `Damaged: ${pluralize(hurt, "backup")}`, "Run `coracle backup verify --all` for details."),
     ),
-    h("div", "card padded", facts(figures, "figures")),
+    h("div", "card padded", definitionList(figures, "figures")),
     scheduleCard(schedule),
     card("Runs", runTable(runs, schedule)),
   ];
@@ -51,17 +52,17 @@ function view({ schedule, running_on, next, age_seconds, verified_age_seconds, h
 /** @param {Schedule | null} schedule */
 function scheduleCard(schedule) {
   if (!schedule) {
-    const none = empty("No backups are scheduled. For a single backup, run `coracle backup DIRECTORY`.");
+    const emptyText = empty("No backups are scheduled. For a single backup, run `coracle backup DIRECTORY`.");
     return card(
       "Schedule",
-      none,
+      emptyText,
       button("Set a schedule", () => edit(null), "primary"),
     );
   }
-  const settings = facts({
+  const settings = definitionList({
     Destination: h("code", "", schedule.to),
     Every: duration(schedule.every_seconds * 1000),
-    Keeps: counted(schedule.keep, "backup"),
+    Keeps: pluralize(schedule.keep, "backup"),
     Encrypted: schedule.key_file ? ["with ", h("code", "", schedule.key_file)] : "no",
   });
   const run = () => send("POST", "/v1/backups/run").then(() => toast("Started a backup."));
@@ -79,14 +80,14 @@ function runTable(runs, schedule) {
   return table(
     runs,
     [
-      ["Started", (it) => time(it.began * 1000)],
-      ["Outcome", (it) => (it.error ? badge("failed", "bad") : badge("ok", "good"))],
-      ["Backup", (it) => [h("code", "", it.backup), it.error && h("small", "", it.error)], "wide"],
-      ["Node", (it) => nodeName(it.node)],
-      ["Duration", (it) => (it.ended > it.began ? duration((it.ended - it.began) * 1000) : "< 1 s"), "number"],
-      ["Fsms", (it) => whole(it.fsms), "number"],
-      ["State size", (it) => bytes(it.bytes), "number"],
-      ["Written", (it) => bytes(it.written_bytes), "number"],
+      ["Started", (run) => time(run.began * 1000)],
+      ["Outcome", (run) => (run.error ? badge("failed", "bad") : badge("ok", "good"))],
+      ["Backup", (run) => [h("code", "", run.backup), run.error && h("small", "", run.error)], "wide"],
+      ["Node", (run) => nodeName(run.node)],
+      ["Duration", (run) => (run.ended > run.began ? duration((run.ended - run.began) * 1000) : "< 1 s"), "number"],
+      ["Fsms", (run) => integer(run.fsms), "number"],
+      ["State size", (run) => bytes(run.bytes), "number"],
+      ["Written", (run) => bytes(run.written_bytes), "number"],
       ["Actions", ({ backup }) => backup && button("Restore\u2026", () => showCommands(backup, schedule)), "actions"],
     ],
     "No scheduled backup has run yet.",
@@ -95,13 +96,14 @@ function runTable(runs, schedule) {
 
 /** @param {string} id @param {Schedule | null} schedule */
 function showCommands(id, schedule) {
-  const key = schedule?.key_file ? ` --key ${quoted(schedule.key_file)}` : "";
-  const which = `${schedule ? quoted(schedule.to) : "DESTINATION"} --id ${quoted(id)}${key}`;
-  tell("Restore this backup", [
+  const key = schedule?.key_file ? ` --key ${shellQuote(schedule.key_file)}` : "";
+  const which = `${schedule ? shellQuote(schedule.to) : "DESTINATION"} --id ${shellQuote(id)}${key}`;
+  infoDialog("Restore this backup", [
     h(
       "p",
       "",
-      "These commands need read access to the backup, which must still exist. They use the current destination and key.",
+      "These commands need read access to the backup, which must still exist. ",
+      "They use the current destination and key.",
     ),
     copyable("Verify the backup first", `coracle backup verify ${which}`),
     copyable("Restore the fsms that are missing", `coracle restore ${which}`),
@@ -125,17 +127,22 @@ function edit(schedule) {
     field("Backups to keep", keep, "Older backups are deleted."),
     field("Key file", key, "The path of the key on every node. Without a key, backups are not encrypted."),
   ];
-  ask("Backup schedule", fields, "Save", async () => {
+  confirmDialog("Backup schedule", fields, "Save", async () => {
     const every_seconds = every.valueAsNumber * Number(unit.value);
     const wanted = { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, key_file: key.value.trim() || null };
-    await send("PUT", "/v1/backups/schedule", { ...wanted, verify_every_seconds: schedule?.verify_every_seconds }, LONG);
+    await send(
+      "PUT",
+      "/v1/backups/schedule",
+      { ...wanted, verify_every_seconds: schedule?.verify_every_seconds },
+      LONG_TIMEOUT,
+    );
     return "Saved the schedule.";
   });
 }
 
 function stop() {
   const act = () => send("DELETE", "/v1/backups/schedule").then(() => "Stopped the schedule.");
-  ask("Stop the schedule?", h("p", "", "Scheduled backups stop. Existing backups are kept."), "Stop", act, {
+  confirmDialog("Stop the schedule?", h("p", "", "Scheduled backups stop. Existing backups are kept."), "Stop", act, {
     danger: true,
   });
 }

@@ -1,17 +1,17 @@
-// The nodes, and moving leadership between them.
+// The Nodes page: the member list and leadership transfers.
 
 /** @import { Cluster, ClusterNode } from "../core/cluster.js" */
-import { LONG, send } from "../core/api.js";
+import { LONG_TIMEOUT, send } from "../core/api.js";
 import { loadNodes } from "../core/cluster.js";
 import { h } from "../core/dom.js";
-import { NONE, bytes, counted, nodeName, whole } from "../core/format.js";
-import { may } from "../core/session.js";
+import { NONE, bytes, pluralize, nodeName, integer } from "../core/format.js";
+import { hasRole } from "../core/session.js";
 import { activity } from "../parts/activity.js";
 import { badge, card, heading, nodeLink, notice, prose } from "../parts/blocks.js";
-import { ask, button } from "../parts/controls.js";
-import { demoSwitch } from "../parts/demo.js";
+import { confirmDialog, button } from "../parts/controls.js";
+import { demoButton } from "../parts/demo.js";
 import { live } from "../parts/live.js";
-import { standing, standingTone } from "../parts/ring.js";
+import { nodeStatus, nodeTone } from "../parts/ring.js";
 import { table } from "../parts/table.js";
 import { nodePage } from "./node.js";
 
@@ -22,35 +22,46 @@ export function nodesPage(signal, name) {
     heading(
       "Nodes",
       prose("To add a node, first run `coracle ticket create`."),
-      may("admin") && button("Spread leaders", spread),
+      hasRole("admin") && button("Spread leaders", spread),
     ),
     live(signal, () => loadNodes(signal), view),
-    may("read") && activity(signal),
+    hasRole("read") && activity(signal),
   ];
 }
 
 /** @param {Cluster} cluster */
 function view(cluster) {
-  /** @param {ClusterNode} it */
-  const canLead = (it) => may("admin") && standing(cluster, it) === "follower";
+  /** @param {ClusterNode} member */
+  const canLead = (member) => hasRole("admin") && nodeStatus(cluster, member) === "follower";
   const list = table(
     cluster.members,
     [
-      ["Node", (it) => [nodeLink(it.node), it.name && h("small", "", it.name)]],
-      ["State", (it) => badge(standing(cluster, it), standingTone(cluster, it))],
-      ["Role", (it) => [it.role ?? NONE, it.leaving && ", leaving", it.zone && h("small", "", `zone ${it.zone}`)]],
-      ["Address", (it) => [it.http ?? NONE, it.quic && h("small", "", `peers: ${it.quic}`)]],
-      ["Version", (it) => it.version ?? NONE],
+      ["Node", (member) => [nodeLink(member.node), member.name && h("small", "", member.name)]],
+      ["State", (member) => badge(nodeStatus(cluster, member), nodeTone(cluster, member))],
+      [
+        "Role",
+        (member) => [
+          member.role ?? NONE,
+          member.leaving && ", leaving",
+          member.zone && h("small", "", `zone ${member.zone}`),
+        ],
+      ],
+      ["Address", (member) => [member.http ?? NONE, member.quic && h("small", "", `peers: ${member.quic}`)]],
+      ["Version", (member) => member.version ?? NONE],
       ["Disk free", ({ resources }) => (resources?.disk ? bytes(resources.disk.free_bytes) : NONE), "number"],
       ["Memory", ({ resources }) => (resources ? bytes(resources.memory_bytes) : NONE), "number"],
-      ["Fsms", (it) => whole(it.fsms), "number"],
-      ["Behind", (it) => whole(it.lag), "number"],
-      ["Actions", (it) => [canLead(it) && button("Make leader", () => transfer(it.node)), demoSwitch(it)], "actions"],
+      ["Fsms", (member) => integer(member.fsms), "number"],
+      ["Behind", (member) => integer(member.lag), "number"],
+      [
+        "Actions",
+        (member) => [canLead(member) && button("Make leader", () => transfer(member.node)), demoButton(member)],
+        "actions",
+      ],
     ],
     "No node is known.",
   );
-  const whose = cluster.view > 0 && h("small", "", `reported by ${nodeName(cluster.view)} in term ${cluster.term}`);
-  return [card("Members", list, whose), cluster.pending.map((change) => notice("info", "In progress", change))];
+  const source = cluster.view > 0 && h("small", "", `reported by ${nodeName(cluster.view)} in term ${cluster.term}`);
+  return [card("Members", list, source), cluster.pending.map((change) => notice("info", "In progress", change))];
 }
 
 /** @param {number} to */
@@ -60,7 +71,7 @@ function transfer(to) {
     "",
     "The node will lead the cluster directory, which lists nodes, fsms and tokens. Each fsm keeps its own leader.",
   );
-  ask(`Make ${nodeName(to)} the leader?`, effect, "Transfer", async () => {
+  confirmDialog(`Make ${nodeName(to)} the leader?`, effect, "Transfer", async () => {
     await send("POST", "/v1/leader/transfer", { to });
     return `${nodeName(to)} is now the leader.`;
   });
@@ -72,12 +83,14 @@ function spread() {
     "",
     "Each node will lead about the same number of fsms. An fsm pauses briefly while its leadership moves.",
   );
-  ask("Spread the leaders?", effect, "Spread", async () => {
+  confirmDialog("Spread the leaders?", effect, "Spread", async () => {
     /** @type {{moved: unknown[], failed: {fsm: string, reason: string}[]}} */
-    const { moved, failed } = await send("POST", "/v1/leader/spread", undefined, LONG);
-    const done = `Moved ${counted(moved.length, "leader")}.`;
+    const { moved, failed } = await send("POST", "/v1/leader/spread", undefined, LONG_TIMEOUT);
+    const done = `Moved ${pluralize(moved.length, "leader")}.`;
     if (failed.length > 0)
-      throw new Error(`${done} Could not move ${failed.length}, including the leader of ${failed[0].fsm}: ${failed[0].reason}`);
+      throw new Error(
+        `${done} Could not move ${failed.length}, including the leader of ${failed[0].fsm}: ${failed[0].reason}`,
+      );
     return done;
   });
 }

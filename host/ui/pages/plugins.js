@@ -1,23 +1,23 @@
-// The plugins that the cluster stores, and who uses them.
+// The Plugins page: the stored plugins and the fsms that use them.
 
 /** @import { Names, Plugin, PluginUse } from "../core/model.js" */
 import { get } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
-import { NONE, bytes, counted, short, whole } from "../core/format.js";
-import { card, digest, empty, facts, fsmLink, heading } from "../parts/blocks.js";
-import { ask, button } from "../parts/controls.js";
+import { NONE, bytes, pluralize, shortDigest, integer } from "../core/format.js";
+import { card, digest, empty, definitionList, fsmLink, heading } from "../parts/blocks.js";
+import { confirmDialog, button } from "../parts/controls.js";
 import { polled } from "../parts/live.js";
 import { loadPlugins, pluginFile } from "../parts/plugin.js";
 import { liveTable } from "../parts/table.js";
 
-/** Fsms that a row of the list names. */
+/** The maximum number of fsms that a row lists by name. */
 const SHOWN_USERS = 3;
 
 /** @typedef {Plugin & PluginUse} UsedPlugin */
 
-/** @param {AbortSignal} signal @param {string} [wanted] A digest, or its beginning. */
-export function pluginsPage(signal, wanted) {
-  if (wanted) return pluginPage(signal, wanted);
+/** @param {AbortSignal} signal @param {string} [prefix] A digest, or a prefix of one. */
+export function pluginsPage(signal, prefix) {
+  if (prefix) return pluginPage(signal, prefix);
   return [
     heading(
       "Plugins",
@@ -26,15 +26,22 @@ export function pluginsPage(signal, wanted) {
     ),
     liveTable(signal, () => load(signal), {
       columns: [
-        ["Name", (it) => h("a", { href: `#/plugins/${it.digest}`, class: "name" }, it.name)],
-        ["Version", (it) => it.version],
-        ["Digest", (it) => digest(it.digest)],
+        ["Name", (plugin) => h("a", { href: `#/plugins/${plugin.digest}`, class: "name" }, plugin.name)],
+        ["Version", (plugin) => plugin.version],
+        ["Digest", (plugin) => digest(plugin.digest)],
         ["Used by", users],
-        ["Available to", audience],
+        ["Available to", allowedTenants],
         ["Signed by", signers],
-        ["Size", (it) => bytes(it.bytes ?? 0), "number"],
+        ["Size", (plugin) => bytes(plugin.bytes ?? 0), "number"],
       ],
-      words: (it) => [it.name, it.version, it.digest, ...it.tenants, ...it.run_by.first, ...it.kept_by.first],
+      words: (plugin) => [
+        plugin.name,
+        plugin.version,
+        plugin.digest,
+        ...plugin.tenants,
+        ...plugin.run_by.first,
+        ...plugin.kept_by.first,
+      ],
       none: "There are no plugins yet. Create a plugin project with `coracle new`.",
     }),
   ];
@@ -44,8 +51,8 @@ export function pluginsPage(signal, wanted) {
 async function load(signal) {
   /** @type {[Plugin[], {plugins: PluginUse[]}]} */
   const [plugins, uses] = await Promise.all([loadPlugins(signal), get("/v1/plugin-uses", signal)]);
-  const byDigest = new Map(uses.plugins.map((it) => [it.digest, it]));
-  // One that came or went between the two answers waits for the next round.
+  const byDigest = new Map(uses.plugins.map((use) => [use.digest, use]));
+  // Skip a plugin that was added or removed between the two responses. The next poll corrects the list.
   return plugins.flatMap((plugin) => {
     const use = byDigest.get(plugin.digest);
     return use ? [{ ...plugin, ...use }] : [];
@@ -58,31 +65,31 @@ function users({ run_by, kept_by }) {
   return run_by.count > 0 || kept ? [links(run_by, SHOWN_USERS), kept] : NONE;
 }
 
-/** @param {Names} names @param {number} most */
-function links({ first, count }, most) {
-  const shown = first.slice(0, most).map((name, at) => [at > 0 && ", ", fsmLink(name)]);
-  return [shown, count > shown.length && ` and ${whole(count - shown.length)} more`];
+/** @param {Names} names @param {number} limit */
+function links({ first, count }, limit) {
+  const shown = first.slice(0, limit).map((name, index) => [index > 0 && ", ", fsmLink(name)]);
+  return [shown, count > shown.length && ` and ${integer(count - shown.length)} more`];
 }
 
 /** @param {UsedPlugin} plugin */
-const audience = ({ tenants }) => tenants.join(", ") || "all tenants";
+const allowedTenants = ({ tenants }) => tenants.join(", ") || "all tenants";
 
 /** @param {UsedPlugin} plugin */
-const signers = (plugin) => (plugin.signers?.length ? counted(plugin.signers.length, "key") : NONE);
+const signers = (plugin) => (plugin.signers?.length ? pluralize(plugin.signers.length, "key") : NONE);
 
-/** @param {AbortSignal} signal @param {string} wanted */
-function pluginPage(signal, wanted) {
+/** @param {AbortSignal} signal @param {string} prefix */
+function pluginPage(signal, prefix) {
   const [title, about, body] = [h("span", "", "Plugin"), h("span"), h("div", "halves")];
-  /** @param {string} label @param {Names} names @param {string} none */
-  const fsms = (label, names, none) =>
-    card(label, names.count > 0 ? h("p", "padded", links(names, Infinity)) : empty(none));
+  /** @param {string} label @param {Names} names @param {string} emptyText */
+  const fsms = (label, names, emptyText) =>
+    card(label, names.count > 0 ? h("p", "padded", links(names, Infinity)) : empty(emptyText));
   const update = async () => {
-    const plugin = (await load(signal)).find((it) => it.digest.startsWith(wanted));
-    if (!plugin) throw new Error(`The plugin ${short(wanted)} does not exist, or your token cannot use it.`);
+    const plugin = (await load(signal)).find((candidate) => candidate.digest.startsWith(prefix));
+    if (!plugin) throw new Error(`The plugin ${shortDigest(prefix)} does not exist, or your token cannot use it.`);
     const values = {
       Digest: h("code", "", plugin.digest),
       Size: bytes(plugin.bytes ?? 0),
-      "Available to": audience(plugin),
+      "Available to": allowedTenants(plugin),
       "Signed by": signers(plugin),
     };
     patch(title, plugin.name);
@@ -95,7 +102,7 @@ function pluginPage(signal, wanted) {
         fsms("Used by", plugin.run_by, "No fsm visible to your token runs this plugin."),
         plugin.kept_by.count > 0 && fsms("Kept for a rollback of", plugin.kept_by, ""),
       ),
-      card("File", facts(values)),
+      card("File", definitionList(values)),
     );
   };
   return [heading(title, about), polled(signal, body, update)];
@@ -103,5 +110,5 @@ function pluginPage(signal, wanted) {
 
 function upload() {
   const file = pluginFile();
-  ask("Upload a plugin", file.element, "Upload", async () => `Stored as ${short(await file.read())}.`);
+  confirmDialog("Upload a plugin", file.element, "Upload", async () => `Stored as ${shortDigest(await file.read())}.`);
 }

@@ -1,4 +1,4 @@
-// Slow commands, and where their time went.
+// The Slow commands page: recent slow commands, with the time spent in each phase.
 
 /** @import { SlowCommand } from "../core/model.js" */
 import { get, path } from "../core/api.js";
@@ -34,22 +34,26 @@ export function slowCommands(signal, fsm) {
   };
   return liveTable(signal, load, {
     columns: [
-      ["Time", (it) => time(it.time_ms)],
+      ["Time", (command) => time(command.time_ms)],
       [
         "Command",
-        (it) => [
-          !fsm && [fsmLink(it.fsm), " "],
-          h("code", "", it.method ?? "apply"),
-          h("small", "", it.count > 1 && `${it.count} in a batch, `, `by ${it.principal}`),
+        (command) => [
+          !fsm && [fsmLink(command.fsm), " "],
+          h("code", "", command.method ?? "apply"),
+          h("small", "", command.count > 1 && `${command.count} in a batch, `, `by ${command.principal}`),
         ],
       ],
-      ["Outcome", (it) => badge(it.outcome, it.outcome === "ok" ? "good" : it.outcome === "refused" ? "warn" : "bad")],
-      ["Index", (it) => it.index ?? NONE, "number"],
-      ["Fuel", (it) => (it.entry ? compact(it.entry.fuel) : NONE), "number"],
-      ["Duration", (it) => h("strong", "", duration(it.total_ms)), "number"],
+      [
+        "Outcome",
+        (command) =>
+          badge(command.outcome, command.outcome === "ok" ? "good" : command.outcome === "refused" ? "warn" : "bad"),
+      ],
+      ["Index", (command) => command.index ?? NONE, "number"],
+      ["Fuel", (command) => (command.entry ? compact(command.entry.fuel) : NONE), "number"],
+      ["Duration", (command) => h("strong", "", duration(command.total_ms)), "number"],
       ["Time by phase", phases, "wide"],
     ],
-    words: (it) => [it.fsm, it.method, it.principal, it.outcome],
+    words: (command) => [command.fsm, command.method, command.principal, command.outcome],
     none: "No slow commands were recorded.",
     tools: note,
   });

@@ -2,12 +2,12 @@
 
 /** @import { Tenant } from "../core/model.js" */
 /** @import { Column } from "../parts/table.js" */
-import { get, is, path, send } from "../core/api.js";
+import { get, hasCode, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { bytes, compact } from "../core/format.js";
-import { mayOnCluster } from "../core/session.js";
+import { hasClusterRole } from "../core/session.js";
 import { heading, meter } from "../parts/blocks.js";
-import { ask, button, field } from "../parts/controls.js";
+import { confirmDialog, button, field } from "../parts/controls.js";
 import { liveTable } from "../parts/table.js";
 
 const QUOTAS = {
@@ -24,11 +24,11 @@ const QUOTAS = {
 
 /** @param {AbortSignal} signal */
 export function tenantsPage(signal) {
-  const admin = mayOnCluster("admin");
+  const admin = hasClusterRole("admin");
   /** @returns {Promise<Tenant[]>} */
   const load = async () => (await get("/v1/tenants", signal)).tenants;
   /** @type {Column<Tenant>[]} */
-  const usages = Object.entries(QUOTAS).map(([quota, title]) => [title, (it) => usage(it, quota)]);
+  const usages = Object.entries(QUOTAS).map(([quota, title]) => [title, (tenant) => usage(tenant, quota)]);
   return [
     heading(
       "Tenants",
@@ -39,20 +39,23 @@ export function tenantsPage(signal) {
       columns: [
         [
           "Tenant",
-          (it) => [h("strong", "", it.name), Boolean(it.signers?.length) && h("small", "", "signed plugins only")],
+          (tenant) => [
+            h("strong", "", tenant.name),
+            Boolean(tenant.signers?.length) && h("small", "", "signed plugins only"),
+          ],
         ],
         ...usages,
         [
           "Actions",
-          (it) =>
+          (tenant) =>
             admin && [
-              it.name !== "default" && button("Remove", () => remove(it), "danger"),
-              button("Quotas", () => edit(it)),
+              tenant.name !== "default" && button("Remove", () => remove(tenant), "danger"),
+              button("Quotas", () => edit(tenant)),
             ],
           "actions",
         ],
       ],
-      words: (it) => [it.name],
+      words: (tenant) => [tenant.name],
       none: "There are no tenants.",
     }),
   ];
@@ -92,9 +95,9 @@ function edit(tenant) {
       inputs.map((input) => field(input.name, input)),
     ),
   ];
-  ask(tenant ? `Quotas of ${tenant.name}` : "New tenant", fields, "Save", async () => {
+  confirmDialog(tenant ? `Quotas of ${tenant.name}` : "New tenant", fields, "Save", async () => {
     const url = path`/v1/tenants/${name.value.trim()}`;
-    if (!tenant && (await get(url).catch((error) => !is(error, "not-found") && Promise.reject(error)))) {
+    if (!tenant && (await get(url).catch((error) => !hasCode(error, "not-found") && Promise.reject(error)))) {
       throw new Error(`${name.value} already exists. Change its quotas in the list.`);
     }
     const given = inputs.filter((input) => input.value).map((input) => [input.name, BigInt(input.value)]);
@@ -106,7 +109,7 @@ function edit(tenant) {
 /** @param {Tenant} tenant */
 function remove({ name }) {
   const act = () => send("DELETE", path`/v1/tenants/${name}`).then(() => `Removed ${name}.`);
-  ask(
+  confirmDialog(
     `Remove ${name}?`,
     h("p", "", "The tenant's tokens are revoked too. A tenant that still has fsms cannot be removed."),
     "Remove",

@@ -1,12 +1,12 @@
-// Access tokens: listing, making and revoking them.
+// The Tokens page: lists, creates and revokes access tokens.
 
 /** @import { Token } from "../core/model.js" */
-import { get, is, path, send } from "../core/api.js";
+import { get, hasCode, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { relative } from "../core/format.js";
-import { ROLES, may, mayOnCluster, scope, session } from "../core/session.js";
+import { ROLES, hasRole, hasClusterRole, scope, session } from "../core/session.js";
 import { badge, heading, notice } from "../parts/blocks.js";
-import { ask, button, copyable, field, select, tell } from "../parts/controls.js";
+import { confirmDialog, button, copyable, field, select, infoDialog } from "../parts/controls.js";
 import { liveTable } from "../parts/table.js";
 
 /** @param {AbortSignal} signal */
@@ -17,73 +17,82 @@ export function tokensPage(signal) {
     return tokens.sort((a, b) => a.principal.localeCompare(b.principal));
   };
   return [
-    heading("Tokens", "Access tokens, with their permissions and expiry times.", button("New token", create, "primary")),
+    heading(
+      "Tokens",
+      "Access tokens, with their permissions and expiry times.",
+      button("New token", create, "primary"),
+    ),
     liveTable(signal, load, {
       columns: [
-        ["Name", (it) => [h("strong", "", it.principal), " ", it.id === session.token && badge("yours", "info")]],
-        ["Role", (it) => badge(it.exact_role ?? it.role)],
+        [
+          "Name",
+          (token) => [h("strong", "", token.principal), " ", token.id === session.token && badge("yours", "info")],
+        ],
+        ["Role", (token) => badge(token.exact_role ?? token.role)],
         ["Scope", scope],
-        ["Expires", ending],
-        ["Id", (it) => h("code", "", it.id)],
-        ["Actions", (it) => button("Revoke", () => revoke(it), "danger"), "actions"],
+        ["Expires", expiry],
+        ["Id", (token) => h("code", "", token.id)],
+        ["Actions", (token) => button("Revoke", () => revoke(token), "danger"), "actions"],
       ],
-      words: (it) => [it.principal, it.exact_role ?? it.role, scope(it), it.id],
+      words: (token) => [token.principal, token.exact_role ?? token.role, scope(token), token.id],
       none: "There are no tokens.",
     }),
   ];
 }
 
 /** @param {Token} token */
-function ending({ expires }) {
+function expiry({ expires }) {
   if (!expires) return "never";
   return [expires * 1000 <= Date.now() && [badge("expired", "bad"), " "], relative(expires * 1000)];
 }
 
 function create() {
   const name = h("input", { required: true });
-  const role = select(ROLES.filter((it) => (it === "monitor" ? mayOnCluster(it) : may(it))));
+  const role = select(
+    ROLES.filter((candidate) => (candidate === "monitor" ? hasClusterRole(candidate) : hasRole(candidate))),
+  );
   role.value = "read";
   const [tenant, fsm] = [session.tenant, session.fsm].map((own) =>
     h("input", { placeholder: "all", value: own ?? "", readonly: Boolean(own) }),
   );
-  const life = select([
+  const lifetime = select([
     ["3600", "1 hour"],
     ["86400", "1 day"],
     ["2592000", "30 days"],
     ["31536000", "1 year"],
     ["", "never expires"],
   ]);
-  life.value = "2592000";
+  lifetime.value = "2592000";
   const fields = [
     field("Name", name, "Plugins and the audit trail identify the caller by this name."),
     h(
       "div",
       "pairs",
       field("Role", role),
-      field("Lifetime", life),
+      field("Lifetime", lifetime),
       field("Only this tenant", tenant),
       field("Only this fsm", fsm),
     ),
   ];
-  ask("New token", fields, "Create", async () => {
-    const [owner, only] = [tenant.value.trim(), fsm.value.trim()];
-    // Without its tenant, the name would mean another's fsm.
-    const fullName = owner && owner !== "default" && !only.startsWith(`${owner}/`) ? `${owner}/${only}` : only;
-    const where = only ? { fsm: fullName } : { tenant: owner || undefined };
+  confirmDialog("New token", fields, "Create", async () => {
+    const [owner, fsmName] = [tenant.value.trim(), fsm.value.trim()];
+    // Without the tenant prefix, the name would refer to another tenant's fsm.
+    const fullName = owner && owner !== "default" && !fsmName.startsWith(`${owner}/`) ? `${owner}/${fsmName}` : fsmName;
+    const where = fsmName ? { fsm: fullName } : { tenant: owner || undefined };
     const isMissing =
-      only &&
+      fsmName &&
       (await get(path`/v1/fsms/${fullName}`).then(
         () => false,
-        (error) => is(error, "not-found"),
+        (error) => hasCode(error, "not-found"),
       ));
     /** @type {{token: string}} */
     const { token } = await send("POST", "/v1/access", {
       principal: name.value.trim(),
       role: role.value,
-      ttl_seconds: Number(life.value) || undefined,
+      ttl_seconds: Number(lifetime.value) || undefined,
       ...where,
     });
-    tell("The new token", [
+    infoDialog("The new token", [
       notice("warn", "Copy the token now. It will not be shown again."),
       isMissing && notice("warn", `There is no fsm ${fullName} yet. If the name is misspelt, revoke this token.`),
       copyable("Token", token),
@@ -102,5 +111,5 @@ function revoke({ id, principal }) {
     id === session.token && notice("warn", "This is your own token. Revoking it ends your session."),
   ];
   const act = () => send("DELETE", path`/v1/access/${id}`).then(() => `Revoked ${principal}.`);
-  ask(`Revoke the token of ${principal}?`, effect, "Revoke", act, { danger: true });
+  confirmDialog(`Revoke the token of ${principal}?`, effect, "Revoke", act, { danger: true });
 }

@@ -1,9 +1,9 @@
-// What this node has seen happen: elections, nodes that come and go, upgrades.
+// The activity feed: elections, membership changes, peer connections and upgrades that this node has observed.
 
 /** @import { NodeEvent } from "../core/model.js" */
 import { path } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
-import { clipped, nodeName, spaced } from "../core/format.js";
+import { truncate, nodeName, spaced } from "../core/format.js";
 import { repeat } from "../core/poll.js";
 import { listen } from "../core/stream.js";
 import { card, empty, fsmLink, time } from "./blocks.js";
@@ -16,7 +16,7 @@ export function activity(signal, fsm) {
   const [body, state] = [h("div", "", empty("The node has reported nothing.")), h("small")];
   const url = `/v1/events?from=0&kinds=leader,membership,fsm,peer,node${fsm ? path`&fsm=${fsm}` : ""}`;
   repeat(signal, RETRY_MS, async () => {
-    // Each connection begins anew, since in the demo it may reach another node.
+    // Start each connection with an empty list, because in the demo it may reach a different node.
     /** @type {NodeEvent[]} */
     let events = [];
     const ended = await listen(url, signal, (messages) => {
@@ -61,7 +61,7 @@ function describe(event) {
     case "config_changed":
       return ["", `${event.key} is now ${event.value}`];
     default: {
-      const text = spaced(type.replace(/^fsm_/, "")) + (event.reason ? `: ${clipped(event.reason, 300)}` : "");
+      const text = spaced(type.replace(/^fsm_/, "")) + (event.reason ? `: ${truncate(event.reason, 300)}` : "");
       return [["fsm_halted", "fsm_quarantined"].includes(type) ? "bad" : "", text];
     }
   }

@@ -1,15 +1,15 @@
-// The small pieces of which pages are made.
+// Shared display components, such as cards, badges, links and notices.
 
 /** @import { Child } from "../core/dom.js" */
 import { ApiError } from "../core/api.js";
 import { h, svg } from "../core/dom.js";
-import { clipped, clock, nodeName, short, spaced } from "../core/format.js";
-import { mayOnCluster } from "../core/session.js";
+import { truncate, clock, nodeName, shortDigest, spaced } from "../core/format.js";
+import { hasClusterRole } from "../core/session.js";
 import { icon } from "./icon.js";
 
 /** @typedef {"good" | "warn" | "bad" | "info"} Tone */
 
-/** Of one reply or reason. Laying out megabytes would freeze the page. */
+/** The maximum displayed length of a response or error. Laying out megabytes of text would freeze the page. */
 const MAX_SHOWN_CHARACTERS = 100_000;
 
 /** @param {Child} title @param {Child} about @param {Child[]} actions */
@@ -30,13 +30,13 @@ export const badge = (text, tone = "") => h("span", `badge ${tone}`, text);
 export const empty = (text) => h("p", "empty", prose(text));
 
 /** @param {string} sha256 */
-export const digest = (sha256) => h("code", { title: sha256, class: "nowrap" }, short(sha256));
+export const digest = (sha256) => h("code", { title: sha256, class: "nowrap" }, shortDigest(sha256));
 
-/** @param {number} ms Since 1970. */
+/** @param {number} ms Since the Unix epoch. */
 export const time = (ms) => h("time", { title: new Date(Number(ms)).toUTCString() }, clock(ms));
 
 /** @param {string} text */
-export const listing = (text) => h("pre", { tabindex: 0 }, clipped(text, MAX_SHOWN_CHARACTERS));
+export const codeBlock = (text) => h("pre", { tabindex: 0 }, truncate(text, MAX_SHOWN_CHARACTERS));
 
 /** @param {string} name @param {string[]} rest */
 export const fsmAddress = (name, ...rest) => `#/fsms/${[name, ...rest].map(encodeURIComponent).join("/")}`;
@@ -44,22 +44,25 @@ export const fsmAddress = (name, ...rest) => `#/fsms/${[name, ...rest].map(encod
 /** @param {string} name */
 export const fsmLink = (name) => h("a", { href: fsmAddress(name), class: "name" }, name);
 
-/** Only a name for those who may not see the node's page. @param {number} id */
+/** Returns a link to the node's page, or just the name if the token cannot view that page. @param {number} id */
 export function nodeLink(id) {
   const name = nodeName(id);
-  return mayOnCluster("monitor") ? h("a", { href: `#/nodes/${name}`, class: "name" }, name) : h("strong", "", name);
+  return hasClusterRole("monitor") ? h("a", { href: `#/nodes/${name}`, class: "name" }, name) : h("strong", "", name);
 }
 
-/** A bar that warns as it fills. @param {number} share From 0 to 1. @param {string} look */
-export function meter(share, look = "") {
+/**
+ * Returns a usage bar that changes colour when nearly full.
+ * @param {number} share From 0 to 1. @param {string} className
+ */
+export function meter(share, className = "") {
   const tone = share > 0.95 ? "bad" : share > 0.8 ? "amber" : "info";
   const filled = svg("rect", { class: tone, width: `${Math.min(1, share) * 100}%`, height: "100%" });
-  return svg("svg", { class: `bar ${look}`, "aria-hidden": "true" }, filled);
+  return svg("svg", { class: `bar ${className}`, "aria-hidden": "true" }, filled);
 }
 
-/** Sets what stands between backticks as code. @param {string} text */
+/** Renders text, formatting the spans between backticks as code. @param {string} text */
 export function prose(text) {
-  return text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? h("code", "inline", part) : part));
+  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", "inline", part) : part));
 }
 
 /** The states of a replica that add nothing to the availability of its fsm. */
@@ -73,7 +76,7 @@ export function stateBadge({ state, leader }) {
 }
 
 /**
- * The state of a whole fsm, which the state of a single replica does not reveal.
+ * Returns a badge for the availability of a whole fsm, which the state of a single replica does not reveal.
  * @param {import("../core/model.js").FsmSummary} fsm
  */
 export function fsmBadge(fsm) {
@@ -84,26 +87,29 @@ export function fsmBadge(fsm) {
   return h("span", "", shown, !NORMAL_STATES.includes(fsm.state) && [" ", stateBadge(fsm)]);
 }
 
-/** Named values; those that are missing are left out. @param {Record<string, Child>} values @param {string} look */
-export function facts(values, look = "facts") {
+/**
+ * Returns a definition list of named values. Missing values are omitted.
+ * @param {Record<string, Child>} values @param {string} className
+ */
+export function definitionList(values, className = "facts") {
   const known = Object.entries(values).filter(([, value]) => value !== undefined && value !== null && value !== false);
   return h(
     "dl",
-    look,
+    className,
     known.map(([name, value]) => h("div", "", h("dt", "", name), h("dd", "", value))),
   );
 }
 
 /** @param {Tone} tone @param {Child} title @param {Child[]} more */
 export function notice(tone, title, ...more) {
-  const lines = more.filter(Boolean).map((it) => h("div", "", it));
+  const lines = more.filter(Boolean).map((line) => h("div", "", line));
   return h("div", `notice ${tone}`, icon(tone), h("div", "", h("strong", "", title), lines));
 }
 
-/** What went wrong, and the remedy. @param {unknown} error @param {Child} [more] */
-export function failure(error, more) {
+/** Returns a notice that shows an error and its hint. @param {unknown} error @param {Child} [more] */
+export function errorNotice(error, more) {
   if (!(error instanceof ApiError)) return notice("bad", error instanceof Error ? error.message : String(error), more);
   const { detail, hint, details, retryable } = error.problem;
-  const trace = details?.length ? listing(details.join("\n")) : null;
-  return notice(retryable ? "warn" : "bad", prose(clipped(detail, 2000)), hint && prose(hint), trace, more);
+  const trace = details?.length ? codeBlock(details.join("\n")) : null;
+  return notice(retryable ? "warn" : "bad", prose(truncate(detail, 2000)), hint && prose(hint), trace, more);
 }

@@ -1,4 +1,4 @@
-// Charts of rate, latency, memory and fuel. Each begins at zero, and has a gap where nothing is known.
+// Charts of throughput, latency, memory and fuel. The y axis starts at zero, and missing samples appear as gaps.
 
 /** @import { Child } from "../core/dom.js" */
 /** @import { Measure, Point } from "../core/series.js" */
@@ -25,7 +25,7 @@ export function reading(point, measure) {
   return value === undefined ? NONE : UNITS[measure](value);
 }
 
-/** @param {Point[]} points @param {boolean} hasState Whether they are of any fsm. */
+/** @param {Point[]} points @param {boolean} hasState Whether the points cover at least one fsm. */
 export function charts(points, hasState) {
   const now = points.at(-1);
   const failing = now?.failed ? h("span", "badge bad", `${reading(now, "failed")} failed`) : null;
@@ -45,13 +45,16 @@ export function sparkline(points, measure, tone) {
   return h("span", `spark ${tone}`, h("span", "", reading(points.at(-1), measure)), canvas(lines));
 }
 
-/** @param {string} title @param {string} tone @param {Point[]} points @param {Measure[]} measures @param {Child} [note] */
+/**
+ * Returns a chart card for one or two measures.
+ * @param {string} title @param {string} tone @param {Point[]} points @param {Measure[]} measures @param {Child} [note]
+ */
 function chart(title, tone, points, measures, note) {
   const [[first, second], now] = [measures, points.at(-1)];
   const { lines, x, peak, spanMs } = plot(points, measures);
-  const tips = points.map((point, at) => {
-    const left = x(points[at - 1] ?? point);
-    const text = `${clock(point.ms)}: ${measures.map((it) => `${it} ${reading(point, it)}`).join(", ")}`;
+  const tips = points.map((point, index) => {
+    const left = x(points[index - 1] ?? point);
+    const text = `${clock(point.ms)}: ${measures.map((measure) => `${measure} ${reading(point, measure)}`).join(", ")}`;
     return svg("rect", { x: left, width: x(point) - left, height: HEIGHT }, svg("title", "", text));
   });
   return h(
@@ -83,7 +86,7 @@ function canvas(content) {
   );
 }
 
-/** @param {Point[]} points @param {Measure[]} measures The first is filled. */
+/** @param {Point[]} points @param {Measure[]} measures The area under the first measure is filled. */
 function plot(points, measures) {
   const endMs = points.at(-1)?.ms ?? 0;
   const spanMs = Math.max(MIN_SPAN_MS, endMs - (points[0]?.ms ?? 0));
@@ -92,13 +95,13 @@ function plot(points, measures) {
   const x = (point) => WIDTH * (1 - (endMs - point.ms) / spanMs);
   const lines = measures.map((measure, rank) => {
     let [line, area] = ["", ""];
-    points.forEach((point, at) => {
+    points.forEach((point, index) => {
       const value = point[measure];
       if (value === undefined) return;
       const y = (HEIGHT * (1 - value / (peak * 1.15 || 1))).toFixed(1);
-      const [begins, ends] = [at - 1, at + 1].map((beside) => points[beside]?.[measure] === undefined);
-      // A value stands for the step before it, which also gives a lone one some width.
-      const [left, to] = [x(points[at - 1] ?? point), `L${x(point).toFixed(1)} ${y}`];
+      const [begins, ends] = [index - 1, index + 1].map((beside) => points[beside]?.[measure] === undefined);
+      // A value covers the preceding interval, which also makes an isolated sample visible.
+      const [left, to] = [x(points[index - 1] ?? point), `L${x(point).toFixed(1)} ${y}`];
       line += `${begins ? `M${left} ${y}` : ""}${to}`;
       area += `${begins ? `M${left} ${HEIGHT}V${y}` : ""}${to}${ends ? `V${HEIGHT}z` : ""}`;
     });

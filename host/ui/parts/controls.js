@@ -1,9 +1,9 @@
-// Buttons, fields and dialogs. Whatever they start runs once at a time, and its failure is shown.
+// Buttons, fields and dialogs. A control ignores clicks while its action runs, and displays any error.
 
 /** @import { Child } from "../core/dom.js" */
 import { h, put } from "../core/dom.js";
 import { refresh } from "../core/poll.js";
-import { failure, listing, notice, prose } from "./blocks.js";
+import { errorNotice, codeBlock, notice, prose } from "./blocks.js";
 
 const TOAST_MS = 6000;
 
@@ -16,12 +16,12 @@ export function toast(text) {
   setTimeout(() => shown.remove(), TOAST_MS);
 }
 
-/** @param {string} label @param {() => unknown} act @param {"primary" | "danger" | ""} look */
-export function button(label, act, look = "") {
+/** @param {string} label @param {() => unknown} act @param {"primary" | "danger" | ""} className */
+export function button(label, act, className = "") {
   /** @param {Event} event */
   const onclick = (event) =>
-    busy(/** @type {Element} */ (event.currentTarget), act, (error) => tell(label, failure(error)));
-  return h("button", { type: "button", class: look, onclick }, label);
+    runAction(/** @type {Element} */ (event.currentTarget), act, (error) => infoDialog(label, errorNotice(error)));
+  return h("button", { type: "button", class: className, onclick }, label);
 }
 
 /** @param {string} title @param {string} text */
@@ -31,14 +31,14 @@ export function copyable(title, text) {
     "section",
     { class: "stack tight", "aria-label": title },
     h("div", "row spread", h("h3", "", title), button("Copy", onCopy)),
-    listing(text),
+    codeBlock(text),
   );
 }
 
 /** @param {string} text */
 async function copy(text) {
   if (isSecureContext) return navigator.clipboard.writeText(text);
-  // A page that came over plain HTTP has only the older way.
+  // The Clipboard API is unavailable over plain HTTP, so fall back to execCommand.
   /** @param {ClipboardEvent} event */
   const fill = (event) => {
     event.clipboardData?.setData("text/plain", text);
@@ -60,7 +60,7 @@ export const choice = (box, ...label) => h("label", "choice", box, h("span", "",
 
 /** @param {(string | [value: string, label: string])[]} options */
 export function select(options) {
-  const pairs = options.map((it) => (typeof it === "string" ? [it, it] : it));
+  const pairs = options.map((option) => (typeof option === "string" ? [option, option] : option));
   return h(
     "select",
     "",
@@ -69,43 +69,45 @@ export function select(options) {
 }
 
 /**
- * A form that keeps what was typed if `act` fails.
+ * Returns a form that runs `act` on submission, and preserves the input if `act` fails.
  * @param {Child} body @param {string} verb @param {() => unknown} act
  * @param {{danger?: boolean, disabled?: boolean, beside?: Child}} options
  */
 export function form(body, verb, act, { danger, disabled, beside } = {}) {
-  const trouble = h("div", { role: "alert" });
+  const errorBox = h("div", { role: "alert" });
   const submit = h("button", { class: danger ? "primary danger" : "primary", disabled }, verb);
   /** @param {Event} event */
   const onsubmit = (event) => {
     event.preventDefault();
-    put(trouble);
-    busy(submit, act, (error) => (trouble.isConnected ? put(trouble, failure(error)) : tell(verb, failure(error))));
+    put(errorBox);
+    runAction(submit, act, (error) =>
+      errorBox.isConnected ? put(errorBox, errorNotice(error)) : infoDialog(verb, errorNotice(error)),
+    );
   };
   return h(
     "form",
     { class: "stack", autocomplete: "off", spellcheck: "false", onsubmit },
     body,
-    trouble,
+    errorBox,
     h("footer", "row", beside, submit),
   );
 }
 
 /**
- * Asks before `act` runs. What that answers is announced.
+ * Opens a dialog that runs `act` on confirmation. The text that `act` returns is shown as a toast.
  * @param {string} title @param {Child} body @param {string} verb @param {() => Promise<string | void>} act
  */
-export function ask(title, body, verb, act, { danger = false } = {}) {
+export function confirmDialog(title, body, verb, act, { danger = false } = {}) {
   const finish = async () => {
-    const said = await act();
+    const message = await act();
     dialog.close();
-    if (said) toast(said);
+    if (message) toast(message);
   };
   const dialog = open(title, form(body, verb, finish, { danger, beside: button("Cancel", () => dialog.close()) }));
 }
 
-/** @param {string} title @param {Child} body */
-export function tell(title, body) {
+/** Opens a dialog that only has a Close button. @param {string} title @param {Child} body */
+export function infoDialog(title, body) {
   const dialog = open(
     title,
     h(
@@ -131,10 +133,11 @@ function open(title, body) {
 }
 
 /**
- * The control is marked and not disabled, which would take the focus from it.
+ * Runs `act` unless the control is busy. The control is marked with aria-busy, because disabling it would remove the
+ * focus.
  * @param {Element} control @param {() => unknown} act @param {(error: unknown) => void} report
  */
-async function busy(control, act, report) {
+async function runAction(control, act, report) {
   if (control.ariaBusy) return;
   control.ariaBusy = "true";
   try {

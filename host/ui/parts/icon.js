@@ -1,4 +1,4 @@
-// Line drawings on a grid of 20 by 20.
+// SVG line icons on a 20 by 20 grid.
 
 import { svg } from "../core/dom.js";
 

@@ -1,17 +1,17 @@
-// Replicas on their way to other nodes, and why.
+// Lists the replicas that are moving to other nodes, with the reason for each move.
 
 /** @import { Child } from "../core/dom.js" */
 /** @import { Move } from "../core/model.js" */
 import { get } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
-import { NONE, nodeName, whole } from "../core/format.js";
+import { NONE, nodeName, integer } from "../core/format.js";
 import { repeat } from "../core/poll.js";
-import { may } from "../core/session.js";
+import { hasRole } from "../core/session.js";
 import { card, fsmLink } from "./blocks.js";
 import { table } from "./table.js";
 
 const SHOWN_MOVES = 20;
-const PAUSE_MS = 2000;
+const POLL_INTERVAL_MS = 2000;
 
 /** @type {Record<string, string>} */
 const REASONS = {
@@ -25,14 +25,14 @@ const REASONS = {
 };
 
 /**
- * Shows `view` of a document about placement, or says that the document could not be fetched.
+ * Polls a placement endpoint and renders the response with `view`, or shows a note if the request fails.
  * @template Data
  * @param {AbortSignal} signal @param {string} url @param {(data: Data) => Child} view
  */
 export function livePlacement(signal, url, view) {
   const body = h("div", "contents");
   const unknown = () => h("small", "", "Replica moves are unknown: the placement could not be fetched.");
-  repeat(signal, PAUSE_MS, async () => patch(body, await get(url, signal).then(view, unknown)));
+  repeat(signal, POLL_INTERVAL_MS, async () => patch(body, await get(url, signal).then(view, unknown)));
   return body;
 }
 
@@ -42,13 +42,13 @@ export function movesCard({ moves }) {
   const list = table(
     moves.slice(0, SHOWN_MOVES),
     [
-      ["Fsm", (it) => (may("read") ? fsmLink(it.fsm) : it.fsm)],
-      ["From", (it) => it.from.map(nodeName).join(", ") || NONE],
-      ["To", (it) => it.to.map(nodeName).join(", ") || NONE],
-      ["Reason", (it) => [it.reason, h("small", "", REASONS[it.reason])]],
+      ["Fsm", (move) => (hasRole("read") ? fsmLink(move.fsm) : move.fsm)],
+      ["From", (move) => move.from.map(nodeName).join(", ") || NONE],
+      ["To", (move) => move.to.map(nodeName).join(", ") || NONE],
+      ["Reason", (move) => [move.reason, h("small", "", REASONS[move.reason])]],
     ],
     "No replicas are moving.",
   );
-  const more = moves.length > SHOWN_MOVES && h("small", "", `${SHOWN_MOVES} of ${whole(moves.length)}`);
+  const more = moves.length > SHOWN_MOVES && h("small", "", `${SHOWN_MOVES} of ${integer(moves.length)}`);
   return card("Moving replicas", list, more);
 }

@@ -2,7 +2,7 @@
 
 /** @import { Child } from "../core/dom.js" */
 import { h, patch } from "../core/dom.js";
-import { card, empty, failure } from "./blocks.js";
+import { card, empty, errorNotice } from "./blocks.js";
 
 /**
  * @template {{next?: string}} Page
@@ -14,21 +14,22 @@ export function cursorPages(title, load, view) {
   const [body, buttons] = [h("div", "", empty("Loading\u2026")), h("div", "row pager")];
   let latestRequest = 0;
   /** @param {string} label @param {string[] | false} cursors */
-  const turn = (label, cursors) => h("button", { disabled: !cursors, onclick: () => cursors && show(cursors) }, label);
+  const pageButton = (label, cursors) =>
+    h("button", { disabled: !cursors, onclick: () => cursors && show(cursors) }, label);
   /** @param {string[]} cursors `next` of each page before the one to show. @returns {Promise<void>} */
   const show = async (cursors) => {
     const [request, after] = [++latestRequest, cursors.at(-1)];
     const { content, next } = await load(after ? `&after=${encodeURIComponent(after)}` : "").then(
       (page) => ({ content: view(page), next: page.next }),
-      (error) => ({ content: failure(error), next: undefined }),
+      (error) => ({ content: errorNotice(error), next: undefined }),
     );
     if (request !== latestRequest) return;
     patch(body, content);
     patch(
       buttons,
-      turn("Reload", cursors),
-      turn("Previous", cursors.length > 0 && cursors.slice(0, -1)),
-      turn("Next", next !== undefined && [...cursors, next]),
+      pageButton("Reload", cursors),
+      pageButton("Previous", cursors.length > 0 && cursors.slice(0, -1)),
+      pageButton("Next", next !== undefined && [...cursors, next]),
     );
   };
   show([]);

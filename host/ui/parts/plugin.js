@@ -1,11 +1,11 @@
-// Choosing a plugin: one that the cluster has, or a file to upload.
+// Form controls for selecting a stored plugin or uploading a file.
 
 /** @import { Plugin } from "../core/model.js" */
 import { get, path, send } from "../core/api.js";
 import { h, put } from "../core/dom.js";
-import { short } from "../core/format.js";
+import { shortDigest } from "../core/format.js";
 import { uploadPlugin } from "../core/upload.js";
-import { digest, failure } from "./blocks.js";
+import { digest, errorNotice } from "./blocks.js";
 import { field, select } from "./controls.js";
 
 /** @param {Plugin} plugin */
@@ -18,7 +18,7 @@ export async function loadPlugins(signal) {
   return plugins.sort((a, b) => a.name.localeCompare(b.name));
 }
 
-/** `read` uploads the file, and answers its digest. */
+/** Returns a file input. Its `read` function uploads the file and returns the digest. */
 export function pluginFile() {
   const input = h("input", { type: "file", accept: ".wasm,.sig", multiple: true });
   return {
@@ -27,27 +27,29 @@ export function pluginFile() {
   };
 }
 
-/** `read` answers the digest of a plugin that the cluster has by then. */
+/** Returns a plugin selector. Its `read` function uploads the plugin if necessary and returns the digest. */
 export function pluginPicker() {
-  const [file, stored, trouble] = [pluginFile(), select([["", "Upload a file"]]), h("div")];
+  const [file, stored, errorBox] = [pluginFile(), select([["", "Upload a file"]]), h("div")];
   stored.onchange = () => void (file.element.hidden = stored.value !== "");
   loadPlugins().then(
     (plugins) =>
       stored.append(
-        ...plugins.map((it) => h("option", { value: it.digest }, `${it.name} ${it.version} (${short(it.digest)})`)),
+        ...plugins.map((plugin) =>
+          h("option", { value: plugin.digest }, `${plugin.name} ${plugin.version} (${shortDigest(plugin.digest)})`),
+        ),
       ),
-    (error) => put(trouble, failure(error)),
+    (error) => put(errorBox, errorNotice(error)),
   );
   return {
-    element: h("div", "stack", field("Plugin", stored), file.element, trouble),
+    element: h("div", "stack", field("Plugin", stored), file.element, errorBox),
     read: async () => stored.value || file.read(),
   };
 }
 
 /** @param {File[]} files */
 async function upload(files) {
-  const { plugins = [], signatures = [] } = Object.groupBy(files, (it) =>
-    it.name.endsWith(".sig") ? "signatures" : "plugins",
+  const { plugins = [], signatures = [] } = Object.groupBy(files, (file) =>
+    file.name.endsWith(".sig") ? "signatures" : "plugins",
   );
   if (plugins.length !== 1) throw new Error("Choose one .wasm file.");
   const sha256 = await uploadPlugin(await plugins[0].arrayBuffer());

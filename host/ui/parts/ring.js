@@ -1,4 +1,4 @@
-// The nodes in a circle, with a line from the leader to each that follows it.
+// Draws the nodes in a circle, with a line from the leader to each reachable node.
 
 /** @import { Cluster, ClusterNode } from "../core/cluster.js" */
 import { svg } from "../core/dom.js";
@@ -7,7 +7,7 @@ import { nodeName } from "../core/format.js";
 const RADIUS = 78;
 
 /** @param {Cluster} cluster @param {ClusterNode} member */
-export function standing(cluster, member) {
+export function nodeStatus(cluster, member) {
   if (member.running === false) return "killed";
   if (!member.reachable) return "unreachable";
   if (member.node === cluster.leader) return "leader";
@@ -16,7 +16,7 @@ export function standing(cluster, member) {
 }
 
 /** @param {Cluster} cluster @param {ClusterNode} member */
-export function standingTone(cluster, member) {
+export function nodeTone(cluster, member) {
   if (!member.reachable) return "bad";
   if (!cluster.leader) return "warn";
   return member.node === cluster.leader ? "info" : "";
@@ -26,11 +26,11 @@ export function standingTone(cluster, member) {
 export function ring(cluster) {
   const count = cluster.members.length;
   const size = Math.min(26, 180 / count);
-  const placed = cluster.members.map((member, at) => {
-    const [angle, radius] = [(2 * Math.PI * at) / count, count > 1 ? RADIUS : 0];
+  const placed = cluster.members.map((member, index) => {
+    const [angle, radius] = [(2 * Math.PI * index) / count, count > 1 ? RADIUS : 0];
     return { member, x: radius * Math.sin(angle), y: -radius * Math.cos(angle) };
   });
-  const leader = placed.find((it) => it.member.node === cluster.leader);
+  const leader = placed.find((point) => point.member.node === cluster.leader);
   const links = placed.map(
     ({ member, x, y }) => leader && member.reachable && svg("line", { x1: leader.x, y1: leader.y, x2: x, y2: y }),
   );
@@ -41,14 +41,14 @@ export function ring(cluster) {
       : { y: (y < 0 ? -1 : 1) * (size + 16) };
     return svg(
       "g",
-      { class: `node ${standingTone(cluster, member)}`, transform: `translate(${x} ${y})` },
+      { class: `node ${nodeTone(cluster, member)}`, transform: `translate(${x} ${y})` },
       svg("circle", { class: "halo", r: size + 6 }),
       svg("circle", { class: "disc", r: size }),
       svg("text", { class: "id", "font-size": size * 0.6 }, nodeName(member.node)),
-      svg("text", where, standing(cluster, member)),
+      svg("text", where, nodeStatus(cluster, member)),
     );
   });
-  const label = cluster.members.map((it) => `${nodeName(it.node)}: ${standing(cluster, it)}`).join(", ");
+  const label = cluster.members.map((member) => `${nodeName(member.node)}: ${nodeStatus(cluster, member)}`).join(", ");
   const viewBox = `-180 -132 360 ${count === 3 ? 218 : 264}`;
   return svg(
     "svg",

@@ -1,8 +1,8 @@
-// Tables. A long one holds all its rows as data, and only one page of them as elements.
+// Table components. A paged table keeps all rows in memory, but renders only the current page.
 
 /** @import { Child } from "../core/dom.js" */
 import { h, patch } from "../core/dom.js";
-import { whole } from "../core/format.js";
+import { integer } from "../core/format.js";
 import { empty } from "./blocks.js";
 import { polled } from "./live.js";
 
@@ -17,23 +17,27 @@ export const PAGE_ROWS = 25;
  * @template Row
  * @typedef {object} Layout
  * @property {Column<Row>[]} columns
- * @property {(row: Row) => unknown[]} words What the filter searches.
- * @property {string} none Said when there is no row.
- * @property {Child} [tools] Stands beside the filter.
+ * @property {(row: Row) => unknown[]} words Returns the values that the filter searches.
+ * @property {string} none The text to show when there are no rows.
+ * @property {Child} [tools] Controls to show beside the filter.
  */
 
 /**
  * @template Row
- * @param {Row[]} rows @param {Column<Row>[]} columns @param {string} none
+ * @param {Row[]} rows @param {Column<Row>[]} columns @param {string} emptyText
  */
-export function table(rows, columns, none) {
-  if (rows.length === 0) return empty(none);
-  const titles = columns.map(([title, , look]) => h("th", { scope: "col", class: look }, h("span", "", title)));
+export function table(rows, columns, emptyText) {
+  if (rows.length === 0) return empty(emptyText);
+  const titles = columns.map(([title, , className]) =>
+    h("th", { scope: "col", class: className }, h("span", "", title)),
+  );
   const lines = rows.map((row) =>
     h(
       "tr",
       "",
-      columns.map(([title, cell, look]) => h("td", { class: look, "data-title": title }, h("div", "", cell(row)))),
+      columns.map(([title, cell, className]) =>
+        h("td", { class: className, "data-title": title }, h("div", "", cell(row))),
+      ),
     ),
   );
   return h("div", "scroll", h("table", "", h("thead", "", h("tr", "", titles)), h("tbody", "", lines)));
@@ -43,17 +47,17 @@ export function table(rows, columns, none) {
 export const filterBox = (oninput) =>
   h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter", oninput });
 
-/** @param {number} first @param {number} total @param {(first: number) => void} turn */
-export function pager(first, total, turn) {
+/** @param {number} first @param {number} total @param {(first: number) => void} goToOffset */
+export function pager(first, total, goToOffset) {
   const end = Math.min(first + PAGE_ROWS, total);
   const buttons = total > PAGE_ROWS && [
-    h("button", { disabled: first === 0, onclick: () => turn(first - PAGE_ROWS) }, "Previous"),
-    h("button", { disabled: end === total, onclick: () => turn(end) }, "Next"),
+    h("button", { disabled: first === 0, onclick: () => goToOffset(first - PAGE_ROWS) }, "Previous"),
+    h("button", { disabled: end === total, onclick: () => goToOffset(end) }, "Next"),
   ];
   return h(
     "div",
     "row pager",
-    total > 0 && h("small", "", `${whole(first + 1)}\u2013${whole(end)} of ${whole(total)}`),
+    total > 0 && h("small", "", `${integer(first + 1)}\u2013${integer(end)} of ${integer(total)}`),
     buttons,
   );
 }
@@ -118,9 +122,10 @@ export class PagedTable {
 /**
  * A paged table that keeps itself up to date.
  * @template Row
- * @param {AbortSignal} signal @param {() => Promise<Row[]>} load @param {Layout<Row>} layout @param {number} [pauseMs]
+ * @param {AbortSignal} signal @param {() => Promise<Row[]>} load @param {Layout<Row>} layout
+ * @param {number} [intervalMs]
  */
-export function liveTable(signal, load, layout, pauseMs) {
+export function liveTable(signal, load, layout, intervalMs) {
   const paged = new PagedTable(layout);
-  return polled(signal, paged.element, async () => paged.draw(await load()), pauseMs);
+  return polled(signal, paged.element, async () => paged.draw(await load()), intervalMs);
 }

@@ -1,4 +1,4 @@
-// Light or dark: as the system is, unless the reader chose the other.
+// The light or dark theme, which follows the system setting unless the user overrides it.
 
 const KEY = "coracle.theme";
 
