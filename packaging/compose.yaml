@@ -5,7 +5,7 @@ name: coracle
 
 x-environment: &environment
   CORACLE_PEERS: db1,db2,db3
-  CORACLE_SECRET: ${CORACLE_SECRET:?put one into .env, as from openssl rand -hex 32}
+  CORACLE_SECRET: ${CORACLE_SECRET:?set it in .env to the output of openssl rand -hex 32}
 
 x-node: &node
   image: localhost/coracle:0.4.0

@@ -15,7 +15,7 @@ tests:
     promql_expr_test:
       - {eval_time: 0m, exp_samples: [], expr: &firing 'count by (alertname, job) (ALERTS{alertstate="firing"})'}
       - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleNodeDown",job="bad"}', value: 1}], expr: *firing}
-  # It lasts beyond the day for which the node's own metric counts, and ends when a node is back.
+  # The alert outlasts the one-day lookback of the node's own metric, and resolves when a node returns.
   - name: CoracleClusterDown
     interval: 5m
     input_series:

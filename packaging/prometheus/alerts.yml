@@ -1,10 +1,10 @@
-# Alerts for Prometheus. Give each cluster a job of its own.
-# Put the address of your copy of the manual before each runbook_url.
+# Prometheus alerting rules. Use a separate scrape job for each cluster.
+# Prefix each runbook_url with the URL of your copy of the manual.
 groups:
   - name: coracle
     rules:
-      # Whatever its job is called, a node is a target that has had this metric. The rule reads its own result, and so
-      # remembers a node for as long as that is a target.
+      # Identifies Coracle nodes as the targets that have exported coracle_build_info, regardless of the job name. The
+      # rule reads its own result, so it remembers a node for as long as the node remains a target.
       - record: instance:coracle_build_info:seen
         expr: |-
           (
@@ -253,14 +253,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "An upgrade of {{ $labels.fsm }} has failed its probation, and was rolled back"
+          summary: "An upgrade of {{ $labels.fsm }} failed during probation and was rolled back automatically"
           runbook_url: docs/operators/alerts.md#failed-probations
       - alert: CoracleRollbackFailed
         expr: max by (job, fsm) (coracle_fsm_automatic_rollback{result="failed"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "An upgrade of {{ $labels.fsm }} has failed its probation, and was not rolled back"
+          summary: "An upgrade of {{ $labels.fsm }} failed during probation, and the automatic rollback failed too"
           runbook_url: docs/operators/alerts.md#failed-probations
       - alert: CoracleCommandsSlow
         expr: increase(coracle_slow_commands_total[5m]) > 10
