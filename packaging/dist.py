@@ -37,7 +37,7 @@ def manuals(program: Program, share: Path) -> None:
 
 
 def crates(work: Path, out: Path) -> None:
-    names = ["coracle", "coracle-proto", *(f"coracle-{it.name}" for it in (ROOT / "host/crates").iterdir())]
+    names = ["coracle", "coracle-proto", *(f"coracle-{crate.name}" for crate in (ROOT / "host/crates").iterdir())]
     # `--no-verify` saves a build: the test slice `sources` compiles the packaged crates.
     run("cargo", "package", "-q", "--locked", "--allow-dirty", "--no-verify", "--target-dir", work,
         *(f"--package={name}" for name in names))
@@ -58,7 +58,7 @@ def release(target: Path, machines: list[str]) -> None:
     tree(out, {name: ROOT / "packaging" / name for name in ["compose.yaml", "kubernetes.yaml"]})
     crates(work, out / "crates")
     # Build the native architecture first, because its executable generates the man pages without an emulator.
-    for machine in sorted(machines, key=lambda it: it != platform.machine()):
+    for machine in sorted(machines, key=lambda name: name != platform.machine()):
         program = Program(machine, work / machine)
         program.build(target / "dist-build/cargo", out)
         if not share.exists():

@@ -1,4 +1,4 @@
-"""The archive, and the packages for pip, Debian and npm."""
+"""Builds the tar archive and the packages for pip, Debian and npm."""
 
 import base64
 import copy
@@ -16,7 +16,7 @@ from program import NOTICES, ROOT, SUMMARY, VERSION, Program, run, tree
 def wheel(program: Program, share: Path, out: Path) -> None:
     """Adds the notices and the manual to maturin's wheel, which takes such files only from the checkout."""
     with zipfile.ZipFile(program.wheel) as made:
-        entries = {it.filename: it for it in made.infolist()}
+        entries = {entry.filename: entry for entry in made.infolist()}
         files = {name: made.read(name) for name in entries}
     [record] = (name for name in files if name.endswith(".dist-info/RECORD"))
     info = record.removesuffix("/RECORD")

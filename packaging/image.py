@@ -9,18 +9,18 @@ from pathlib import Path
 from program import NOTICES, ROOT, SUMMARY, VERSION, Program, run, tree
 
 USER = 65532
-FOLDER = "var/lib/coracle"
+DATA_DIR = "var/lib/coracle"
 LIBRARIES = ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1"]
 
 
 @cache
 def apt(program: Program) -> list[str]:
     """Returns an `apt-get` command with separate package lists, so that the system's lists do not change."""
-    folder, processor = program.work / "apt", program.architecture.debian
-    (folder / "lists/partial").mkdir(parents=True)
-    command = ["apt-get", "-qq", *(f"-o={it}" for it in [
+    directory, processor = program.work / "apt", program.architecture.debian
+    (directory / "lists/partial").mkdir(parents=True)
+    command = ["apt-get", "-qq", *(f"-o={option}" for option in [
         f"APT::Architecture={processor}", f"APT::Architectures={processor}", "Acquire::Languages=none",
-        f"Dir::State={folder}", "Dir::State::status=/dev/null", f"Dir::Cache={folder}",
+        f"Dir::State={directory}", "Dir::State::status=/dev/null", f"Dir::Cache={directory}",
     ])]
     run(*command, "update")
     return command
@@ -28,15 +28,15 @@ def apt(program: Program) -> list[str]:
 
 def unpack(program: Program, name: str) -> tuple[Path, dict[str, str | Path]]:
     """Returns the files of a distribution package, and the licences and metadata that must accompany them."""
-    folder = program.work / "apt"
-    run(*apt(program), "download", name, at=folder)
-    [package] = folder.glob(f"{name}_*.deb")
-    run("dpkg-deb", "--extract", package, folder / name)
+    directory = program.work / "apt"
+    run(*apt(program), "download", name, at=directory)
+    [package] = directory.glob(f"{name}_*.deb")
+    run("dpkg-deb", "--extract", package, directory / name)
     terms = f"usr/share/doc/{name}/copyright"
-    cited = re.findall(r"usr/share/common-licenses/[\w.-]*\w", (folder / name / terms).read_text())
-    return folder / name, {
-        terms: folder / name / terms,
-        **{it: Path("/", it) for it in cited},
+    cited = re.findall(r"usr/share/common-licenses/[\w.-]*\w", (directory / name / terms).read_text())
+    return directory / name, {
+        terms: directory / name / terms,
+        **{path: Path("/", path) for path in cited},
         # Image scanners look here for the installed packages.
         f"var/lib/dpkg/status.d/{name}": run("dpkg-deb", "--field", package),
     }
@@ -45,26 +45,27 @@ def unpack(program: Program, name: str) -> tuple[Path, dict[str, str | Path]]:
 @cache
 def libc(program: Program) -> Path:
     """Returns a root directory that contains glibc."""
-    files, papers = unpack(program, "libc6")
+    files, metadata = unpack(program, "libc6")
     libraries, loader = f"lib/{program.machine}-linux-gnu", program.architecture.loader
     found = next(files.rglob("libc.so.6")).parent
     return tree(program.work / "libc", {
         **{f"{libraries}/{name}": found / name for name in LIBRARIES},
         loader: found / Path(loader).name,
-        **papers,
+        **metadata,
         "etc/os-release": Path("/etc/os-release"),
     })
 
 
-def authorities(program: Program) -> dict[str, str | Path]:
+def ca_certificates(program: Program) -> dict[str, str | Path]:
     """Takes the CA certificates from the package, because the system's bundle may contain private CAs."""
-    files, papers = unpack(program, "ca-certificates")
+    files, metadata = unpack(program, "ca-certificates")
     certificates = sorted(files.glob("usr/share/ca-certificates/mozilla/*.crt"))
-    return {"etc/ssl/certs/ca-certificates.crt": "".join(f"{it.read_text().strip()}\n" for it in certificates), **papers}
+    bundle = "".join(f"{cert.read_text().strip()}\n" for cert in certificates)
+    return {"etc/ssl/certs/ca-certificates.crt": bundle, **metadata}
 
 
-def owned(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    member.uid = member.gid = USER if member.name == f"./{FOLDER}" else 0
+def set_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    member.uid = member.gid = USER if member.name == f"./{DATA_DIR}" else 0
     member.uname = member.gname = ""
     return member
 
@@ -72,7 +73,7 @@ def owned(member: tarfile.TarInfo) -> tarfile.TarInfo:
 def layer(program: Program) -> Path:
     top = tree(program.work / "rootfs", {
         ".": libc(program),
-        **authorities(program),
+        **ca_certificates(program),
         "usr/bin/coracle": program.file,
         "usr/share/doc/coracle/LICENSE": ROOT / "LICENSE",
         f"usr/share/doc/coracle/{NOTICES}": program.notices,
@@ -80,19 +81,19 @@ def layer(program: Program) -> Path:
         "etc/group": f"root:x:0:\ncoracle:x:{USER}:\n",
         "etc/nsswitch.conf": "hosts: files dns\n",
     })
-    for folder, mode in [(FOLDER, 0o700), ("tmp", 0o1777)]:
-        (top / folder).mkdir()
-        (top / folder).chmod(mode)
+    for directory, mode in [(DATA_DIR, 0o700), ("tmp", 0o1777)]:
+        (top / directory).mkdir()
+        (top / directory).chmod(mode)
     file = program.work / "layer.tar"
     with tarfile.open(file, "w") as packed:
-        packed.add(top, ".", filter=owned)
+        packed.add(top, ".", filter=set_owner)
     return file
 
 
 def oci(program: Program, out: Path) -> None:
     layout, name = program.work / "oci", f"--image=oci:{VERSION}"
     settings = [
-        f"user={USER}:{USER}", "entrypoint=/usr/bin/coracle", "cmd=start", f"cmd=/{FOLDER}", f"volume=/{FOLDER}",
+        f"user={USER}:{USER}", "entrypoint=/usr/bin/coracle", "cmd=start", f"cmd=/{DATA_DIR}", f"volume=/{DATA_DIR}",
         "env=PATH=/usr/bin", "env=HOME=/tmp", "workingdir=/tmp",
         "exposedports=7400/udp", "exposedports=7401/tcp", "exposedports=7402/tcp",
         f"label=org.opencontainers.image.version={VERSION}", f"label=org.opencontainers.image.description={SUMMARY}",
@@ -101,17 +102,18 @@ def oci(program: Program, out: Path) -> None:
         ["init", "--layout=oci"],
         ["new", name],
         ["raw", "add-layer", name, str(layer(program))],
-        ["config", name, f"--architecture={program.architecture.debian}", *(f"--config.{it}" for it in settings)],
+        ["config", name, f"--architecture={program.architecture.debian}",
+         *(f"--config.{setting}" for setting in settings)],
         ["gc", "--layout=oci"],
     ]:
         run("umoci", *step, at=program.work)
     name_for_engines(layout)
     run("tar", "--owner=0", "--group=0", "--mode=a+rX", "-cf", out / f"{program.name}.oci.tar",
-        *sorted(it.name for it in layout.iterdir()), at=layout)
+        *sorted(path.name for path in layout.iterdir()), at=layout)
 
 
 def name_for_engines(layout: Path) -> None:
-    """OCI knows only the tag. containerd takes the name from an annotation, and `docker load` from manifest.json."""
+    """Adds the image name, which OCI omits: as an annotation for containerd, and in manifest.json for Docker."""
 
     def blob(descriptor: dict[str, str]) -> str:
         return "blobs/" + descriptor["digest"].replace(":", "/")
@@ -122,5 +124,6 @@ def name_for_engines(layout: Path) -> None:
     [entry] = index["manifests"]
     entry["annotations"]["io.containerd.image.name"] = name
     manifest = json.loads((layout / blob(entry)).read_text())
-    docker = {"Config": blob(manifest["config"]), "RepoTags": [name], "Layers": [blob(it) for it in manifest["layers"]]}
+    docker = {"Config": blob(manifest["config"]), "RepoTags": [name],
+              "Layers": [blob(item) for item in manifest["layers"]]}
     tree(layout, {"index.json": json.dumps(index), "manifest.json": json.dumps([docker])})

@@ -42,7 +42,7 @@ metadata:
 spec:
   serviceName: coracle-nodes
   replicas: 3
-  # No node becomes ready alone. Updates still go one by one.
+  # Start the pods together, because no node becomes ready alone. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -59,7 +59,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        # Otherwise each start would open the keys to the group.
+        # Otherwise Kubernetes would make the private keys group-readable on every start.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       affinity:
@@ -94,7 +94,7 @@ spec:
             - {name: quic, containerPort: 7400, protocol: UDP}
             - {name: https, containerPort: 7401}
             - {name: bootstrap, containerPort: 7402}
-          # A new node waits for its peers, and after a crash the whole log is read.
+          # Startup can be slow: a new node waits for its peers, and crash recovery reads the whole log.
           startupProbe:
             httpGet: {path: /livez, port: 7401, scheme: HTTPS}
             periodSeconds: 2

@@ -32,28 +32,28 @@ def crates(program: Program) -> list[Crate]:
     """Returns the third-party crates, including build dependencies but excluding development dependencies."""
     targets = [program.target, "wasm32-unknown-unknown"]
     known = json.loads(run("cargo", "metadata", "--locked", "--format-version=1",
-                           *(f"--filter-platform={it}" for it in targets)))
-    packages = {it["id"]: it for it in known["packages"]}
+                           *(f"--filter-platform={target}" for target in targets)))
+    packages = {package["id"]: package for package in known["packages"]}
     uses = {
-        node["id"]: [it["pkg"] for it in node["deps"] if any(way["kind"] != "dev" for way in it["dep_kinds"])]
+        node["id"]: [dep["pkg"] for dep in node["deps"] if any(use["kind"] != "dev" for use in dep["dep_kinds"])]
         for node in known["resolve"]["nodes"]
     }
-    members = {packages[it]["name"]: it for it in known["workspace_members"]}
+    members = {packages[member]["name"]: member for member in known["workspace_members"]}
     found, left = set(), [members[name] for name in PRODUCTS]
     while left:
         if (crate := left.pop()) not in found:
             found.add(crate)
             left += uses[crate]
-    return [packages[it] for it in sorted(found) if packages[it]["source"]]
+    return [packages[key] for key in sorted(found) if packages[key]["source"]]
 
 
 def own_texts(crate: Crate) -> list[str]:
     """Finds a crate's licence texts, including those of vendored code in its subdirectories."""
     top = Path(crate["manifest_path"]).parent
-    files = {it for it in top.rglob("*") if NOTICE.match(it.name) or it.parent == top / "LICENSES"}
+    files = {path for path in top.rglob("*") if NOTICE.match(path.name) or path.parent == top / "LICENSES"}
     if crate["license_file"]:
         files.add(top / crate["license_file"])
-    return [it.read_text(errors="replace") for it in sorted(files) if it.is_file()]
+    return [path.read_text(errors="replace") for path in sorted(files) if path.is_file()]
 
 
 def standard_texts(crate: Crate, rust: Path) -> list[str]:
@@ -61,10 +61,10 @@ def standard_texts(crate: Crate, rust: Path) -> list[str]:
     if crate["license"] == "0BSD":
         return ["The BSD Zero Clause License asks for no notice.\n"]
     for choice in re.split(r" OR |/", crate["license"] or "no licence"):
-        files = [rust / "licenses" / f"{it.strip('() ')}.txt" for it in re.split(" AND | WITH ", choice)]
-        if all(it.exists() for it in files):
+        files = [rust / "licenses" / f"{name.strip('() ')}.txt" for name in re.split(" AND | WITH ", choice)]
+        if all(path.exists() for path in files):
             holders = ", ".join(crate["authors"]) or f"the authors of {crate['name']}"
-            return [it.read_text().replace("<year> <copyright holders>", holders) for it in files]
+            return [path.read_text().replace("<year> <copyright holders>", holders) for path in files]
     raise MissingNotice(f"{crate['name']} {crate['version']} has no text for its licence ({crate['license']})")
 
 
@@ -76,8 +76,8 @@ def works(program: Program) -> Iterator[tuple[str, list[str]]]:
 
     page = re.sub(r"<[^>]*>", "", (rust / "COPYRIGHT-library.html").read_text())
     library = re.sub(r"\n\s*\n", "\n\n", html.unescape(page))
-    named = [it for it in sorted((rust / "licenses").iterdir()) if it.stem in library]
-    yield "Rust's standard library", [library, *(it.read_text() for it in named)]
+    named = [path for path in sorted((rust / "licenses").iterdir()) if path.stem in library]
+    yield "Rust's standard library", [library, *(path.read_text() for path in named)]
 
     # Zig links the program, and adds its own routines for arithmetic and for unwinding.
     zig = importlib.util.find_spec("ziglang")

@@ -30,7 +30,7 @@ ARCHITECTURES = {
 
 def run(*words: str | Path, at: Path = ROOT) -> str:
     """Runs a command and returns its standard output. Standard error is not captured."""
-    return subprocess.run([str(it) for it in words], cwd=at, check=True, stdout=subprocess.PIPE, text=True).stdout
+    return subprocess.run([str(word) for word in words], cwd=at, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
 def tree(top: Path, files: Mapping[str, str | Path]) -> Path:
@@ -41,7 +41,7 @@ def tree(top: Path, files: Mapping[str, str | Path]) -> Path:
         if isinstance(source, str):
             file.write_text(source)
         elif source.is_dir():
-            tree(file, {it.name: it for it in source.iterdir()})
+            tree(file, {path.name: path for path in source.iterdir()})
         else:
             shutil.copyfile(source, file)
             file.chmod(0o755 if source.stat().st_mode & 0o100 else 0o644)
@@ -79,13 +79,13 @@ class Program:
     def notices(self) -> Path:
         return self.work / NOTICES
 
-    def build(self, cargo_folder: Path, out: Path) -> None:
+    def build(self, target_dir: Path, out: Path) -> None:
         """Builds the wheel and extracts its executable and SBOM. maturin verifies compatibility with an old glibc."""
         run("rustup", "-q", "target", "add", self.target)
-        run("maturin", "build", "--release", "--locked", "--zig", "--target", self.target, "--target-dir", cargo_folder,
+        run("maturin", "build", "--release", "--locked", "--zig", "--target", self.target, "--target-dir", target_dir,
             "--out", self.work, at=ROOT / "packaging/wheel")
         with zipfile.ZipFile(self.wheel) as packed:
             for ending, file in [("/scripts/coracle", self.file), (".cyclonedx.json", out / f"{self.name}.cdx.json")]:
-                [member] = (it for it in packed.namelist() if it.endswith(ending))
+                [member] = (name for name in packed.namelist() if name.endswith(ending))
                 file.write_bytes(packed.read(member))
         self.file.chmod(0o755)

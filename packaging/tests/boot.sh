@@ -1,6 +1,6 @@
 #!/bin/sh
-# In new namespaces: starts systemd, with no unit but ours, on a copy of this machine's files that is lost at the end.
-# $1 is an empty folder, and $2 one that appears as /mnt.
+# Starts systemd with only Coracle's unit, on a temporary overlay of the root file system. Run it in new namespaces.
+# $1 is an empty directory, and $2 is the directory to mount at /mnt.
 set -eu
 mount -t tmpfs none "$1"
 cd "$1"
@@ -24,6 +24,6 @@ umount -l /old
 rm -rf /etc/systemd/system /usr/lib/systemd/system /usr/lib/systemd/system-generators /usr/sbin/policy-rc.d
 mkdir -p /etc/systemd/system/coracle.service.d
 for target in default sysinit basic multi-user; do echo '[Unit]' >/etc/systemd/system/$target.target; done
-# There is no journal, and no minute to wait.
+# Log to a file because there is no journal, and shorten the watchdog timeout to keep the test fast.
 printf '%s\n' '[Service]' StandardOutput=append:/mnt/log WatchdogSec=6 LimitCORE=0 >/etc/systemd/system/coracle.service.d/test.conf
 exec env -i container=other /usr/lib/systemd/systemd --log-target=null

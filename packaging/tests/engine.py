@@ -1,4 +1,4 @@
-"""What a container engine does with the image, by namespaces: a network of their own, names, a volume and no rights."""
+"""A minimal container engine that runs the image unprivileged, with a private network, host names and a volume."""
 
 import itertools
 import json
@@ -28,13 +28,14 @@ exec setpriv --no-new-privs --bounding-set=-all,+sys_chroot,+setuid,+setgid /usr
 
 @dataclass
 class Container:
-    """What a manifest says of one."""
+    """A container's settings from a manifest."""
 
     name: str
     env: dict
     volume_at: str
     args: list | None = None
-    # The volume is root's and this group's, as Kubernetes makes it. Docker copies the owner from the image.
+    # If set, root and this group own the volume, as in Kubernetes. Otherwise the owner comes from the image, as in
+    # Docker.
     group: int | None = None
     running: ExitStack = field(default_factory=ExitStack)
 
@@ -63,14 +64,14 @@ class Engine(ExitStack):
         return holder.pid, ["nsenter", "-n", "-t", str(holder.pid)]
 
     def outside(self, *words):
-        """On the containers' network."""
+        """Runs a command on the containers' network, outside any container."""
         return run(*self.network, *words)
 
     def env(self, container):
-        return dict(it.split("=", 1) for it in self.config["Env"]) | container.env
+        return dict(pair.split("=", 1) for pair in self.config["Env"]) | container.env
 
     def start(self, container):
-        """At an address that it has not had before."""
+        """Starts the container with a new IP address."""
         self.callback(container.running.close)
         number, (holder, network) = next(self.numbers), self.new_network(container.running)
         self.addresses[container.name] = address = f"10.9.0.{number}"

@@ -1,4 +1,4 @@
-"""An author's machine: an empty home, with Python and Node.js and without Rust."""
+"""Simulates a plugin author's computer: an empty home directory, with Python and Node.js but without Rust."""
 
 import json
 import os
@@ -13,7 +13,7 @@ from shell import DEMO, run
 
 
 def free_ports(count):
-    """The first of so many, below those of outgoing connections and of the other tests."""
+    """Returns the first of `count` free ports, below the ephemeral range and the ports of other tests."""
     for first in random.sample(range(10_000, 11_900, count), 50):
         try:
             for port in range(first, first + count):
@@ -33,8 +33,9 @@ class Home(ExitStack):
         self.bin.mkdir(parents=True)
         for tool in ["env", "node", "npm", "sh"]:
             (self.bin / tool).symlink_to(shutil.which(tool))
-        # What is left tells pip and npm how to reach their registries.
-        kept = {name: it for name, it in os.environ.items() if not name.startswith(("CARGO", "CORACLE", "RUST", "XDG"))}
+        # Keep the other variables, which tell pip and npm how to reach their registries.
+        kept = {name: value for name, value in os.environ.items()
+                if not name.startswith(("CARGO", "CORACLE", "RUST", "XDG"))}
         npmrc = run("npm", "config", "get", "userconfig")
         self.env = kept | {"HOME": str(folder), "PATH": str(self.bin), "NPM_CONFIG_USERCONFIG": npmrc}
 
@@ -59,11 +60,11 @@ class Home(ExitStack):
         return process
 
     def knows_its_build(self, *program):
-        """The linker gives the node its commit and the console's pages as one piece. It would run without them."""
+        """Checks the commit id. It is linked in with the console's pages, and a node would run without either."""
         assert re.search(r"\([0-9a-f]{7}\)", self.run(*program, "--version"))
 
     def journey(self, language):
-        """The demo, and a machine from `new` to an upgrade on three nodes."""
+        """Runs the demo, then creates, builds, tests, deploys and upgrades a plugin on three nodes."""
         self.knows_its_build("coracle")
         assert self.coracle("demo --exec -", input=DEMO).endswith("\ncoracle")
         self.coracle(f"new counter --lang {language}")

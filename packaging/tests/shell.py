@@ -23,17 +23,17 @@ def released(pattern):
 
 
 def run(*words, timeout=600, **options):
-    done = subprocess.run([str(it) for it in words], capture_output=True, text=True, check=False, timeout=timeout,
+    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, check=False, timeout=timeout,
                           **options)
     assert done.returncode == 0, f"{words} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout.strip()
 
 
-def eventually(look, seconds=180):
+def eventually(check, seconds=180):
     deadline = time.monotonic() + seconds
     while True:
         try:
-            found = look()
+            found = check()
             assert found
             return found
         except AssertionError:
@@ -43,11 +43,11 @@ def eventually(look, seconds=180):
 
 
 def needs(*programs, root=False):
-    missing = [it for it in programs if not shutil.which(it)] + ["root"] * (root and os.geteuid() != 0)
+    missing = [name for name in programs if not shutil.which(name)] + ["root"] * (root and os.geteuid() != 0)
     if missing:
         (pytest.fail if "CI" in os.environ else pytest.skip)(f"needs {', '.join(missing)}")
 
 
 def child_of(process):
-    """The first process of the namespaces that `unshare --fork` has made."""
+    """Returns the id of the first process in the namespaces that `unshare --fork` created."""
     return int(eventually(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text))

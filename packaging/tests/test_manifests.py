@@ -21,19 +21,19 @@ def engine(tmp_path):
         yield made
 
 
-def lives(engine, nodes, is_ready):
-    """A cluster begins, is updated, moves, and loses each of its volumes in turn."""
+def check_lifecycle(engine, nodes, is_ready):
+    """Bootstraps a cluster, restarts the nodes in turn, changes all addresses, and deletes each volume in turn."""
 
     def coracle(line, node=nodes[1]):
         return engine.exec(node, "coracle", *line.split())
 
     def has_voters(count):
         listed = json.loads(coracle("members list -o json"))
-        voters = [it["node"] for it in listed["members"] if it["role"] == "voter" and it["reachable"]]
+        voters = [row["node"] for row in listed["members"] if row["role"] == "voter" and row["reachable"]]
         assert (len(voters), max(voters, default=0), listed["pending"]) == (3, count, [])
         return all(map(is_ready, nodes))
 
-    def goes_on(word):
+    def check_available(word):
         for node in nodes:
             assert eventually(lambda node=node: coracle("query kv get boat", node)) == "coracle"
         coracle(f"apply kv put last {word}")
@@ -56,14 +56,14 @@ def lives(engine, nodes, is_ready):
     for node in nodes:
         engine.start(node)
     eventually(lambda: has_voters(3))
-    goes_on("moved")
+    check_available("moved")
 
     for count, node in enumerate(nodes, 4):
         engine.lose(node)
         engine.start(node)
         eventually(lambda count=count: has_voters(count))
         assert json.loads(coracle("members list -o json", node))["view"] == count
-        goes_on("replaced")
+        check_available("replaced")
     coracle("health --wait 1m")
 
 
@@ -72,18 +72,19 @@ def test_the_compose_file(engine):
     read = run("docker-compose", "-f", released("compose.yaml"), "config", "--format=json",
                env=os.environ | {"CORACLE_SECRET": SECRET})
     services = json.loads(read)["services"]
-    assert {it["image"] for it in services.values()} == {engine.image}
-    nodes = [Container(name, it["environment"], it["volumes"][0]["target"], it["command"]) for name, it in services.items()]
-    lives(engine, nodes, lambda node: engine.exec(node, *services[node.name]["healthcheck"]["test"][1:]))
+    assert {service["image"] for service in services.values()} == {engine.image}
+    nodes = [Container(name, spec["environment"], spec["volumes"][0]["target"], spec["command"])
+             for name, spec in services.items()]
+    check_lifecycle(engine, nodes, lambda node: engine.exec(node, *services[node.name]["healthcheck"]["test"][1:]))
 
 
 def variables(listed, fields):
-    """As the kubelet expands them."""
+    """Returns the environment variables, expanded as the kubelet expands them."""
     env = {}
     for variable in listed:
         match variable:
             case {"value": text}:
-                env[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda it: env[it[1]], text)
+                env[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: env[match[1]], text)
             case {"valueFrom": {"fieldRef": {"fieldPath": path}}}:
                 env[variable["name"]] = fields[path]
             case {"valueFrom": {"secretKeyRef": {"name": "coracle", "key": "secret"}}}:
@@ -93,7 +94,8 @@ def variables(listed, fields):
 
 def test_the_stateful_set(engine):
     run("kubernetes-validate", "--strict", released("kubernetes.yaml"))
-    [found] = (it for it in yaml.safe_load_all(released("kubernetes.yaml").read_text()) if it["kind"] == "StatefulSet")
+    [found] = (doc for doc in yaml.safe_load_all(released("kubernetes.yaml").read_text())
+               if doc["kind"] == "StatefulSet")
     spec, pod = found["spec"], found["spec"]["template"]["spec"]
     [container], rights = pod["containers"], pod["securityContext"]
     assert (container["image"], f"{rights['runAsUser']}:{rights['runAsGroup']}") == (engine.image, engine.config["User"])
@@ -101,19 +103,20 @@ def test_the_stateful_set(engine):
         Container(f"{name}.{spec['serviceName']}.shop.svc",
                   variables(container["env"], {"metadata.name": name, "metadata.namespace": "shop"}),
                   container["volumeMounts"][0]["mountPath"], container["args"], rights["fsGroup"])
-        for name in (f"{found['metadata']['name']}-{it}" for it in range(spec["replicas"]))
+        for name in (f"{found['metadata']['name']}-{index}" for index in range(spec["replicas"]))
     ]
 
     def curl(*words):
         return engine.outside("curl", "-sS", "--fail-with-body", "--noproxy", "*", "-m", 5, *words)
 
     def is_ready(node):
-        probes = [container[f"{it}Probe"]["httpGet"] for it in ["startup", "liveness", "readiness"]]
-        return all(curl("-k", f"{it['scheme']}://{engine.addresses[node.name]}:{it['port']}{it['path']}") for it in probes)
+        probes = [container[f"{kind}Probe"]["httpGet"] for kind in ["startup", "liveness", "readiness"]]
+        return all(curl("-k", f"{get['scheme']}://{engine.addresses[node.name]}:{get['port']}{get['path']}")
+                   for get in probes)
 
-    lives(engine, nodes, is_ready)
+    check_lifecycle(engine, nodes, is_ready)
 
-    # A client of the Service.
+    # Connect as a client of the Kubernetes Service would.
     (engine.files / "ca.crt").write_text(engine.exec(nodes[0], "coracle", "authority", "show"))
     token = engine.exec(nodes[0], "coracle", "token", "create", "access", "app", "--role", "write")
     for address in engine.addresses.values():

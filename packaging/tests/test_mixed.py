@@ -1,11 +1,11 @@
-"""The release for aarch64 beside two nodes of this machine."""
+"""Tests a cluster of one emulated aarch64 node and two native nodes."""
 
 import json
 import shutil
 
 from shell import EXAMPLES, TARGET, eventually, needs, released, run
 
-# The node starts its own program to compile. Only in this namespace does the kernel hand that to the emulator.
+# The node executes its own binary to compile plugins. Register the emulator for that binary, in this namespace only.
 EMULATE = r"""
 mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
 printf %s ":aarch64:M:18:\xb7\x00::$0:" > /proc/sys/fs/binfmt_misc/register
@@ -36,14 +36,14 @@ def test_one_node_of_aarch64_keeps_equal_chains(home, tmp_path):
     home.coracle("fsm create jobs", TARGET / "plugins/queue.wasm")
 
     def work():
-        home.coracle("apply kv --lines -", input="".join(f"put k{it % 97} {it}\n" for it in range(2000)))
+        home.coracle("apply kv --lines -", input="".join(f"put k{n % 97} {n}\n" for n in range(2000)))
         home.coracle("call jobs push job=row")
         home.coracle("call jobs take")
         eventually(agree)
 
     def agree():
-        views = [json.loads(home.coracle(f"status -o json --endpoint {it['http']}")) for it in nodes]
-        heads = [{(it["name"], it["applied_index"], it["chain"]) for it in view["fsms"]} for view in views]
+        views = [json.loads(home.coracle(f"status -o json --endpoint {node['http']}")) for node in nodes]
+        heads = [{(fsm["name"], fsm["applied_index"], fsm["chain"]) for fsm in view["fsms"]} for view in views]
         assert heads[0] == heads[1] == heads[2]
         return len(heads[0]) == 2
 

@@ -1,4 +1,4 @@
-"""Each package does the main job far from the checkout."""
+"""Tests that each package supports the main workflow outside the repository."""
 
 import base64
 import hashlib
@@ -60,17 +60,17 @@ def test_the_files_of_the_package_for_debian(home):
 def test_every_file_has_its_checksum():
     folder = released("SHA256SUMS").parent
     checked = run("sha256sum", "--check", "SHA256SUMS", cwd=folder).splitlines()
-    assert len(checked) == sum(it.is_file() for it in folder.rglob("*")) - 1
+    assert len(checked) == sum(path.is_file() for path in folder.rglob("*")) - 1
 
 
 def test_the_sbom_names_what_is_in_the_program_and_not_what_tests_it():
-    names = {it["name"] for it in json.loads(released(f"*{MACHINE}*.cdx.json").read_text())["components"]}
+    names = {component["name"] for component in json.loads(released(f"*{MACHINE}*.cdx.json").read_text())["components"]}
     assert {"wasmtime", "redb", "quinn", "coracle-proto"} <= names
     assert not {"proptest", "coracle-doubles"} & names
 
 
 def member(archive, ending):
-    [name] = (it for it in archive.getnames() if it.endswith(ending))
+    [name] = (entry for entry in archive.getnames() if entry.endswith(ending))
     return archive.extractfile(name).read().decode()
 
 
@@ -78,14 +78,14 @@ def in_the_image(*endings):
     with tarfile.open(released(f"*{MACHINE}-linux.oci.tar")) as image:
         [layer] = json.loads(member(image, "manifest.json"))[0]["Layers"]
         with tarfile.open(fileobj=image.extractfile(layer)) as files:
-            return [member(files, it) for it in endings]
+            return [member(files, ending) for ending in endings]
 
 
 def test_every_package_has_the_notices_of_all_that_is_in_the_program(tmp_path):
     name = "THIRD-PARTY-NOTICES.txt"
     [notices] = in_the_image(name)
-    for it in json.loads(released(f"*{MACHINE}*.cdx.json").read_text())["components"]:
-        assert it["name"].startswith("coracle") or f"\n{it['name']} {it['version']} (" in notices
+    for crate in json.loads(released(f"*{MACHINE}*.cdx.json").read_text())["components"]:
+        assert crate["name"].startswith("coracle") or f"\n{crate['name']} {crate['version']} (" in notices
     for words in ["Brian Smith", "Tokio Contributors", "LLVM Exceptions", "Rust's standard library", "\nwit-bindgen "]:
         assert words in notices
     assert "\nproptest " not in notices
@@ -96,7 +96,7 @@ def test_every_package_has_the_notices_of_all_that_is_in_the_program(tmp_path):
     run("dpkg-deb", "--extract", released(f"*_{DEBIAN}.deb"), tmp_path)
     assert notices in (tmp_path / "usr/share/doc/coracle/copyright").read_text()
     with zipfile.ZipFile(released(f"*{MACHINE}.whl")) as wheel:
-        files = {it.split("/")[-1]: wheel.read(it) for it in wheel.namelist()}
+        files = {path.split("/")[-1]: wheel.read(path) for path in wheel.namelist()}
     assert files[name].decode() == notices
     assert f"License-File: {name}\n" in files["METADATA"].decode()
     record = files.pop("RECORD")

@@ -1,4 +1,4 @@
-"""The way of other systems does the main job, and says what it lacks."""
+"""Tests that the portable build supports the main workflow, and warns about the Linux features that it lacks."""
 
 from shell import TARGET
 

@@ -26,7 +26,7 @@ def cgroup():
 
 @pytest.fixture
 def server(tmp_path, tmp_path_factory, cgroup):
-    """Runs a line of the shell on a machine that has `tmp_path` at /mnt."""
+    """Yields a function that runs a shell command in a booted system, which has `tmp_path` mounted at /mnt."""
     enter = 'echo $$ > "$0/cgroup.procs"; exec unshare --mount --pid --net --uts --ipc --cgroup --kill-child sh "$@"'
     arguments = [cgroup, ROOT / "packaging/tests/boot.sh", tmp_path_factory.mktemp("root"), tmp_path]
     (tmp_path / "log").touch()
@@ -63,7 +63,7 @@ def test_the_service_from_its_installation_to_its_purge(server, tmp_path):
     assert server(f"stat -c %U /proc/{unit('MainPID')}") == "coracle"
     server("coracle health --wait 1m; coracle fsm create kv /mnt/kv.wasm; coracle apply kv put boat coracle")
     server("coracle snapshot take kv; systemctl reload coracle")
-    # The node names each way of paging that it lacks. The unit takes none away.
+    # The node warns about each missing page-tracking mechanism. The unit's sandbox must not disable any of them.
     free = server("CORACLE_LOG=info coracle demo --nodes 1 --exec /dev/null 2>&1")
     for lack in ["large fsms will pause", "large fsms will be slow"]:
         assert (lack in (tmp_path / "log").read_text()) == (lack in free)

@@ -1,4 +1,4 @@
-"""What cargo installs does the main job. It is built as far as the demo's is, which saves ten minutes each time."""
+"""Tests `cargo install`, with the demo profile, which saves ten minutes for each build."""
 
 import re
 import sys
@@ -7,7 +7,7 @@ from shell import ROOT, TARGET, run
 
 
 def install(home, *arguments):
-    # In the checkout for the sake of its toolchain.
+    # Run in the checkout, so that rustup selects the pinned toolchain.
     run("cargo", "install", "--profile=demo", "--root", home.bin.parent, "--target-dir", TARGET / "dist-build/installed",
         *arguments, cwd=ROOT, timeout=3600)
     assert run("git", "rev-parse", "HEAD", cwd=ROOT)[:7] in home.coracle("--version")
@@ -26,7 +26,7 @@ def test_from_the_crates(home, tmp_path):
         run("tar", "-xmf", crate, "-C", tmp_path)
         folders[crate.stem.rsplit("-", 1)[0]] = crate.with_suffix("")
     program = folders.pop("coracle")
-    # No registry has them, and a crate has no profiles.
+    # Patch in the unpublished crates, and add the build profiles, which a packaged crate lacks.
     profiles = re.findall(r"^\[profile\.(?:demo|release).*?\n\n", (ROOT / "Cargo.toml").read_text(), re.DOTALL | re.MULTILINE)
     patches = [f"{name}.path = '{folder}'\n" for name, folder in folders.items()]
     with (program / "Cargo.toml").open("a") as manifest:
