@@ -321,7 +321,7 @@ fn fetch_failed_everywhere(what: String, tried: &[(NodeId, FetchError)]) -> Fail
     let nowhere = whys.all(|why| matches!(why, FetchError::Refused(_)));
     let tried = tried.iter().map(|(node, why)| format!("{node}: {why}"));
     let tried = tried.collect();
-    FailureKind::FetchError {
+    FailureKind::NotFetched {
         what,
         tried,
         nowhere,

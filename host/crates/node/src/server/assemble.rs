@@ -282,7 +282,7 @@ fn services(
             metrics: Arc::clone(&metrics),
             older: size(config.snapshot.keep.saturating_sub(1)),
             offers: Mutex::new(BTreeMap::new()),
-            healings: Mutex::default(),
+            repairs: Mutex::default(),
             inbound: InboundTransfers::default(),
         }),
         artifacts: Arc::new(artifacts),
@@ -326,7 +326,7 @@ fn tasks(services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&services.slow).run()),
         tokio::spawn(Arc::clone(&services.divergence).compare_chains()),
         tokio::spawn(Arc::clone(&services.clocks).compare_clocks()),
-        tokio::spawn(Arc::clone(&services.leaderships).look_for_successors()),
+        tokio::spawn(Arc::clone(&services.leaderships).find_successors()),
         tokio::spawn(Arc::clone(&services.balancer).rebalance_after_restart()),
         tokio::spawn(Arc::clone(&services.balancer).hand_over_while_compiling()),
         tokio::spawn(

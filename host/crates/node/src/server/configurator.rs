@@ -267,7 +267,7 @@ fn refused(error: ChangeError) -> Failure {
         ChangeError::Setting(SettingError::Invalid { .. }) => Code::BadRequest,
         ChangeError::Refused { .. } => Code::BadRequest,
         ChangeError::Setting(SettingError::NeedsRestart { .. }) => Code::Conflict,
-        ChangeError::NotKept(_) => Code::Internal,
+        ChangeError::Persist(_) => Code::Internal,
     };
     Failure::not_applied(code, error.to_string())
 }

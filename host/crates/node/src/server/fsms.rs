@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::idle::{Awake, Idle};
 use self::pool::{Pool, Threads};
-use self::readers::{BUSY_THRESHOLD, Counted, Load, Query, ReaderActor};
+use self::readers::{BUSY_THRESHOLD, Load, LoadGuard, Query, ReaderActor};
 use self::record::{CheckRecord, ExportProblem};
 use self::savers::{SaverActor, Savers};
 use self::workers::{WorkerActor, WorkerMessage};
@@ -192,7 +192,7 @@ impl Fsms {
     }
 
     /// Returns the local replica's report on its outcome chain at `index`.
-    pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<ChainReport> {
+    pub(super) fn chain_report(&self, group: GroupId, index: Index) -> Option<ChainReport> {
         self.hosted().get(&group)?.published.testimony(index)
     }
 
@@ -249,7 +249,7 @@ impl Fsms {
     }
 
     /// Picks the first lightly loaded lane, adding one if allowed, or else the least loaded lane.
-    fn lane(&self, group: GroupId) -> Option<(&Pool<ReaderActor>, Counted)> {
+    fn lane(&self, group: GroupId) -> Option<(&Pool<ReaderActor>, LoadGuard)> {
         let mut all = self.hosted();
         let hosted = all.get_mut(&group)?;
         hosted.idle.queried();
@@ -290,7 +290,7 @@ impl Fsms {
         let (pool, lane) = self.lane(group).ok_or(FailureKind::NotHosted)?;
         let query = Query {
             lane,
-            came: StdInstant::now(),
+            received_at: StdInstant::now(),
             min_index,
             queries,
             answer,

@@ -454,7 +454,7 @@ impl Monitor {
             .filter_map(|group| Some((group.0, self.trouble(*group)?)));
         // A backlog ages without any change notification, so the work list would miss it.
         let (mut work, mut linked) = (self.work_report(&suspects), Vec::new());
-        for group in self.relays.led() {
+        for group in self.relays.led_groups() {
             if let Some(links) = self.relays.links_here(group) {
                 work.messages.extend(
                     links

@@ -374,7 +374,7 @@ impl LeadershipManager {
         deadline: Instant,
     ) -> DrainProgress {
         let (mut progress, mut drains) = (DrainProgress::default(), JoinSet::new());
-        for group in self.relays.led() {
+        for group in self.relays.led_groups() {
             if self.relays.has_hooks(group) {
                 let relays = Arc::clone(&self.relays);
                 progress.draining.insert(group);

@@ -14,7 +14,7 @@ use coracle_proto::GroupId;
 use tokio::time::{Duration, Instant, sleep};
 
 use self::outcome::{created_groups, describe, failure_of};
-use crate::api::admission::Needs;
+use crate::api::admission::Permission;
 use crate::api::{ApiError, Caller};
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
@@ -275,7 +275,9 @@ impl Operations {
 
 fn check_role(caller: &Caller, role: Role, operation: &Operation) -> Result<(), ApiError> {
     let mut members = operation.members.iter();
-    members.try_for_each(|member| Needs::Role(role).check(caller, &Scope::Fsm(member.fsm.clone())))
+    members.try_for_each(|member| {
+        Permission::Role(role).check(caller, &Scope::Fsm(member.fsm.clone()))
+    })
 }
 
 pub(super) fn random_key() -> Result<u128, Failure> {

@@ -136,7 +136,7 @@ fn failure(plugin: Digest, error: ConvertError) -> Failure {
             ..Failure::not_applied(Code::RestoreFailed, message)
         },
         ConvertError::NoMemory(_) => Failure::not_applied(Code::Busy, message),
-        ConvertError::NoSpace(_) => Failure::not_applied(Code::DiskFull, message),
+        ConvertError::NoRoom(_) => Failure::not_applied(Code::DiskFull, message),
         ConvertError::Host(_) => Failure::not_applied(Code::Internal, message),
     }
 }
@@ -202,7 +202,7 @@ mod tests {
         let refused = (0..7).find_map(|_| file.write(Section::State, &step).err());
 
         let refused = ConvertError::from(refused.unwrap());
-        assert!(matches!(refused, ConvertError::NoSpace(_)), "{refused:?}");
+        assert!(matches!(refused, ConvertError::NoRoom(_)), "{refused:?}");
         drop(file);
         assert_eq!(files.images().unwrap(), []);
     }

@@ -214,7 +214,7 @@ impl Plugins {
         self.engine.knows(spec)?;
         let plugin = (spec.plugin, spec.epoch);
         if let Some(reason) = self.pauses.reason(&plugin) {
-            return Err(Fault::NoSpace(reason));
+            return Err(Fault::NoRoom(reason));
         }
         let found = self.get_for(spec.plugin, spec.epoch);
         let found = found.map_err(|error| match error {
@@ -226,7 +226,7 @@ impl Plugins {
                 ) {
                     self.pauses.begin(plugin, &reason);
                 }
-                Fault::NoSpace(reason)
+                Fault::NoRoom(reason)
             }
             error => Fault::Host(error.to_string()),
         })?;

@@ -34,7 +34,7 @@ use crate::server::artifacts::transfers::{TransferError, Transfers, on_disk};
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::deploy::checkpoints::Checkpoints;
-use crate::server::fsms::pace::Pace;
+use crate::server::fsms::pace::SnapshotThrottle;
 use crate::server::health::Monitor;
 use crate::server::peers::Peers;
 use crate::server::relays::RelayManager;
@@ -471,7 +471,7 @@ impl States {
                 if let Err(error) = Urgency::Background.apply() {
                     warn!(%error, "cannot change the thread priority");
                 }
-                let mut pace = Pace::begin(commits.get());
+                let mut pace = SnapshotThrottle::begin(commits.get());
                 let whole = FlatSnapshot::of(layers, states.artifacts.plugins.engine.store());
                 let cut = whole.and_then(|whole| {
                     pieces::cut(whole, &mut |piece| {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::server::clock::Clock;
 use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
-use crate::server::data::feeds::{Feeds, Reading};
+use crate::server::data::feeds::{EventPoll, Feeds};
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind};
 
@@ -182,7 +182,7 @@ impl Waits {
         // A read of the local replica that finds its page never yields.
         tokio::task::yield_now().await;
         let wait = CHECK_INTERVAL * u32::from(read.may_wait);
-        let reading = Reading {
+        let reading = EventPoll {
             group,
             start: read.start,
             topics: &[],

@@ -214,7 +214,7 @@ impl Creator {
         self.cluster.usage.check(tenant)?;
         if request.names().all(|name| directory.fsm(name).is_none()) {
             directory
-                .check_capacity(&new_fsm(fsm, &fsm.name, Vec::new()))
+                .check_room(&new_fsm(fsm, &fsm.name, Vec::new()))
                 .map_err(FailureKind::Directory)?;
         }
         Ok(())

@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Duration, Instant};
 
 use crate::access;
-use crate::api::admission::Needs;
+use crate::api::admission::Permission;
 use crate::api::{ApiError, Caller};
 use crate::server::artifacts::ArtifactStore;
 use crate::server::cluster::ClusterView;
@@ -158,13 +158,13 @@ impl RestoreRequests {
         deadline: Instant,
     ) -> Result<(), ApiError> {
         let scope = Scope::Fsm(target.fsm.clone());
-        Needs::Role(Role::Deploy).check(caller, &scope)?;
+        Permission::Role(Role::Deploy).check(caller, &scope)?;
         if target
             .create
             .as_ref()
             .is_some_and(|create| create.placement.is_some())
         {
-            Needs::Cluster(Role::Admin).check(caller, &scope)?;
+            Permission::Cluster(Role::Admin).check(caller, &scope)?;
         }
         let (tenant, upload) = (caller.access.scope.tenant(), Digest(target.upload.0));
         Ok(self

@@ -343,7 +343,7 @@ impl Rollbacks {
         deadline: Instant,
     ) -> Result<Vec<Field>, Failure> {
         let schema = analysis.old.cloned();
-        let tried = self.plans.relay(group, deadline, move |relay| {
+        let tried = self.plans.with_state_copy(group, deadline, move |relay| {
             // If no plan can be made, the handover fails for the same reason.
             let tables = relay
                 .rows()

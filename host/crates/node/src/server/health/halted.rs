@@ -24,7 +24,7 @@ impl Monitor {
             .filter_map(|status| {
                 Some((
                     status.group.0,
-                    self.fsms.testimony(status.group, 0)?.committed,
+                    self.fsms.chain_report(status.group, 0)?.committed,
                 ))
             })
             .collect()

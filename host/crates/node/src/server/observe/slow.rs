@@ -69,7 +69,9 @@ impl SlowLog {
         self.survey.check(&scope)?;
         let wanted = request::SlowRecords { scope, limit };
         let mut all = SlowCommands::default();
-        let mut answers = self.survey.ask::<Vec<SlowCommand>, _>(&wanted, deadline);
+        let mut answers = self
+            .survey
+            .broadcast::<Vec<SlowCommand>, _>(&wanted, deadline);
         while let Some((node, answer)) = answers.next().await {
             match answer {
                 Some(records) => all.commands.extend(records),
@@ -149,7 +151,7 @@ impl SlowLog {
             BTreeMap::from_iter(self.timings_here(&entries)),
         );
         entries.retain(|key| !found.contains_key(key));
-        let mut answers = self.survey.ask::<Timings, _>(
+        let mut answers = self.survey.broadcast::<Timings, _>(
             &request::Timings { entries },
             Instant::now() + 2 * SURVEY_TIMEOUT,
         );

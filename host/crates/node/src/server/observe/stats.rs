@@ -161,7 +161,7 @@ impl Statistics {
         deadline: Instant,
     ) -> BTreeMap<NodeId, Counted> {
         let mut all = BTreeMap::from([(self.cluster.node, self.count_here(request))]);
-        let mut answers = self.survey.ask::<Counted, _>(request, deadline);
+        let mut answers = self.survey.broadcast::<Counted, _>(request, deadline);
         while let Some((node, answer)) = answers.next().await {
             all.extend(answer.map(|counters| (node, counters)));
         }

@@ -28,7 +28,7 @@ use crate::server::features::Features;
 use crate::server::fsms::Fsms;
 use crate::server::membership::addresses::allow_names;
 use crate::server::peers::Peers;
-use crate::server::placement::mover::ask_for_report;
+use crate::server::placement::mover::request_report;
 use crate::server::relays::{FULL_DRAIN, RelayManager};
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
@@ -201,7 +201,7 @@ impl Executor {
         if node == self.cluster.node || !named.contains(Feature::Placement.name()) {
             return None;
         }
-        let report = ask_for_report(&self.peers, node).await?;
+        let report = request_report(&self.peers, node).await?;
         Some(report.stuck.contains(&group))
     }
 

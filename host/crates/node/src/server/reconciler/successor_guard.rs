@@ -21,7 +21,7 @@ use crate::server::cluster::ClusterView;
 use crate::server::components::Components;
 use crate::server::consensus::eligibility::LeaderEligibility;
 use crate::server::peers::Peers;
-use crate::server::placement::mover::ask_for_report;
+use crate::server::placement::mover::request_report;
 use crate::server::rpc::{Failure, request};
 
 /// The released name of this module in the log. Operators' filters depend on it.
@@ -194,7 +194,7 @@ impl SuccessorGuard {
         if self.is_older_release(node) {
             return None;
         }
-        ask_for_report(&self.peers, node).await
+        request_report(&self.peers, node).await
     }
 
     fn is_older_release(&self, node: NodeId) -> bool {

@@ -168,8 +168,11 @@ impl Divergence {
     }
 
     pub(crate) fn report_chains(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, ChainReport)> {
-        let say = |&(group, index)| Some((group, self.fsms.report(group, index)?));
-        at.iter().take(MAX_CHAIN_REQUESTS).filter_map(say).collect()
+        let report_at = |&(group, index)| Some((group, self.fsms.chain_report(group, index)?));
+        at.iter()
+            .take(MAX_CHAIN_REQUESTS)
+            .filter_map(report_at)
+            .collect()
     }
 
     async fn send_verdict(

@@ -134,7 +134,7 @@ impl Skips {
         deadline: Instant,
     ) -> Result<(), Failure> {
         self.check_stuck(group, index).await?;
-        let held = self.inbox.ask::<Index>(deadline, |waiter| Event::Hold {
+        let held = self.inbox.request::<Index>(deadline, |waiter| Event::Hold {
             group,
             index,
             waiter,

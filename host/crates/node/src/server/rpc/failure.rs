@@ -16,7 +16,7 @@ use crate::api::ApiError;
 
 /// A failed call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "Told", from = "Told")]
+#[serde(into = "WireFailure", from = "WireFailure")]
 pub(crate) struct Failure {
     pub(crate) why: FailureKind,
     /// The leader, if relevant and known.
@@ -191,7 +191,7 @@ pub(crate) enum FailureKind {
     #[error("this node has no snapshot of {fsm}{}: `coracle snapshot take {fsm}`", index_suffix(*.index))]
     NoSnapshot { fsm: String, index: Option<Index> },
     #[error("{what} is not here and could not be fetched: {}", list(.tried))]
-    FetchError {
+    NotFetched {
         what: String,
         tried: Vec<String>,
         /// Every node was asked and does not have it.
@@ -394,7 +394,7 @@ impl FailureKind {
             | Self::NoAddress { .. }
             | Self::NameLikeId { .. }
             | Self::BadTtl { .. } => Code::BadRequest,
-            Self::FetchError { nowhere: true, .. } => Code::NotFound,
+            Self::NotFetched { nowhere: true, .. } => Code::NotFound,
             Self::CannotStage { why, .. } | Self::InDoubt { why } => why.code(),
             Self::Imports { .. } => Code::InvalidPlugin,
             Self::NoTarget
@@ -415,7 +415,7 @@ impl FailureKind {
             | Self::Elsewhere { .. }
             | Self::Behind { .. }
             | Self::Stuck { .. }
-            | Self::FetchError { .. }
+            | Self::NotFetched { .. }
             | Self::NoMajority { .. }
             | Self::NotTakenOver => Code::Unavailable,
             Self::Other { code, .. } => *code,

@@ -144,7 +144,7 @@ impl Tokenless {
             )
             .with_hint("start a majority of the nodes; /readyz shows why this node is not ready")),
             (Entry::Nobody, Ok(())) => {
-                Err(unauthorized("the request has no access token, and the cluster has no tokens configured").with_hint(REMEDY))
+                Err(unauthorized("the request has no access token, and the cluster has none").with_hint(REMEDY))
             }
             // Idempotency keys and sessions carry over to the first token.
             (Entry::Tokenless, Ok(())) => Ok(Caller {

@@ -542,7 +542,7 @@ fn reasons() -> Vec<FailureKind> {
             fsm: "fsm".into(),
             index: Some(index),
         },
-        W::FetchError {
+        W::NotFetched {
             what: "plugin".into(),
             tried: vec![cause()],
             nowhere: true,
