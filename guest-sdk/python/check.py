@@ -21,7 +21,9 @@ SUSPECTED = 4
 # The Python version of plugins, and syntax that older versions reject: type parameters, nested f-strings, `except A,
 # B`.
 PLUGINS = 3, 14
-NEW_SYNTAX = re.compile(r"\btype\s+\w|\b(def|class)\s+\w+\s*\[|\b(r?[ft]|[ft]r)['\"]|\bexcept\b.*,|f-string", re.IGNORECASE)
+NEW_SYNTAX = re.compile(
+    r"\btype\s+\w|\b(def|class)\s+\w+\s*\[|\b(r?[ft]|[ft]r)['\"]|\bexcept\b.*,|f-string", re.IGNORECASE
+)
 # Modules that a plugin can import, but that the local Python may lack.
 NEW_MODULES = {"annotationlib", "compression", "componentize_py_runtime", "componentize_py_types", "wit_world"}
 # Names with which a function can find out where it runs.
@@ -55,7 +57,9 @@ def is_likely(error: BaseException, place: str) -> bool:
         return is_own(error.filename) and not (is_older and NEW_SYNTAX.search(f"{error.msg} {error.text}"))
     if isinstance(error, ImportError):
         module = (error.name or "_").partition(".")[0]
-        may_be_there = module.startswith("_") or module in NEW_MODULES | sys.stdlib_module_names or os.path.exists("Pipfile")
+        may_be_there = (
+            module.startswith("_") or module in NEW_MODULES | sys.stdlib_module_names or os.path.exists("Pipfile")
+        )
         return is_own(place) and not may_be_there
     if isinstance(error, NameError):
         return is_own(place) and not (is_older and is_bound(error.name or "", place))

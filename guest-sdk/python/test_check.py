@@ -27,7 +27,9 @@ class Check(unittest.TestCase):
             Path(folder, "main.py").write_text(source)
             # The standard library comes first.
             Path(folder, "json.py").write_text("raise NameError")
-            ran = subprocess.run([sys.executable, "-BP", SDK / "check.py", SDK], cwd=folder, capture_output=True, text=True, check=False)
+            ran = subprocess.run(
+                [sys.executable, "-BP", SDK / "check.py", SDK], cwd=folder, capture_output=True, text=True, check=False
+            )
         self.assertIn(ran.returncode, (REFUSED, WARNED) if ran.stderr else (0,), ran.stderr)
         self.assertEqual(ran.stdout, "")
         return ran
@@ -37,7 +39,10 @@ class Check(unittest.TestCase):
 
     def test_faults_are_told_with_their_lines(self):
         for source, told in [
-            (MACHINE.replace("total: int", "total: memoryview"), "main.py, line 6: Counter.total: the type memoryview cannot be saved"),
+            (
+                MACHINE.replace("total: int", "total: memoryview"),
+                "main.py, line 6: Counter.total: the type memoryview cannot be saved",
+            ),
             (MACHINE.replace("total: int", "total: itn"), "name 'itn' is not defined"),
             (MACHINE.replace("count: int", "count: 'Later'"), "Counter.add.count: name 'Later' is not defined"),
             (MACHINE.replace("Counter:", "Counter"), 'main.py", line 5'),

@@ -56,7 +56,9 @@ class Stamp:
 
 
 def parcel():
-    return Parcel(UUID(int=7), Decimal("0.10"), Size.SMALL, timedelta(hours=1), b"\xff", {"a"}, datetime(2030, 1, 1, tzinfo=UTC))
+    return Parcel(
+        UUID(int=7), Decimal("0.10"), Size.SMALL, timedelta(hours=1), b"\xff", {"a"}, datetime(2030, 1, 1, tzinfo=UTC)
+    )
 
 
 @machine(events={"sent/": Parcel})
@@ -102,11 +104,21 @@ class Depot:
     def clocks(self) -> list[str]:
         local = datetime.now()
         today = date.today()
-        return [str(each) for each in (time.time(), time_ns(), local, Stamp().made, today, time.strftime("%H"), local.timestamp())]
+        return [
+            str(each)
+            for each in (time.time(), time_ns(), local, Stamp().made, today, time.strftime("%H"), local.timestamp())
+        ]
 
     @query
     def other_clocks(self) -> list[float | str]:
-        return [monotonic(), time.perf_counter(), time.monotonic_ns(), time.perf_counter_ns(), time.ctime(), time.asctime()]
+        return [
+            monotonic(),
+            time.perf_counter(),
+            time.monotonic_ns(),
+            time.perf_counter_ns(),
+            time.ctime(),
+            time.asctime(),
+        ]
 
     @query
     def clocks_of_another_thread(self) -> list[float]:
@@ -201,8 +213,12 @@ class Harnesses(unittest.TestCase):
         depot = Harness(Depot, now=datetime(2001, 9, 9, 1, 46, 40, tzinfo=UTC))
         depot.advance(timedelta(milliseconds=250))
         seconds, spelled = "1000000000.25", "2001-09-09 01:46:40.250000"
-        self.assertEqual(depot.clocks(), [seconds, "1000000000250000000", spelled, spelled, "2001-09-09", "01", seconds])
-        self.assertGreater(min(time.time(), time_ns() / 1e9, Stamp().made.timestamp(), datetime.now(UTC).timestamp()), depot.now)
+        self.assertEqual(
+            depot.clocks(), [seconds, "1000000000250000000", spelled, spelled, "2001-09-09", "01", seconds]
+        )
+        self.assertGreater(
+            min(time.time(), time_ns() / 1e9, Stamp().made.timestamp(), datetime.now(UTC).timestamp()), depot.now
+        )
         self.assertEqual(time.timezone, -9 * 3600)
         self.assertRaises(ValueError, depot.advance, -1)
 

@@ -29,7 +29,12 @@ class SmallRuns(unittest.TestCase):
     def shrink(self):
         for module in "mappings", "migration", "sequences":
             self.enterContext(patch(f"coracle.{module}.SHORT", 1))
-        for name, size in ("walks.MIN_RUN", 1), ("walks.MAX_RUN", 2), ("packing.BLOCK_BYTES", 500), ("splitting.WINDOW", 24):
+        for name, size in (
+            ("walks.MIN_RUN", 1),
+            ("walks.MAX_RUN", 2),
+            ("packing.BLOCK_BYTES", 500),
+            ("splitting.WINDOW", 24),
+        ):
             self.enterContext(patch(f"coracle.{name}", size))
         self.enterContext(patch("coracle.splitting.MIN_COMPRESSED", 40))
 
@@ -45,7 +50,11 @@ class SmallRuns(unittest.TestCase):
 
     def test_text_is_split_as_json_would_parse_it(self):
         self.shrink()
-        value = {"a": [1e-7, 10**40, 'é😀,]"}' * 9, [], {}] * 3, "b": {"x" * 50: [[0] * 30] * 3, "y": None, "z": 1.5e300}, "c": 0}
+        value = {
+            "a": [1e-7, 10**40, 'é😀,]"}' * 9, [], {}] * 3,
+            "b": {"x" * 50: [[0] * 30] * 3, "y": None, "z": 1.5e300},
+            "c": 0,
+        }
         form = catalog.any
         for text in json.dumps(value, indent=30), json.dumps(value, ensure_ascii=False, separators=(",", ":")):
             for size in 1, 5, 33:
@@ -54,7 +63,15 @@ class SmallRuns(unittest.TestCase):
                 self.assertEqual(load(form, saved), value)
         self.assertEqual(load(form, in_pieces(b"[" + b" " * 99 + b"]")), [])
         many = "1," * 50
-        for text in f"[{many}]", f"[{many}1", f"[{many}1}}", f"[{many}1 1]", f'[{many}"a]', f'{{"a":[{many}1],2:3}}', f"[{many}NaN]":
+        for text in (
+            f"[{many}]",
+            f"[{many}1",
+            f"[{many}1}}",
+            f"[{many}1 1]",
+            f'[{many}"a]',
+            f'{{"a":[{many}1],2:3}}',
+            f"[{many}NaN]",
+        ):
             with self.subTest(text[-9:]), self.assertRaises(ValueError):
                 load(form, in_pieces(text.encode()))
 

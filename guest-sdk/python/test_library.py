@@ -20,7 +20,14 @@ def write(folder, files):
 class TakenAlong(unittest.TestCase):
     def test_modules_and_packages(self):
         with TemporaryDirectory() as folder:
-            write(folder, {"oaks/__init__.py": "from .leaves import COUNT", "oaks/leaves.py": "COUNT = 3", "oaks/test/slow.py": ""})
+            write(
+                folder,
+                {
+                    "oaks/__init__.py": "from .leaves import COUNT",
+                    "oaks/leaves.py": "COUNT = 3",
+                    "oaks/test/slow.py": "",
+                },
+            )
             library = Library(folder)
         with patch.object(sys, "meta_path", [library, *sys.meta_path]), patch.dict(sys.modules):
             self.assertEqual(import_module("oaks").COUNT, 3)

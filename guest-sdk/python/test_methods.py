@@ -48,7 +48,9 @@ class Host:
         self.plugin = make()
         self.plugin.init()
         self.schema = json.loads(self.plugin.schema)
-        test.enterContext(patch.object(host, "environment", SimpleNamespace(time=lambda: self.now, index=lambda: self.index)))
+        test.enterContext(
+            patch.object(host, "environment", SimpleNamespace(time=lambda: self.now, index=lambda: self.index))
+        )
         test.enterContext(patch("time.time_ns", lambda: self.now))
         test.addCleanup(host.running.__init__)
 
@@ -236,7 +238,17 @@ class Calls(unittest.TestCase):
         self.assertEqual(self.host.apply("total", due=1)[0][0], 3)
 
     def test_wrong_effects_are_bugs(self):
-        reasons = "not of type int", "by position", "twice", "no parameter", "needs the argument", "not a query", "NaN", "not a valid topic", "not a valid topic"
+        reasons = (
+            "not of type int",
+            "by position",
+            "twice",
+            "no parameter",
+            "needs the argument",
+            "not a query",
+            "NaN",
+            "not a valid topic",
+            "not a valid topic",
+        )
         for case, reason in enumerate(reasons):
             with self.subTest(case), self.assertRaisesRegex((TypeError, ValueError), reason):
                 self.host.apply(f'wrong {{"case":{case}}}')
@@ -376,7 +388,9 @@ class Templates(unittest.TestCase):
             elif verb == "wait":
                 effects = node.wait(int(rest))
             has_events = any(each.startswith("~") for each in expected)
-            self.assertEqual(answers + [each for each in effects if has_events and isinstance(each, str)], expected, line)
+            self.assertEqual(
+                answers + [each for each in effects if has_events and isinstance(each, str)], expected, line
+            )
 
     def test_queue(self):
         self.follow("queue")

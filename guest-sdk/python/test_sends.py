@@ -137,7 +137,7 @@ class Sends(unittest.TestCase):
         self.bank.transfer("ann", 3)
         self.bank.transfer("bob", 4)
         self.assertRaises(Refused, self.bank.transfer, "ann", 5)
-        self.assertRaisesRegex(Refused, "due to refund", upgraded, self.bank, Deaf)
+        self.assertRaisesRegex(Refused, "pending for refund", upgraded, self.bank, Deaf)
         bank = upgraded(self.bank, Branch)
         self.assertEqual(joined(bank, self.other).deliver(), 2)
         self.assertEqual((bank.state.money, self.other.state.money, sent(bank), len(sent(self.bank))), (7, 13, [], 2))
@@ -155,7 +155,9 @@ class Sends(unittest.TestCase):
 
     def test_any_result_and_unknown_members_are_taken(self) -> None:
         for result in "9" * 200, "9007199254740993.0", "1e300", "[" * 125 + "]" * 125, '{"~#ref":1}':
-            given = self.bank._methods["refund"].arguments(b'{ "answer":{"outcome":"ok","new":1,"result":%b},"amount":5}' % result.encode())
+            given = self.bank._methods["refund"].arguments(
+                b'{ "answer":{"outcome":"ok","new":1,"result":%b},"amount":5}' % result.encode()
+            )
             self.assertEqual(given, {"answer": Answer("ok", result=json.loads(result)), "amount": 5})
 
     def test_a_status_decides_the_outcome(self) -> None:
@@ -163,7 +165,9 @@ class Sends(unittest.TestCase):
             self.bank.ask()
             respond(self.bank, "savings", status, body)
         told = [(each.outcome, each.json(), each.truncated) for each in self.bank.state.answers]
-        self.assertEqual(told, [("ok", [1], False), ("refused", None, False), ("unknown", None, False), ("unknown", None, True)])
+        self.assertEqual(
+            told, [("ok", [1], False), ("refused", None, False), ("unknown", None, False), ("unknown", None, True)]
+        )
         self.assertRaises(LookupError, answer, self.bank, "savings")
 
     def test_refused_answers_stay(self) -> None:

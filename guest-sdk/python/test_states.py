@@ -143,7 +143,11 @@ class Saving(unittest.TestCase):
             (Decimal, Decimal("1.50"), MARK + '{"~#decimal":"1.50"}'),
             (datetime, datetime(2026, 1, 2, tzinfo=UTC), MARK + '{"~#time":"2026-01-02T00:00:00+00:00"}'),
             (timedelta, timedelta(seconds=-1.5), MARK + '{"~#duration":"-1.5"}'),
-            (dict[date, str], {date(2026, 1, 2): "\ud800"}, MARK + r'{"~#:{\"~#date\":\"2026-01-02\"}":{"~#text":"7aCA"}}'),
+            (
+                dict[date, str],
+                {date(2026, 1, 2): "\ud800"},
+                MARK + r'{"~#:{\"~#date\":\"2026-01-02\"}":{"~#text":"7aCA"}}',
+            ),
             (Job, UrgentJob(), MARK + '{"~#class":["UrgentJob",{"status":"waiting"}]}'),
             (float, True, MARK + '{"~#as":["any",true]}'),
             (dict[str, int], defaultdict(int, a=1), MARK + '{"~#as":["defaultdict int",{"a":1}]}'),
@@ -184,7 +188,11 @@ class Saving(unittest.TestCase):
             (set[int], "[1,1]", "would lose"),
             (dict[int, int], '{"007":1}', "007"),
             (int, '"5"', "not of type int"),
-            (list[Ticket], '[{"old":1,"older":2}]', r"\[0\]: 'old' is unknown, 'older' is unknown, total is missing.*migrate"),
+            (
+                list[Ticket],
+                '[{"old":1,"older":2}]',
+                r"\[0\]: 'old' is unknown, 'older' is unknown, total is missing.*migrate",
+            ),
         ]:
             with self.subTest(text), self.assertRaisesRegex(ValueError, reason):
                 read(kind, text)

@@ -43,7 +43,9 @@ class Restores(unittest.TestCase):
             "row.age is gone": build(record(("town", str)), version=2),
             "row.name is new": build(record(*User.__annotations__.items(), ("name", str)), version=2),
             r"users\[99\] cannot be read": build(version=3, migrate=lambda row, _: {} if row["age"] == 99 else row),
-            r"users\[200\] cannot be read": build(version=3, migrate=lambda row, _: row["x"] if row["age"] == 200 else row),
+            r"users\[200\] cannot be read": build(
+                version=3, migrate=lambda row, _: row["x"] if row["age"] == 200 else row
+            ),
         }.items():
             self.assertRaisesRegex(Refused, f"the table users.*{reason}", upgraded, old, new)
         old._store.clear(b".catalog")
@@ -67,7 +69,9 @@ class Restores(unittest.TestCase):
             ((1, 2), tuple[int, int], tuple[int, ...]),
         ]:
             self.assertEqual(upgraded(put(Harness(build(narrow)), {1: value}), build(wide)).state.users[1], value)
-            self.assertRaisesRegex(Refused, "fewer values", upgraded, put(Harness(build(wide)), {1: value}), build(narrow))
+            self.assertRaisesRegex(
+                Refused, "fewer values", upgraded, put(Harness(build(wide)), {1: value}), build(narrow)
+            )
 
     def test_a_field_that_rows_may_lack_stays_optional(self) -> None:
         class Loose(TypedDict, total=False):
@@ -79,8 +83,16 @@ class Restores(unittest.TestCase):
     def test_another_sdks_rows_are_read_and_left_alone(self) -> None:
         new = build(record(("n", int)))
         for extra in {"title": "Count"}, {"minimum": 0}:
-            old, kind = Harness(new), {"type": "object", "title": "X", "properties": {"n": {"type": "integer"} | extra}, "required": ["n"]}
-            old._store.put(b".catalog", b"users", 0, json.dumps({"key": ["integer"], "layouts": {7: {"version": 1, "type": kind}}}).encode())
+            old, kind = (
+                Harness(new),
+                {"type": "object", "title": "X", "properties": {"n": {"type": "integer"} | extra}, "required": ["n"]},
+            )
+            old._store.put(
+                b".catalog",
+                b"users",
+                0,
+                json.dumps({"key": ["integer"], "layouts": {7: {"version": 1, "type": kind}}}).encode(),
+            )
             old._store.put(b"users", b"\5" + bytes(8), 7, b'{ "n": 4 }')
             club = upgraded(old, new)
             self.assertEqual((run(club, lambda state: state.users[0].n), club._store.journal), (4, []))

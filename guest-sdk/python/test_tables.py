@@ -165,7 +165,11 @@ class AgainstAMap(unittest.TestCase):
             [
                 (users, {key: key for key in model}, range(-20, 30)),
                 (users.by("town", "a"), {key: key for key in model if model[key].town == "a"}, range(-20, 30)),
-                (users.by(("town", "age")), {key: (it.town, it.age, key) for key, it in model.items()}, [("a", 1, 0), ("b", 2, 5)]),
+                (
+                    users.by(("town", "age")),
+                    {key: (it.town, it.age, key) for key, it in model.items()},
+                    [("a", 1, 0), ("b", 2, 5)],
+                ),
             ]
         )
         start, end, after = (pick([None, None, pick(bounds)]) for _ in range(3))
@@ -231,7 +235,17 @@ class Commands(unittest.TestCase):
     def test_rows_hold_what_a_state_holds(self) -> None:
         cycle: list[Any] = []
         cycle.append(cycle)
-        odd = [None, {"~#float": "1"}, float("inf"), "\ud800", {(1, 2): {3}}, Decimal("1.50"), date(2020, 1, 2), [*range(99)], cycle]
+        odd = [
+            None,
+            {"~#float": "1"},
+            float("inf"),
+            "\ud800",
+            {(1, 2): {3}},
+            Decimal("1.50"),
+            date(2020, 1, 2),
+            [*range(99)],
+            cycle,
+        ]
         old = put(Harness(machine_of(users=(Table[int, Any], table()))), dict(enumerate(odd)))
         new = upgraded(old, machine_of(users=(Table[int, Any], table(version=2, migrate=lambda row, _: row))))
         for club in old, new:
@@ -260,11 +274,23 @@ class Commands(unittest.TestCase):
         club = Harness(machine_of(users=(Table[int, Loan], table(indexes=[*Loan._fields, ("member", "due")]))))
         loans = put(club, {7: Loan(1, date(2020, 1, 2), None, True, "s")}).state.users
         midnight = datetime.fromisoformat("2020-01-02T00:00:00Z")
-        for name, wrong in ("member", "1"), ("member", True), ("due", 2), ("due", midnight), ("note", 1), ("paid", 1), ("size", True):
-            self.assertRaisesRegex(TypeError, f"users.{name} cannot have .* for {name}: want", loans.by(name, wrong).first)
+        for name, wrong in (
+            ("member", "1"),
+            ("member", True),
+            ("due", 2),
+            ("due", midnight),
+            ("note", 1),
+            ("paid", 1),
+            ("size", True),
+        ):
+            self.assertRaisesRegex(
+                TypeError, f"users.{name} cannot have .* for {name}: want", loans.by(name, wrong).first
+            )
             for bound in "start", "end", "after":
                 self.assertRaisesRegex(TypeError, "cannot have", loans.by(name).scan, **{bound: wrong})
-        self.assertRaisesRegex(TypeError, "cannot have 7 for due: want date", loans.by(("member", "due"), 1).scan, after=7)
+        self.assertRaisesRegex(
+            TypeError, "cannot have 7 for due: want date", loans.by(("member", "due"), 1).scan, after=7
+        )
         for name, value in ("due", "2020-01-02"), ("note", None), ("paid", True), ("size", "s"):
             self.assertEqual(keys_of(loans.by(name, value)), [7])
         self.assertEqual(keys_of(loans.by("due").scan(start="2020-01", end=date.max)), [7])
@@ -298,7 +324,9 @@ class Commands(unittest.TestCase):
             partial(refusing, lambda state: state.users.pop(1)),
             lambda state: state.users.update({2**64: User("a")}),
         ]
-        self.assertEqual([each[:2] for each in node.apply(*["change"] * 5)], [(0, "null"), (1, "no"), (0, "0"), (129, "no")])
+        self.assertEqual(
+            [each[:2] for each in node.apply(*["change"] * 5)], [(0, "null"), (1, "no"), (0, "0"), (129, "no")]
+        )
         self.assertEqual(node.apply("change")[0][0], 129)
 
 
@@ -356,7 +384,13 @@ class KeptParts(unittest.TestCase):
             market = keep(part)
             run(market, lambda state: state.other)
             upgraded(market, Market)
-            self.assertRaisesRegex(Trap, r"kept of users\[.\].*fetch the row again", run, market, lambda state, change=change: change(state.other))
+            self.assertRaisesRegex(
+                Trap,
+                r"kept of users\[.\].*fetch the row again",
+                run,
+                market,
+                lambda state, change=change: change(state.other),
+            )
             self.assertEqual(run(market, lambda state: state.users[1] == basket()), True)
 
     def test_a_row_deep_in_a_large_state_is_watched(self) -> None:
@@ -376,7 +410,9 @@ class KeptParts(unittest.TestCase):
     def test_a_part_that_its_row_has_twice_is_watched(self) -> None:
         club = Harness(machine_of(users=(Table[int, Any], table()), other=(Any, None)))
         run(club, lambda state: state.users.update({1: [notes := [], {"notes": notes}]}))
-        self.assertRaisesRegex(Trap, "kept of users", run, keep(lambda state: state.users[1][0], club), lambda state: state.other.append(1))
+        self.assertRaisesRegex(
+            Trap, "kept of users", run, keep(lambda state: state.users[1][0], club), lambda state: state.other.append(1)
+        )
 
     def test_what_no_row_has_given_away_may_change(self) -> None:
         def taken_out(it: Market) -> Any:
@@ -388,7 +424,12 @@ class KeptParts(unittest.TestCase):
             it.others[1] = basket()._replace(lines=[line])
             return line
 
-        for part in taken_out, lent, lambda state: state.users.pop(1).lines[0], lambda state: deepcopy(state.users[1].lines[0]):
+        for part in (
+            taken_out,
+            lent,
+            lambda state: state.users.pop(1).lines[0],
+            lambda state: deepcopy(state.users[1].lines[0]),
+        ):
             self.assertEqual(run(keep(part), lambda state: setattr(state.other, "count", 5) or state.other.count), 5)
 
     def test_what_only_rows_share_is_not_watched(self) -> None:
@@ -446,9 +487,14 @@ class Template(unittest.TestCase):
             answers = []
             match line.split():
                 case ["call", name, *pairs]:
-                    given = {key: int(text) if text.isdigit() else text for key, text in (pair.split("=") for pair in pairs)}
+                    given = {
+                        key: int(text) if text.isdigit() else text for key, text in (pair.split("=") for pair in pairs)
+                    }
                     try:
-                        answers.append("= " + json.dumps(shop.call(name, **given), default=vars, sort_keys=True, separators=(",", ":")))
+                        answers.append(
+                            "= "
+                            + json.dumps(shop.call(name, **given), default=vars, sort_keys=True, separators=(",", ":"))
+                        )
                     except Refused as refusal:
                         answers.append(f"! {refusal}")
                 case ["answer", link, status, *body]:
@@ -458,5 +504,7 @@ class Template(unittest.TestCase):
                 case ["wait", time]:
                     shop.advance(int(time.removesuffix("s")))
             if any(each.startswith(">") for each in expected):
-                answers += [f"> {link} {name} " + json.dumps(given, separators=(",", ":")) for link, name, given in sent(shop)]
+                answers += [
+                    f"> {link} {name} " + json.dumps(given, separators=(",", ":")) for link, name, given in sent(shop)
+                ]
             self.assertEqual(answers + [f"~ {topic} {data}" for topic, data in shop.take_events()], expected, line)

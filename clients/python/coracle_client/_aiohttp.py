@@ -142,7 +142,10 @@ class Connections:
         if self._closed:
             return CLOSED
         now = time.monotonic()
-        keep_alive, left = now >= self._suspect_until and request.method not in AUTO_RETRIED_METHODS, request.deadline - now
+        keep_alive, left = (
+            now >= self._suspect_until and request.method not in AUTO_RETRIED_METHODS,
+            request.deadline - now,
+        )
         session = self._sessions.get(keep_alive) or await self._new_session(keep_alive)
         url = URL(request.endpoint + request.path, encoded=True)
         to_connect = max(left - CONNECT_MARGIN, CONNECT_MARGIN)

@@ -59,7 +59,9 @@ def find(
             shown = re.sub(r"(?s).*@", "...@", url, count=1)
             raise _settings_error(f"{shown!r} is not an endpoint; expected http://HOST:PORT or https://HOST:PORT")
         if url.startswith("https:") and authority is None:
-            raise _settings_error(f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt")
+            raise _settings_error(
+                f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt"
+            )
     return Settings(urls, token or None, authority)
 
 
@@ -124,7 +126,9 @@ def _authority(ca: str | os.PathLike[str] | None) -> str | None:
         text = pem or _read(Path(ca))
         _tls(text)
     except (OSError, ValueError, TypeError) as error:
-        raise _settings_error(f"cannot read {'the certificate' if pem else ca}: {error}; expected the cluster's ca.crt") from None
+        raise _settings_error(
+            f"cannot read {'the certificate' if pem else ca}: {error}; expected the cluster's ca.crt"
+        ) from None
     return text
 
 

@@ -74,7 +74,9 @@ class Problem:
             reply = document.get("reply")
             if "reply_base64" in document:
                 reply = base64.b64decode(document["reply_base64"]).decode(errors="replace")
-            detail = "; ".join([document["detail"], *document.get("details", []), *filter(None, [document.get("hint")])])
+            detail = "; ".join(
+                [document["detail"], *document.get("details", []), *filter(None, [document.get("hint")])]
+            )
             unknown = document["outcome"] not in ("applied", "not_applied")
             code = document["type"].rpartition(":")[2]
             return Problem(code, detail, unknown, document["retryable"], reply, document.get("index"))

@@ -139,7 +139,9 @@ class Events:
         elif name is None and b"data" in fields:
             document = from_json(fields[b"data"])
             data = document["data"] if "data" in document else base64.b64decode(document["data_base64"])
-            self.ready.append(Event(document["topic"], data, document["index"], document["time_ms"], document["cursor"]))
+            self.ready.append(
+                Event(document["topic"], data, document["index"], document["time_ms"], document["cursor"])
+            )
         if b"id" in fields:
             self._from = ["after=" + escaped(fields[b"id"].decode())]
             # The first frame does not end an outage, because every stream may fail immediately after it.

@@ -91,7 +91,9 @@ def _read(plugin: Plugin) -> tuple[str, bytes | None]:
     try:
         file = Path(plugin).read_bytes() if isinstance(plugin, (str, os.PathLike)) else bytes(memoryview(plugin))
     except (OSError, TypeError, ValueError) as error:
-        raise BadCall(f"cannot read the plugin: {error}; expected a path, bytes or a SHA-256 digest", "bad-call") from None
+        raise BadCall(
+            f"cannot read the plugin: {error}; expected a path, bytes or a SHA-256 digest", "bad-call"
+        ) from None
     return hashlib.sha256(file).hexdigest(), file
 
 

@@ -31,7 +31,9 @@ from .walks import Reader, Untyped, Writer
 LEAVES: dict[str, Form] = {"float": FLOAT, "int": INT, "text": STR, "undefined": NONE}
 LEAVES |= {form.word: form for form in (BYTES, DECIMAL, UUIDS, TIMES, DATES, DURATIONS)}
 CONTAINERS: dict[str, type] = {"set": set, "tuple": tuple, "map": dict}
-NARROWER: dict[str, type] = {"deque": deque, "frozenset": frozenset, "datetime": datetime} | dict.fromkeys(FLAVOURS, dict)
+NARROWER: dict[str, type] = {"deque": deque, "frozenset": frozenset, "datetime": datetime} | dict.fromkeys(
+    FLAVOURS, dict
+)
 
 
 class Some(NamedTuple):
@@ -66,7 +68,9 @@ class Anything(Untyped):
         if (cls is dict or cls is list) and depth < out.max_depth and id(value) not in out.seen:
             # Most untyped values are plain JSON. This fast path halves the number of calls.
             out.note(id(value))
-            return self.dict.members(value, out, depth + 1) if cls is dict else self.list.contents(value, out, depth + 1)
+            return (
+                self.dict.members(value, out, depth + 1) if cls is dict else self.list.contents(value, out, depth + 1)
+            )
         if cls is Some:
             return out.tag("some", self.write(value.value, out, depth + 1))
         form = self.writers.get(cls) or self.writer_of(cls)

@@ -164,7 +164,11 @@ class Catalog:
             form.link([*dict.fromkeys(self.form(option) for option in self.options(inner))])
         elif origin is Literal:
             form = known(Choice(inner, [self.form(type(value)) for value in inner]))
-        elif origin in (Any, object, abc.Hashable, tzinfo) or getattr(origin, "_is_protocol", False) and is_own(origin.__module__):
+        elif (
+            origin in (Any, object, abc.Hashable, tzinfo)
+            or getattr(origin, "_is_protocol", False)
+            and is_own(origin.__module__)
+        ):
             form = self.any
         elif not isinstance(origin, type):
             form = self.fault(no_form(origin))
@@ -172,7 +176,9 @@ class Catalog:
             self.has_decimals |= origin is Decimal
             form = LEAVES[origin]
         elif origin in hooks or origin in standard_hooks():
-            form = known(Converted(origin, hooks[origin]) if origin in hooks else Narrow(origin, standard_hooks()[origin]))
+            form = known(
+                Converted(origin, hooks[origin]) if origin in hooks else Narrow(origin, standard_hooks()[origin])
+            )
             form.inner = self.form(form.hook.kind)
             form.shapes = form.inner.shapes
         elif origin is tuple and inner[1:] != (...,) and kind not in (tuple, typing.Tuple):  # noqa: UP006
@@ -185,7 +191,9 @@ class Catalog:
             form = known(Mapping(cls, title(kind)))
             key, item = ((*inner, Any)[0], int) if cls is Counter else (*inner, Any, Any)[:2]
             form.key, form.item = self.form(key), self.form(item)
-            made = getattr(form.item, "cls", None) or next((each for each in (float, int, str) if each in form.item.classes), None)
+            made = getattr(form.item, "cls", None) or next(
+                (each for each in (float, int, str) if each in form.item.classes), None
+            )
             form.factory = form.item.empty if made is defaultdict else made
         else:
             form = self.class_form(kind, origin, inner, known)
@@ -204,7 +212,9 @@ class Catalog:
         if issubclass(cls, Enum):
             return known(Member(cls))
         if hasattr(cls, "__required_keys__"):
-            return self.link(known(Keyed(cls, title(kind))), [layouts.Field(name) for name in layouts.annotations_of(cls)], inner)
+            return self.link(
+                known(Keyed(cls, title(kind))), [layouts.Field(name) for name in layouts.annotations_of(cls)], inner
+            )
         if issubclass(cls, tuple) and hasattr(cls, "_field_defaults"):
             fields = [layouts.Field(name, None, name, cls._field_defaults.get(name)) for name in cls._fields]
             return self.link(known(Named(cls, title(kind))), fields, inner)
@@ -213,7 +223,11 @@ class Catalog:
                 with self.at(cls, name):
                     self.fault(no_form(Declaration))
         base = layouts.native_base(cls)
-        own = all(is_own(each.__module__) or each.__module__ in EMPTY_BASES for each in cls.__mro__ if each not in base.__mro__)
+        own = all(
+            is_own(each.__module__) or each.__module__ in EMPTY_BASES
+            for each in cls.__mro__
+            if each not in base.__mro__
+        )
         if not (own and is_own(cls.__module__) or layouts.has_fields(cls)):
             return self.fault(no_form(cls))
         if base in BASES:
@@ -225,7 +239,9 @@ class Catalog:
             return self.fault(no_form(cls))
         for name in layouts.shared_containers(cls):
             with self.at(cls, name):
-                self.fault("this class attribute is shared and is not saved: make it a field, or annotate it as `ClassVar`")
+                self.fault(
+                    "this class attribute is shared and is not saved: make it a field, or annotate it as `ClassVar`"
+                )
         return self.link(known(Record(cls, title(kind))), layouts.fields_of(cls), inner)
 
     def link(self, form: Fields, fields: list[layouts.Field], inner: tuple[Any, ...]) -> Fields:

@@ -85,7 +85,11 @@ class Derived(Nominal, Compound):
     def contents(self, value: Any, out: Writer, depth: int) -> Any:
         plain = out.stand_in(value, self.plain)
         # The contents stay inline at any depth, because a reference here would denote the whole instance.
-        json = self.inner.contents(plain, out, depth) if isinstance(self.inner, Compound) else self.inner.write(plain, out, depth)
+        json = (
+            self.inner.contents(plain, out, depth)
+            if isinstance(self.inner, Compound)
+            else self.inner.write(plain, out, depth)
+        )
         attributes = write_attributes(attributes_of(value, self.slots), out, depth + 3)
         return out.tag("as", ["with attributes", [json, attributes]]) if attributes else json
 

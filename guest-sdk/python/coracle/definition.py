@@ -60,7 +60,11 @@ def machine(
 ) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(field_specifiers=(field,))
 def machine(
-    cls: Any = None, *, migrate: Migrate | None = None, events: dict[str, Any] | None = None, dropped_tables: Sequence[str] = ()
+    cls: Any = None,
+    *,
+    migrate: Migrate | None = None,
+    events: dict[str, Any] | None = None,
+    dropped_tables: Sequence[str] = (),
 ) -> Any:
     """Turns a class into a state machine and a dataclass. Each field needs a type and an initial value.
 
@@ -98,7 +102,15 @@ class Definition:
         if cls.__name__ == "Machine":
             stop([Fault(cls, "", "the class needs another name, because `Machine` is reserved")])
         if "__init__" in vars(cls):
-            stop([Fault(cls, "", "a machine must not have an __init__ or @dataclass: declare fields, such as `total: int = 0`")])
+            stop(
+                [
+                    Fault(
+                        cls,
+                        "",
+                        "a machine must not have an __init__ or @dataclass: declare fields, such as `total: int = 0`",
+                    )
+                ]
+            )
         self.dropped = dropped
         self.tables = {name: member for name, member in members_of(cls).items() if isinstance(member, Declaration)}
         self.has_store = bool(self.tables or dropped)
@@ -122,7 +134,9 @@ class Definition:
     def set_tables_apart(self, cls: Any) -> None:
         """Excludes tables from the dataclass fields, so that snapshots omit them."""
         if not has_methods(cls):
-            self.flaws.append(Fault(cls, "", "a machine with tables needs methods with `@command` or `@query`, and no `apply`"))
+            self.flaws.append(
+                Fault(cls, "", "a machine with tables needs methods with `@command` or `@query`, and no `apply`")
+            )
         declared = layouts.declarations(cls)
         for name, table in self.tables.items():
             table.kind = table.kind or declared.get(name, (Any, cls))
@@ -150,8 +164,14 @@ class Definition:
                 if type(first).__hash__ is None:
                     setattr(cls, name, field(default_factory=partial(deepcopy, first)))
         for name, value in [*vars(cls).items()]:
-            if name not in annotations and not name.startswith("__") and (type(value).__hash__ is None or isinstance(value, Field)):
-                self.flaws.append(Fault(cls, name, "the field needs a type to be part of the state, or `ClassVar` to be excluded"))
+            if (
+                name not in annotations
+                and not name.startswith("__")
+                and (type(value).__hash__ is None or isinstance(value, Field))
+            ):
+                self.flaws.append(
+                    Fault(cls, name, "the field needs a type to be part of the state, or `ClassVar` to be excluded")
+                )
                 delattr(cls, name)
 
     def examine(self) -> list[Fault]:
@@ -177,7 +197,9 @@ class Definition:
         for name in () if self.methods else ("apply", "query"):
             method = getattr(self.cls, name, None)
             if method is None:
-                faults.append(Fault(self.cls, "", f"the class needs a method `{name}`, or methods with `@command` and `@query`"))
+                faults.append(
+                    Fault(self.cls, "", f"the class needs a method `{name}`, or methods with `@command` and `@query`")
+                )
                 continue
             parameters = [*layouts.parameters_of(method).values()][1:]
             if len(parameters) > 1 or parameters and parameters[0].annotation is inspect.Parameter.empty:
@@ -229,7 +251,11 @@ class Definition:
                 # The host restores an instance for each batch of a conversion, which must not walk all modules.
                 gc.collect()
                 gc.freeze()
-        return Dispatcher(self.cls, self.methods, self.database(host.store)) if self.methods else Plugin(self.cls, *self.messages)
+        return (
+            Dispatcher(self.cls, self.methods, self.database(host.store))
+            if self.methods
+            else Plugin(self.cls, *self.messages)
+        )
 
 
 def own_restore(method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:

@@ -93,7 +93,9 @@ class Dispatcher(Plugin):
                 effects.clear()
                 continue
             effects.clear()
-            if status != BAD_CALL and (must_undo or not methods[name].checks_first or database and database.has_written):
+            if status != BAD_CALL and (
+                must_undo or not methods[name].checks_first or database and database.has_written
+            ):
                 parts += HEAD(status + UNDO, len(answer)), answer
                 break
             parts += HEAD(status, len(answer)), answer

@@ -17,7 +17,10 @@ def title(kind: Any) -> str:
 def no_form(kind: Any) -> str:
     name = title(kind)
     if getattr(kind, "__module__", None) in (f"{__package__}.tables", f"{__package__}.table_fields"):
-        return "a table cannot be part of another value: make it a field of the machine, such as `stock: Table[str, int] = table()`"
+        return (
+            "a table cannot be part of another value: "
+            "make it a field of the machine, such as `stock: Table[str, int] = table()`"
+        )
     if not isinstance(kind, type) or kind.__module__ in ("builtins", "collections.abc", "typing", "functools"):
         return f"the type {name} cannot be saved: store its underlying data instead"
     save = "dict" if issubclass(kind, abc.Mapping) else "list" if issubclass(kind, abc.Collection) else "..."

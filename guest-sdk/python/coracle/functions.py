@@ -60,7 +60,9 @@ def made(name: str) -> Any:
 
 
 def gone(name: str) -> Unfit:
-    return Unfit(f"this build has no function `{name}`: keep it somewhere in its module, or see `@machine(migrate=...)`")
+    return Unfit(
+        f"this build has no function `{name}`: keep it somewhere in its module, or see `@machine(migrate=...)`"
+    )
 
 
 class Closure(Compound):

@@ -67,7 +67,9 @@ def evaluate(annotation: Any, owner: Any) -> Any:
 
 
 def is_class_variable(annotation: Any) -> bool:
-    return annotation is ClassVar or get_origin(annotation) is ClassVar or "ClassVar" in str(annotation).partition("[")[0]
+    return (
+        annotation is ClassVar or get_origin(annotation) is ClassVar or "ClassVar" in str(annotation).partition("[")[0]
+    )
 
 
 def substitute(kind: Any, arguments: dict[Any, Any]) -> Any:

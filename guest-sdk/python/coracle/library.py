@@ -12,12 +12,27 @@ from typing import Any
 
 # Modules that need a screen, a terminal or other processes, or are of use only to Python's own developers.
 LEFT_OUT = frozenset(
-    ["__pycache__", "_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtle.py", "turtledemo", "venv"]
+    [
+        "__pycache__",
+        "_pyrepl",
+        "curses",
+        "ensurepip",
+        "idlelib",
+        "pydoc_data",
+        "test",
+        "tkinter",
+        "turtle.py",
+        "turtledemo",
+        "venv",
+    ]
 )
 # Common modules are imported at build time. Compiling a module costs much fuel, and is repeated after a query or a
 # refusal is undone.
 COMMON = ["_pylong", "_strptime", "heapq"]
-COMMON += [f"encodings.{name}" for name in ("ascii", "cp1252", "idna", "latin_1", "utf_8_sig", "utf_16", "utf_16_be", "utf_16_le")]
+COMMON += [
+    f"encodings.{name}"
+    for name in ("ascii", "cp1252", "idna", "latin_1", "utf_8_sig", "utf_16", "utf_16_be", "utf_16_le")
+]
 
 
 class Library:
@@ -86,7 +101,10 @@ def take_zones_along(zoneinfo: Any, tzdata: str) -> None:
     zoneinfo._tzpath.available_timezones = zoneinfo.available_timezones = lambda: set(zones)
     # The author's modules may have imported the function by its name.
     for module in [*sys.modules.values()]:
-        if getattr(getattr(module, "__dict__", {}).get("available_timezones"), "__module__", None) == "zoneinfo._tzpath":
+        if (
+            getattr(getattr(module, "__dict__", {}).get("available_timezones"), "__module__", None)
+            == "zoneinfo._tzpath"
+        ):
             vars(module)["available_timezones"] = zoneinfo.available_timezones
 
 
@@ -97,7 +115,9 @@ def why_missing(error: BaseException) -> str | None:
             return f"Python for WebAssembly lacks the module `{error.name}`."
         return f"A plugin has no files: import `{error.name}` at the top of a module, so that the build includes it."
     if type(error).__name__ == "ZoneInfoNotFoundError" and isinstance(error.__context__, (ImportError, OSError)):
-        return "A plugin has time zones only if a module imports `zoneinfo` at its top, and .venv has Python's `tzdata`."
+        return (
+            "A plugin has time zones only if a module imports `zoneinfo` at its top, and .venv has Python's `tzdata`."
+        )
     if isinstance(error, FileNotFoundError):
         return "A plugin has no files: read project files at the top of a module, so that the build includes the data."
     return None

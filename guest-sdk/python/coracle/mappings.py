@@ -72,7 +72,9 @@ class Mapping(Compound):
     def holds(self, value: Any, depth: int) -> bool:
         if type(value) not in self.classes:
             return False
-        return not depth or all(self.key.holds(k, depth - 1) and self.item.holds(v, depth - 1) for k, v in value.items())
+        return not depth or all(
+            self.key.holds(k, depth - 1) and self.item.holds(v, depth - 1) for k, v in value.items()
+        )
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         if type(value) is dict is self.cls and depth < out.max_depth and id(value) not in out.seen:
@@ -102,7 +104,9 @@ class Mapping(Compound):
             return json
 
         if self.key.untyped and not all_text(value):
-            return out.tag("map", out.in_runs(b"[]", value.items(), lambda run, _: self.run(dict(run), out, depth, True)["~#map"]))
+            return out.tag(
+                "map", out.in_runs(b"[]", value.items(), lambda run, _: self.run(dict(run), out, depth, True)["~#map"])
+            )
         return out.in_runs(b"{}", value.items(), members)
 
     def run(self, value: Any, out: Writer, depth: int, as_pairs: bool = False) -> Any:
@@ -264,7 +268,13 @@ class Mapping(Compound):
             value = {self.take_key(text): item for text, item in value.items()}
             if len(value) < len(json):
                 raise Unfit(f"some of these keys are equal: {short([*json])}")
-        return value if self.cls is dict else defaultdict(self.factory, value) if self.cls is defaultdict else self.cls(value)
+        return (
+            value
+            if self.cls is dict
+            else defaultdict(self.factory, value)
+            if self.cls is defaultdict
+            else self.cls(value)
+        )
 
     def members_of(self, pairs: list[list[Any]]) -> dict[str, Any]:
         members = {key if type(key) is str else with_decimals(key): item for key, item in pairs}

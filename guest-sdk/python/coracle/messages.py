@@ -127,7 +127,9 @@ def unknown_to_the_encoder(value: Any) -> Any:
     return in_order(value) if isinstance(value, (set, frozenset)) else bare(value)
 
 
-dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=unknown_to_the_encoder).encode
+dumps = json.JSONEncoder(
+    ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=unknown_to_the_encoder
+).encode
 
 
 def bare(value: Any) -> Any:
@@ -136,7 +138,10 @@ def bare(value: Any) -> Any:
     if cls in SCALARS:
         return lenient(value) if cls is float and not isfinite(value) else value
     if isinstance(value, dict):
-        return {key if type(key) is str else spelled(key): item if type(item) is str else bare(item) for key, item in value.items()}
+        return {
+            key if type(key) is str else spelled(key): item if type(item) is str else bare(item)
+            for key, item in value.items()
+        }
     if isinstance(value, (list, tuple, deque, set, frozenset)):
         items = [item if type(item) is str else bare(item) for item in value]
         return in_order(items) if isinstance(value, (set, frozenset)) else items

@@ -26,8 +26,7 @@ LAST_SECONDS = LAST // 10**9 + 1
 
 
 class Wait(Exception):
-    """Raise this to answer "not yet". The call has no effect, and a waiting client retries after an event on `topic`.
-    """
+    """Answers "not yet". The call has no effect, and a waiting client retries after an event on `topic`."""
 
     def __init__(self, topic: str) -> None:
         super().__init__(topic)
@@ -60,7 +59,9 @@ def timer(method: F, /) -> F:
 
 def marked(mark: Mark, method: F) -> F:
     if not callable(method) or hasattr(method, MARK):
-        raise TypeError(f"`@{mark.kind}` cannot mark {method!r}: write one of `@command`, `@query` and `@timer` above a method")
+        raise TypeError(
+            f"`@{mark.kind}` cannot mark {method!r}: write one of `@command`, `@query` and `@timer` above a method"
+        )
     setattr(method, MARK, mark)
     return method
 
@@ -108,7 +109,9 @@ def due() -> float | None:
 def outside_of_commands(name: str) -> None:
     """Rejects an effect outside a command. If a unit test calls the method directly, the effect is ignored."""
     if host.environment is not None:
-        raise RuntimeError(f"`{name}` works only in a `@command` or a timer: not in a query, in `apply`, or during initialisation")
+        raise RuntimeError(
+            f"`{name}` works only in a `@command` or a timer: not in a query, in `apply`, or during initialisation"
+        )
 
 
 def nanoseconds(length: float | timedelta) -> int:
@@ -140,7 +143,9 @@ def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwarg
     found: Method | None = running.targets.get(getattr(method, "__func__", None))
     if found is None:
         name = getattr(method, "__qualname__", method)
-        raise TypeError(f"a timer cannot call {name!r}: pass a method of the machine that is not a query, such as `self.expire`")
+        raise TypeError(
+            f"a timer cannot call {name!r}: pass a method of the machine that is not a query, such as `self.expire`"
+        )
     if not kwargs and (call := found.plain_timer(args)):
         return [HEAD(CANCEL, len(call)) + call if time is None else setting(time, call)]
     running.writing = "timer"

@@ -148,7 +148,13 @@ class Opener:
         # Intern field names, because each separately parsed chunk and shared object has its own copies.
         is_record, is_marked = len(json) <= SHORT, self.source.marked
         for text, item in json.items():
-            key = self.key(text) if is_marked and text[:3] == ESCAPE else intern(text) if is_record and self.depth else text
+            key = (
+                self.key(text)
+                if is_marked and text[:3] == ESCAPE
+                else intern(text)
+                if is_record and self.depth
+                else text
+            )
             members[key] = item if type(item) in SCALARS else self.open(item)
         refuse_if_lost(members, json)
 
@@ -329,6 +335,8 @@ def plain(value: Any, around: set[int]) -> Any:
     around.add(id(value))
     json: Any = [plain(item, around) for item in value]
     if type(value) is Members:
-        json = {key if type(key) is str else lenient(key): plain(item, around) for key, item in zip(json, value.values())}
+        json = {
+            key if type(key) is str else lenient(key): plain(item, around) for key, item in zip(json, value.values())
+        }
     around.remove(id(value))
     return json

@@ -29,13 +29,17 @@ def only_plain_locales(category: int, name: str | None = None) -> str:
     after: str = set_locale(category, name)
     if not LOCALES.issuperset(after.split(";")):
         set_locale(category, before)
-        raise locale.Error(f"a plugin lacks the locale {name or after!r}: it has only 'C', so leave formatting to its clients")
+        raise locale.Error(
+            f"a plugin lacks the locale {name or after!r}: it has only 'C', so leave formatting to its clients"
+        )
     return after
 
 
 def only_utc(name: Any, value: Any) -> None:
     if os.fsdecode(name) == "TZ" and os.fsdecode(value) not in ZONES:
-        raise ValueError(f"TZ={os.fsdecode(value)} would be ignored, since a plugin's local time is UTC: use `zoneinfo`")
+        raise ValueError(
+            f"TZ={os.fsdecode(value)} would be ignored, since a plugin's local time is UTC: use `zoneinfo`"
+        )
     set_variable(name, value)
 
 

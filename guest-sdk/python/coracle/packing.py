@@ -54,7 +54,9 @@ class Packer:
         self.hole = "~#packed"
         self.parts: list[Packed] = []
         self.strict, self.lenient = (
-            JSONEncoder(ensure_ascii=False, allow_nan=nan, check_circular=False, separators=(",", ":"), default=self.skip).encode
+            JSONEncoder(
+                ensure_ascii=False, allow_nan=nan, check_circular=False, separators=(",", ":"), default=self.skip
+            ).encode
             for nan in (False, True)
         )
 

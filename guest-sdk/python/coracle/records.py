@@ -66,7 +66,9 @@ class Fields(Nominal, Compound):
         self.defaults: dict[str, str] = {}
         self.lenient = any(base in lenient for base in cls.__mro__)
         # The validators of attrs raise `TypeError` as well as `ValueError`.
-        self.invalid: tuple[type[Exception], ...] = (ValueError, TypeError) if hasattr(cls, "__attrs_attrs__") else (ValueError,)
+        self.invalid: tuple[type[Exception], ...] = (
+            (ValueError, TypeError) if hasattr(cls, "__attrs_attrs__") else (ValueError,)
+        )
 
     def wanted(self) -> str:
         return f"{self.name}: want {{{', '.join(self.parameters)}}}"
@@ -107,7 +109,9 @@ class Fields(Nominal, Compound):
         """Raises an error for unknown or missing fields, because a restore must neither lose nor invent data."""
         reasons = [f"{short(name)} is unknown" for name in unknown] + [f"{name} is missing" for name in missing]
         if reasons:
-            remedy = "to rename or drop a field of" if unknown else "give a new field a default value; or, to compute it for"
+            remedy = (
+                "to rename or drop a field of" if unknown else "give a new field a default value; or, to compute it for"
+            )
             reason = f"{', '.join(reasons)}; {remedy} {self.name}, {MIGRATE}"
             raise Unknown(reason, unknown[0]) if unknown else Unfit(reason)
 
@@ -148,7 +152,9 @@ class Record(Fields):
         self.mutable = not is_frozen(cls)
         self.blank = blank_maker(cls)
         self.slots = slots_of(cls)
-        self.put: Callable[[Any, str, Any], None] = setattr if cls.__setattr__ is object.__setattr__ else object.__setattr__
+        self.put: Callable[[Any, str, Any], None] = (
+            setattr if cls.__setattr__ is object.__setattr__ else object.__setattr__
+        )
 
     def prepare(self) -> None:
         self.names = self.fields.keys()
@@ -172,7 +178,9 @@ class Record(Fields):
         values = {name: getattr(value, name) for name in names if name in self.names and hasattr(value, name)}
         json = self.written(values, out, depth).copy()
         json |= {name: out.tag("as", ["unset", None]) for name in self.names if name not in values}
-        return json | write_attributes({name: attributes[name] for name in attributes if name not in self.names}, out, depth)
+        return json | write_attributes(
+            {name: attributes[name] for name in attributes if name not in self.names}, out, depth
+        )
 
     def read(self, json: Any, source: Reader) -> Any:
         if type(json) is not dict or len(json) == 1 and source.marked and tag_of(json):
@@ -202,7 +210,9 @@ class Record(Fields):
     def fill_irregular(self, value: Any, json: Any, source: Reader) -> None:
         others = {name: item for name, item in json.items() if name not in self.names}
         has_room = self.cls.__dictoffset__
-        unknown = [name for name in others if not (is_attribute(others[name], source) and (has_room or name in self.slots))]
+        unknown = [
+            name for name in others if not (is_attribute(others[name], source) and (has_room or name in self.slots))
+        ]
         if unknown and source.drops_unknown:
             return self.fill(value, {name: item for name, item in json.items() if name not in unknown}, source)
         self.refuse(unknown, [name for name in self.names if name not in json and name not in self.firsts])

@@ -38,7 +38,11 @@ def float_of(number: Decimal) -> float:
     near = float(number)
     if not isfinite(near):
         raise Inexact(f"{near} is not of type float")
-    if abs(near) >= EXACT and number == number.to_integral_value() and number not in (Decimal(near), Decimal(repr(near))):
+    if (
+        abs(near) >= EXACT
+        and number == number.to_integral_value()
+        and number not in (Decimal(near), Decimal(repr(near)))
+    ):
         raise Inexact(f"a float cannot hold {number} exactly")
     return near
 

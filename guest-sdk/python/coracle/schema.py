@@ -91,7 +91,12 @@ class Types:
             self.left = self.parts
         self.left -= 1
         # The schema has no references, so a recursive occurrence of a type accepts any value.
-        if form in self.open or len(self.open) == MAX_DEPTH or self.left < 0 and not isinstance(form, (Scalar, Spelled)):
+        if (
+            form in self.open
+            or len(self.open) == MAX_DEPTH
+            or self.left < 0
+            and not isinstance(form, (Scalar, Spelled))
+        ):
             return {}
         self.open.add(form)
         json = self.described(form)
@@ -141,12 +146,19 @@ class Types:
         self.records.add(form)
         fields, required = form.parameters, form.required
         if self.of_arguments is not None and not isinstance(form, Keyed):
-            fields = {name: each for name, each in form.fields.items() if has_fields(form.cls) or not name.startswith("_")}
+            fields = {
+                name: each for name, each in form.fields.items() if has_fields(form.cls) or not name.startswith("_")
+            }
             # A record that is also an argument keeps the same type, so that a client can pass a result back.
             if form not in self.of_arguments.records or fields != form.parameters:
                 required = [*fields]
         title = "".join(word[0].upper() + word[1:] for word in re.findall(r"\w+", form.name))
-        return {"type": "object", "title": title, "properties": {name: self.of(each) for name, each in fields.items()}, "required": required}
+        return {
+            "type": "object",
+            "title": title,
+            "properties": {name: self.of(each) for name, each in fields.items()},
+            "required": required,
+        }
 
     def one_of(self, values: list[Any]) -> Json:
         word, *others = {WORDS_OF_VALUES.get(type(value)) for value in values} or [None]

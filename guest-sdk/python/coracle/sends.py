@@ -19,7 +19,9 @@ LINK = re.compile("[A-Za-z0-9_.-]{1,64}")
 MAX_MESSAGE_BYTES = 256 << 10
 
 
-def send(link: str, method: str, arguments: object = None, *, then: Callback | None = None, bounced: Callback | None = None) -> None:
+def send(
+    link: str, method: str, arguments: object = None, *, then: Callback | None = None, bounced: Callback | None = None
+) -> None:
     """Calls a method at the other end of a link, if the command succeeds. `arguments` is a dictionary or a dataclass.
 
     The callback `then` receives every answer, whereas `bounced` receives only answers that are not ok. A callback is a
@@ -38,13 +40,20 @@ def send(link: str, method: str, arguments: object = None, *, then: Callback | N
     if type(json) is not dict:
         raise TypeError(f"the arguments of {method} are {short(arguments)}: expected a dictionary or a dataclass")
     when, callback = (ALWAYS, then) if then is not None else (NEVER, None) if bounced is None else (BOUNCED, bounced)
-    effect = b"%b%b%b%c" % (HEAD(SEND, len(link)), link.encode(), sized(b"%b %b" % (method.encode(), to_json(json))), when)
+    effect = b"%b%b%b%c" % (
+        HEAD(SEND, len(link)),
+        link.encode(),
+        sized(b"%b %b" % (method.encode(), to_json(json))),
+        when,
+    )
     running.effects.append(effect if callback is None else effect + sized(call_of(callback)))
 
 
 def sized(call: bytes) -> bytes:
     if len(call) > MAX_MESSAGE_BYTES:
-        raise ValueError(f"a message has {len(call)} bytes, which exceeds the limit of {MAX_MESSAGE_BYTES}: send it in parts")
+        raise ValueError(
+            f"a message has {len(call)} bytes, which exceeds the limit of {MAX_MESSAGE_BYTES}: send it in parts"
+        )
     return LENGTH(len(call)) + call
 
 
@@ -57,7 +66,10 @@ def call_of(callback: Callback) -> bytes:
     method: Method | None = running.targets.get(getattr(function, "__func__", None))
     if method is None or not method.takes_answers:
         name = getattr(function, "__qualname__", function)
-        raise TypeError(f"{name!r} cannot take an answer: give a method of the machine with `@timer` and a parameter `answer: Answer`")
+        raise TypeError(
+            f"{name!r} cannot take an answer: "
+            "give a method of the machine with `@timer` and a parameter `answer: Answer`"
+        )
     if "answer" in named:
         raise TypeError(f"the host passes `answer` to {method.name}: omit that argument")
     running.writing = "timer"

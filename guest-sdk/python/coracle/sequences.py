@@ -88,7 +88,11 @@ class Items(Compound):
 
     def in_runs(self, value: Any, out: Writer, depth: int) -> Any:
         def write(run: list[Any], start: int) -> Any:
-            return run if self.item.same.issuperset(map(type, run)) else write_all(repeat(self.item), run, out, depth, start)
+            return (
+                run
+                if self.item.same.issuperset(map(type, run))
+                else write_all(repeat(self.item), run, out, depth, start)
+            )
 
         return out.in_runs(b"[]", value, write)
 
@@ -174,7 +178,11 @@ class Sets(Items):
             return self.read_other(json, source)
         if self.hollow:
             # Most sets are unshared and contain distinct scalars. This fast path saves five calls.
-            if source.opening is None and self.item.same.issuperset(map(type, json)) and len(plain := set(json)) == len(json):
+            if (
+                source.opening is None
+                and self.item.same.issuperset(map(type, json))
+                and len(plain := set(json)) == len(json)
+            ):
                 return plain
             return source.build(self, set(), json)
         source.opening = None

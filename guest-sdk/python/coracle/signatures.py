@@ -76,7 +76,9 @@ class Method:
         members = ",".join(f'"{each}":%({each})b' for each in sorted(self.parameters))
         self.template, self.placeholders = f"{name} {{{members}}}".encode(), [*map(str.encode, self.positional)]
         # A callback must be a timer in the schema, which only the decorator guarantees.
-        self.takes_answers = self.kind == TIMER and is_marked(function) and getattr(self.parameters.get("answer"), "cls", None) is Answer
+        self.takes_answers = (
+            self.kind == TIMER and is_marked(function) and getattr(self.parameters.get("answer"), "cls", None) is Answer
+        )
 
     def read_signature(self, function: Any) -> None:
         def fault(name: str, text: str) -> None:
@@ -93,7 +95,10 @@ class Method:
             fault("", WRONG_NAME)
         if self.name in HOOKS and self.kind != TIMER:
             fault("", f"only the host calls this method: remove `@{self.kind}`, or rename the method")
-        if any(is_lazy(self.function) for is_lazy in (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)):
+        if any(
+            is_lazy(self.function)
+            for is_lazy in (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+        ):
             fault("", "the method must be synchronous: write it without `async` and `yield`")
         parameters = [*layouts.parameters_of(function).values()]
         if not parameters:
@@ -174,7 +179,9 @@ class Method:
         places = [name for name in self.positional if name != "answer"] if is_callback else self.positional
         if len(positional) > len(places):
             beside = " beside `answer`" if is_callback else ""
-            raise TypeError(f"{self.name} takes {len(places)} arguments by position{beside}, and the timer has {len(positional)}")
+            raise TypeError(
+                f"{self.name} takes {len(places)} arguments by position{beside}, and the timer has {len(positional)}"
+            )
         given = dict(zip(places, positional))
         for name, item in named.items():
             if name not in self.parameters:
@@ -286,7 +293,11 @@ class Methods:
         self.declared = [method for method in self.all if is_marked(method.function) or method.name in targets]
         self.faults += [fault for method in self.declared for fault in method.faults]
         if not self.faults and all(method.kind == TIMER for method in self.declared):
-            self.faults.append(Fault(cls, "", "a machine with timers or events needs methods with `@command` or `@query`, and no `apply`"))
+            self.faults.append(
+                Fault(
+                    cls, "", "a machine with timers or events needs methods with `@command` or `@query`, and no `apply`"
+                )
+            )
         self.events: dict[str, Form] = {}
         for topic, kind in events.items():
             try:
@@ -303,4 +314,7 @@ def topic_of(topic: str) -> bytes:
         data = (topic if topic.isascii() else SURROGATE.sub("\ufffd", topic)).encode()
         if 0 < len(data) <= MAX_TOPIC_BYTES and (topic.isprintable() or not CONTROL.search(data)):
             return data
-    raise ValueError(f"{short(topic)} is not a valid topic: expected a string of 1 to {MAX_TOPIC_BYTES} bytes without control characters")
+    raise ValueError(
+        f"{short(topic)} is not a valid topic: "
+        f"expected a string of 1 to {MAX_TOPIC_BYTES} bytes without control characters"
+    )

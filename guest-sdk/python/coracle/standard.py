@@ -40,14 +40,18 @@ def save_method(method: MethodType) -> tuple[Any, str]:
 
 HOOKS: dict[type, Hook] = {
     time: Hook(save_time, load_time),
-    timezone: Hook(lambda zone: zone.__getinitargs__(), lambda saved: timezone(*saved), tuple[timedelta] | tuple[timedelta, str]),
+    timezone: Hook(
+        lambda zone: zone.__getinitargs__(), lambda saved: timezone(*saved), tuple[timedelta] | tuple[timedelta, str]
+    ),
     bytearray: Hook(bytes, bytearray, bytes),
     complex: Hook(lambda number: (number.real, number.imag), lambda saved: complex(*saved), tuple[float, float]),
     range: Hook(lambda steps: (steps.start, steps.stop, steps.step), lambda saved: range(*saved), tuple[int, int, int]),
 }
 # These values can be saved, but cannot be declared types, because an argument must not select code to run.
 CALLABLES: dict[type, Hook] = {
-    partial: Hook(lambda call: (call.func, call.args, dict(call.keywords)), lambda saved: partial(saved[0], *saved[1], **saved[2])),
+    partial: Hook(
+        lambda call: (call.func, call.args, dict(call.keywords)), lambda saved: partial(saved[0], *saved[1], **saved[2])
+    ),
     MethodType: Hook(save_method, lambda saved: getattr(*saved)),
 }
 

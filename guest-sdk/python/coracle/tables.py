@@ -70,7 +70,14 @@ class Table(TableBase, MutableMapping[K, V]):
         self._rows.clear()
 
     def scan(
-        self, *, start: Any = None, end: Any = None, after: Any = None, prefix: Any = None, limit: int | None = None, reverse: bool = False
+        self,
+        *,
+        start: Any = None,
+        end: Any = None,
+        after: Any = None,
+        prefix: Any = None,
+        limit: int | None = None,
+        reverse: bool = False,
     ) -> Iterator[tuple[K, V]]:
         """Lazily yields keys and rows from `start` (inclusive) to `end` (exclusive), omitting rows added meanwhile.
 

@@ -71,7 +71,9 @@ def zone_named(key: str) -> tzinfo:
     try:
         zone: tzinfo = sys.modules["zoneinfo"].ZoneInfo(key)
     except (LookupError, OSError, ValueError, ImportError):
-        raise Unfit(f"this build lacks the zone {short(key)}: import `zoneinfo`, with Python's `tzdata` in .venv") from None
+        raise Unfit(
+            f"this build lacks the zone {short(key)}: import `zoneinfo`, with Python's `tzdata` in .venv"
+        ) from None
     return zone
 
 
@@ -106,7 +108,9 @@ def text_says_all(time: datetime) -> bool:
         return not time.fold
     if key_of(zone):
         return not time.fold or time.utcoffset() != time.replace(fold=0).utcoffset()
-    return not time.fold and (zone is None or type(zone) is timezone and zone.tzname(None) == str(timezone(zone.utcoffset(None))))
+    return not time.fold and (
+        zone is None or type(zone) is timezone and zone.tzname(None) == str(timezone(zone.utcoffset(None)))
+    )
 
 
 class Times(Spelled):

@@ -31,12 +31,16 @@ class Union(Form):
         self.by_shape = {shape: [each for each in options if shape in each.shapes] for shape in self.shapes}
         self.same = frozenset(shape for shape, (first, *_) in self.by_shape.items() if shape in first.same)
         self.taken = frozenset(
-            shape for shape, (first, *rest) in self.by_shape.items() if shape in first.taken and all(shape in each.same for each in rest)
+            shape
+            for shape, (first, *rest) in self.by_shape.items()
+            if shape in first.taken and all(shape in each.same for each in rest)
         )
 
     def prepare(self) -> None:
         options = self.options
-        self.by_class = {cls: [each for each in options if cls in each.classes] for option in options for cls in option.classes}
+        self.by_class = {
+            cls: [each for each in options if cls in each.classes] for option in options for cls in option.classes
+        }
         self.alone = {option for option in options if all(self.by_shape[shape] == [option] for shape in option.shapes)}
         self.by_name: dict[str, Form] = {}
         for option in options:
@@ -200,7 +204,9 @@ class Union(Form):
             option = option_by.get(tag) if type(tag) is str else None
             if option and option in candidates and (option in knowing or option.lenient):
                 return [option]
-        complete = [each for each in knowing if not isinstance(each, Fields) or all(map(json.__contains__, each.required))]
+        complete = [
+            each for each in knowing if not isinstance(each, Fields) or all(map(json.__contains__, each.required))
+        ]
         return complete or candidates
 
 

@@ -268,7 +268,9 @@ class Reader:
         if place in self.made:
             value = self.made[place]
             if tag_of(json) not in ("as", "class"):
-                raise Unfit(f"the value is of type {form.name} here, but the same object is a {type(value).__name__} elsewhere")
+                raise Unfit(
+                    f"the value is of type {form.name} here, but the same object is a {type(value).__name__} elsewhere"
+                )
             return value
         if place in self.open or tag_of(json) == "ref":
             raise Unfit("the value contains itself, but cannot be created before its contents")

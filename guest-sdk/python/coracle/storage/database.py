@@ -126,15 +126,22 @@ class Database(Transaction):
             if (json := fields.pop(name, None)) is None:
                 continue
             if json != {} and rows.shape.version > 1:
-                refuse(name, "the entries of the state's map have no version: move them into a table of version 1 first")
+                refuse(
+                    name, "the entries of the state's map have no version: move them into a table of version 1 first"
+                )
             with unlimited(name):
                 entries = reader_of(saved).whole(rows.shape.as_map, json)
             if not isinstance(entries, dict):
-                refuse(name, f"the state has {short(entries)} under this name: convert it to a map in `@machine(migrate=...)`")
+                refuse(
+                    name,
+                    f"the state has {short(entries)} under this name: convert it to a map in `@machine(migrate=...)`",
+                )
             for count, (key, row) in enumerate(entries.items(), 1):
                 try:
                     if key in self.tables[name]:
-                        refuse(name, f"the state's map has the key {short(key)} too: remove it in `@machine(migrate=...)`")
+                        refuse(
+                            name, f"the state's map has the key {short(key)} too: remove it in `@machine(migrate=...)`"
+                        )
                     self.tables[name][key] = row
                     if count % MOVE_ROWS == 0 or count == len(entries):
                         rows.commit()

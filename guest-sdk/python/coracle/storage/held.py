@@ -39,7 +39,10 @@ KEEPS_PART = (
     "the machine keeps a part of %s after its command. Changing that part never changes the table, "
     "and is not detected after an upgrade or a restore: keep the key or a `deepcopy`"
 )
-TOO_MANY = "the state keeps more parts of rows than can be watched, and changing a part does not update its table: keep keys or copies"
+TOO_MANY = (
+    "the state keeps more parts of rows than can be watched, and changing a part does not update its table: "
+    "keep keys or copies"
+)
 # The result of `map(getrefcount, ...)` for an object that only the mapped list refers to. A variable would be
 # unreliable, because Python may not count it.
 LISTED = max(map(getrefcount, [object()]))
@@ -256,10 +259,16 @@ class Kept:
         """Tracks the parts that a command has retained. Raises `RuntimeError` if the state retains a whole row."""
         is_shared = bool(parts.objects) and parts.are_shared()
         for rows in tables:
-            if shared := {key: held for key, held in rows.held.items() if held and references(held) > ALONE and type(held.row) not in LEAVES}:
+            if shared := {
+                key: held
+                for key, held in rows.held.items()
+                if held and references(held) > ALONE and type(held.row) not in LEAVES
+            }:
                 is_shared = True
                 if key := kept_by(state, shared):
-                    raise RuntimeError(f"the state keeps {rows.title(key)}, where later changes would be lost: keep its key or a copy")
+                    raise RuntimeError(
+                        f"the state keeps {rows.title(key)}, where later changes would be lost: keep its key or a copy"
+                    )
         if not is_shared:
             return
         instance_dicts = set()

@@ -17,7 +17,9 @@ class RowTypes(Types):
         return self.record(form) if isinstance(form, Named) else super().described(form)
 
     def record(self, form: Fields) -> Json:
-        required = [name for name in form.fields if name not in form.firsts] if isinstance(form, Record) else form.required
+        required = (
+            [name for name in form.fields if name not in form.firsts] if isinstance(form, Record) else form.required
+        )
         properties = {name: self.of(each) for name, each in form.fields.items()}
         if isinstance(form, Keyed):
             properties |= {name: kind | {OPTIONAL: True} for name, kind in properties.items() if name not in required}

@@ -214,7 +214,9 @@ class Rows:
     def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:
         self.check_limit(limit)
         most = min(limit or FIRST_PAGE, FIRST_PAGE)
-        return self.limited(self.by_index(index, span, most) if index else self.by_key(span, most), limit, self.database.call)
+        return self.limited(
+            self.by_index(index, span, most) if index else self.by_key(span, most), limit, self.database.call
+        )
 
     def limited(self, rows: Iterator[tuple[bytes, Held]], limit: int | None, call: object) -> Iterator[tuple[Any, Any]]:
         began_with, added, count = self.held, self.added, 0

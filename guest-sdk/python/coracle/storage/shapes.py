@@ -51,7 +51,9 @@ class Shape:
         if type(self.version) is not int or not 0 < self.version <= MAX_VERSION:
             self.fault(f"invalid version {self.version!r}: expected an integer from 1 to {MAX_VERSION}")
         self.key_form = key
-        self.classes = tuple(cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object])
+        self.classes = tuple(
+            cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object]
+        )
         self.read, self.write = row_reader(self.form), row_writer(self.form)
         self.read_page = page_reader(self.form)
         self.is_specialised = self.read is not unsupported
@@ -66,13 +68,18 @@ class Shape:
     def add_indexes(self, declared: Declaration) -> None:
         if isinstance(declared.indexes, str) or isinstance(declared.unique, str):
             self.fault('the indexes must be a list, such as `["customer", ("item", "day")]`')
-        wanted = dict.fromkeys(map(fields_of, declared.indexes), False) | dict.fromkeys(map(fields_of, declared.unique), True)
+        wanted = dict.fromkeys(map(fields_of, declared.indexes), False) | dict.fromkeys(
+            map(fields_of, declared.unique), True
+        )
         names = sorted({name for fields in wanted for name in fields})
         self.indexed_fields = names
         known = self.form.fields if isinstance(self.form, Fields) else {}
         for name in names:
             if name not in known:
-                self.fault(f"an index is on {name!r}, which is not a field of {self.form.name}; it has {', '.join(known) or 'none'}")
+                self.fault(
+                    f"an index is on {name!r}, which is not a field of {self.form.name}; "
+                    f"it has {', '.join(known) or 'none'}"
+                )
             if not time_class(known[name]) and not is_indexable(type_of(known[name])):
                 self.fault(f"an index cannot be on {name}, a {known[name].name}: expected {SUPPORTED}")
         self.indexes = {
@@ -118,7 +125,10 @@ class Shape:
     def index(self, name: str | tuple[str, ...]) -> Index:
         if found := type(name) is str and self.indexes.get((name,)) or self.indexes.get(fields_of(name)):
             return found
-        raise TypeError(f"{self.name} has no index {name!r}; it has {'; '.join(each.name for each in self.indexes.values()) or 'none'}")
+        raise TypeError(
+            f"{self.name} has no index {name!r}; "
+            f"it has {'; '.join(each.name for each in self.indexes.values()) or 'none'}"
+        )
 
     def span(self, prefix: Any, start: Any, end: Any, after: Any, reverse: bool) -> Span:
         return keys.span(self.keys.prefix(prefix), map(self.keys.bound, (start, end, after)), reverse)
@@ -134,7 +144,12 @@ def is_indexable(kind: Json) -> bool:
         return all(map(is_indexable, kind["anyOf"]))
     if "enum" in kind:
         return all(value is None or isinstance(value, (str, int)) for value in kind["enum"])
-    return kind.get("type") in ("null", "boolean", "integer", "string") and kind.get("format") in (None, "byte", "uuid", "date")
+    return kind.get("type") in ("null", "boolean", "integer", "string") and kind.get("format") in (
+        None,
+        "byte",
+        "uuid",
+        "date",
+    )
 
 
 def shapes_of(cls: type, declared: dict[str, Declaration], dropped: Sequence[str]) -> tuple[list[Shape], list[Fault]]:
@@ -148,7 +163,11 @@ def shapes_of(cls: type, declared: dict[str, Declaration], dropped: Sequence[str
             faults.append(Fault(cls, name, "each table needs its own call of `table`"))
     if isinstance(dropped, str):
         faults.append(Fault(cls, "", f"`dropped_tables` must be a list, such as `[{dropped!r}]`"))
-    faults += [Fault(cls, name, "the table is declared, so remove it from `dropped_tables`") for name in dropped if name in declared]
+    faults += [
+        Fault(cls, name, "the table is declared, so remove it from `dropped_tables`")
+        for name in dropped
+        if name in declared
+    ]
     # The catalog is a table too.
     if (count := sum(1 + len(shape.indexes) for shape in shapes)) >= MAX_TABLES:
         faults.append(Fault(cls, "", f"{count} tables and indexes exceed the limit of {MAX_TABLES - 1}"))

@@ -58,7 +58,11 @@ class Clock:
             self.places.append((partial(vars(cls).get, name), partial(set_method, cls, name), classmethod(method)))
         stand_ins = {getattr(time, name): function for name, function in functions.items()}
         stand_ins |= {getattr(cls, name): partial(method, cls) for (cls, name), method in methods.items()}
-        strict = (random, "seed", HostRandom().seed), (os, "putenv", only_utc), (locale, "_setlocale", only_plain_locales)
+        strict = (
+            (random, "seed", HostRandom().seed),
+            (os, "putenv", only_utc),
+            (locale, "_setlocale", only_plain_locales),
+        )
         for module, name, refusing in strict:
             real = getattr(module, name)
             stand_ins[real] = partial(self.read, real, refusing)
@@ -80,7 +84,9 @@ class Clock:
 
         makers = [vars(cls).get("__init__") for classes in names.classes.values() for cls in classes]
         makers += [first for form in catalog.forms.values() for first in getattr(form, "firsts", {}).values()]
-        tables = [vars(module) for module in names.own_modules()] + [getattr(each, "__globals__", {}) for each in makers]
+        tables = [vars(module) for module in names.own_modules()] + [
+            getattr(each, "__globals__", {}) for each in makers
+        ]
         for table in {id(table): table for table in tables}.values():
             for name in [name for name, value in table.items() if is_clock(value)]:
                 self.add(table, name, stand_ins[table[name]])

@@ -70,7 +70,9 @@ class Harness(Generic[M]):
     A call can raise `Refused`, `Wait`, `BadCall` or `Trap`. Time passes, and timers fire, only in `advance`.
     """
 
-    def __init__(self, machine: type[M], *, config: Mapping[str, str] | None = None, now: float | datetime = BEGIN) -> None:
+    def __init__(
+        self, machine: type[M], *, config: Mapping[str, str] | None = None, now: float | datetime = BEGIN
+    ) -> None:
         self._load(machine, MemoryStore())
         self._config = {key.encode(): value.encode() for key, value in (config or {}).items()}
         self._time = nanoseconds(now.astimezone(UTC) - EPOCH if isinstance(now, datetime) else now)
@@ -107,7 +109,10 @@ class Harness(Generic[M]):
             return self._database.open(make)
         for name, contents in self._store.contents.items():
             if contents.rows and not name.startswith(b"."):
-                raise Refused(f"the table {name.decode().partition('.')[0]} has rows: declare it, or name it in `dropped_tables`, which deletes its rows")
+                raise Refused(
+                    f"the table {name.decode().partition('.')[0]} has rows: "
+                    "declare it, or name it in `dropped_tables`, which deletes its rows"
+                )
         self._store.contents.clear()
         return make()
 
@@ -144,7 +149,9 @@ class Harness(Generic[M]):
         methods = self._definition.methods
         kinds = {each.name: each.kind for each in methods.declared} if methods else {"apply": COMMAND, "query": QUERY}
         if name not in kinds:
-            raise AttributeError(f"the machine has no method {name!r}; it has {', '.join(kinds)}. Its fields are in `state`")
+            raise AttributeError(
+                f"the machine has no method {name!r}; it has {', '.join(kinds)}. Its fields are in `state`"
+            )
         return partial(self.fire if kinds[name] == TIMER else self.call, name)
 
     def call(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
@@ -243,7 +250,9 @@ class Harness(Generic[M]):
             check_output(method.result, result, "result")
             return result_json(result)
 
-        result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first)
+        result = self._attempt(
+            method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first
+        )
         for effect in effects:
             self._apply_effect(effect, timer)
         return result
@@ -252,7 +261,13 @@ class Harness(Generic[M]):
         if name not in ("apply", "query"):
             raise BadCall(f"there is no method {name!r}; the machine has apply, query")
         function = getattr(self._definition.cls, name)
-        data = command if isinstance(command, bytes) else command.encode() if isinstance(command, str) else to_json(command)
+        data = (
+            command
+            if isinstance(command, bytes)
+            else command.encode()
+            if isinstance(command, str)
+            else to_json(command)
+        )
         is_raw = False
 
         def answer(*given: Any) -> bytes:
@@ -270,7 +285,9 @@ class Harness(Generic[M]):
             form = catalog.of_type(layouts.annotations_of(function).get("return", Any), function)
         return typed(form, result)
 
-    def _attempt(self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool, checks_first: bool) -> T:
+    def _attempt(
+        self, name: str, call: Callable[[], T], caller: str | None, *, is_query: bool, checks_first: bool
+    ) -> T:
         """Runs a call, and undoes the changes that a node would discard, including all changes by a query."""
         self._index += not is_query
         undo = checkpoint(self.state)
@@ -299,7 +316,9 @@ class Harness(Generic[M]):
         with turn, self._clock.stopped_at(self._time):
             before = host.environment, host.methods, names.successors, vars(running).copy()
             names.successors = self._successors
-            host.environment = SimpleNamespace(time=lambda: self._time, index=lambda: self._index, config=self._config.get)
+            host.environment = SimpleNamespace(
+                time=lambda: self._time, index=lambda: self._index, config=self._config.get
+            )
             host.methods = SimpleNamespace(client=lambda _: name)
             running.effects, running.due, running.position = None, 0, 0
             running.check_event = lambda topic, data: check_output(self._event_type(topic), data, f"event {topic}")

@@ -49,7 +49,9 @@ def answer(harness: Harness[Any], link: str, outcome: Outcome = "ok", *, result:
 
 def respond(harness: Harness[Any], link: str, status: int, body: str = "") -> None:
     """Answers the oldest message on a link with a webhook's final response. Propagates exceptions as `answer` does."""
-    outcome: Outcome = "ok" if 200 <= status < 300 else "refused" if 400 <= status < 500 and status not in UNDECIDED else "unknown"
+    outcome: Outcome = (
+        "ok" if 200 <= status < 300 else "refused" if 400 <= status < 500 and status not in UNDECIDED else "unknown"
+    )
     reason = "" if outcome == "ok" else f"the server has answered {status}"
     settle(harness, link, Answer(outcome, reason=reason, status=status, body=body))
 
@@ -82,7 +84,10 @@ class Network:
                 sender = self._machines[name]
                 if queue := sender._outbox.queues.get(link):
                     if count >= limit:
-                        raise RuntimeError(f"{name} still sends on {link} after {limit} messages: break the message loop, or raise `limit`")
+                        raise RuntimeError(
+                            f"{name} still sends on {link} after {limit} messages: "
+                            "break the message loop, or raise `limit`"
+                        )
                     count += 1
                     settle(sender, link, *receive(self._machines[receiver], queue[0].command, f"fsm:{name}"))
         return count

@@ -54,14 +54,20 @@ class MemoryStore:
 
     def copy(self) -> "MemoryStore":
         other = MemoryStore()
-        other.contents = {name: Contents(table.rows.copy(), table.order.copy(), table.versions.copy()) for name, table in self.contents.items()}
+        other.contents = {
+            name: Contents(table.rows.copy(), table.order.copy(), table.versions.copy())
+            for name, table in self.contents.items()
+        }
         other.replaced = self.replaced.copy()
         return other
 
     def of(self, table: bytes) -> Contents:
         if table not in self.contents:
             if not 0 < len(table) <= store.MAX_NAME_BYTES or CONTROL.search(table):
-                raise RuntimeError(f"{table!r} is not a valid table name: expected 1 to {store.MAX_NAME_BYTES} bytes without control characters")
+                raise RuntimeError(
+                    f"{table!r} is not a valid table name: "
+                    f"expected 1 to {store.MAX_NAME_BYTES} bytes without control characters"
+                )
             self.contents[table] = Contents()
         return self.contents[table]
 
@@ -93,7 +99,9 @@ class MemoryStore:
 
     def scan(self, table: bytes, start: bytes, end: bytes, reverse: bool, most: int) -> bytes:
         contents, answer = self.of(table), bytearray()
-        places = range(bisect_left(contents.order, start), bisect_left(contents.order, end) if end else len(contents.order))
+        places = range(
+            bisect_left(contents.order, start), bisect_left(contents.order, end) if end else len(contents.order)
+        )
         for place in (places[::-1] if reverse else places)[:most]:
             version, value = contents.rows[key := contents.order[place]]
             answer += NUMBER.pack(len(key)) + key + PAIR.pack(version, len(value)) + value
@@ -112,7 +120,12 @@ class MemoryStore:
         answer = b""
         for name in sorted(self.contents):
             if versions := sorted((+self.contents[name].versions).items()):
-                answer += NUMBER.pack(len(name)) + name + NUMBER.pack(len(versions)) + b"".join(COUNT.pack(*each) for each in versions)
+                answer += (
+                    NUMBER.pack(len(name))
+                    + name
+                    + NUMBER.pack(len(versions))
+                    + b"".join(COUNT.pack(*each) for each in versions)
+                )
         return answer
 
 

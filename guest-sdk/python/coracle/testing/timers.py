@@ -92,4 +92,6 @@ class Timers:
 
     def listed(self) -> list[Timer]:
         calls = [(each.command.decode().partition(" "), each) for each in sorted(self.by_command.values())]
-        return [Timer(name, parse(json or "{}", FLOATS), each.due / SECOND, each.dormant) for (name, _, json), each in calls]
+        return [
+            Timer(name, parse(json or "{}", FLOATS), each.due / SECOND, each.dormant) for (name, _, json), each in calls
+        ]
