@@ -33,7 +33,7 @@ def write_commands(path, keys, lots):
 
 
 def private_mib(pid):
-    """Without images, which are shared memory."""
+    """Returns the node's memory usage, excluding images, which are shared memory."""
     try:
         lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     except OSError:
@@ -59,7 +59,7 @@ class Node(Coracle):
         return subprocess.Popen(["sh", "-c", words], cwd=self.folder, env=self.env, **quiet)
 
     def measure(self, line):
-        """Seconds, and the most MiB that the command and the node took beyond what the node had before."""
+        """Returns the duration in seconds, and the peak MiB of the command and the node above the node's baseline."""
         os.sync()
         node = self.nodes[0].pid
         before, most, began = private_mib(node), 0, time.monotonic()

@@ -1,4 +1,4 @@
-"""What the measurements with many fsms share: a cluster that can grow, its clients, and a guard for the machine."""
+"""Helpers for benchmarks with many fsms: a cluster that can grow, its clients, and a resource guard."""
 
 import argparse
 import http.client
@@ -20,21 +20,21 @@ from urllib.parse import urlsplit
 sys.path.insert(0, str(Path(__file__).parent / "peers"))
 from clusters import Coracle, free_ports, run
 
-# Seconds for one request, and how often a request or a batch is made.
+# The request timeout in seconds, and the number of attempts for a request or batch.
 REQUEST_TIMEOUT = 60
 TRIES = 5
-# Seconds before a request is repeated, and between two looks at a node that joins.
+# The retry delay, and the polling interval for a joining node, in seconds.
 RETRY_INTERVAL = 0.2
-# Figures are shown for so many parts of the fsms: the rate must not fall as they become more.
+# The number of reporting intervals, which show whether the rate falls as fsms are added.
 PARTS = 10
 # Idle fsms that are given a command in the end.
 WOKEN = 50
-# With less of either left, a run stops.
+# A run stops when available memory or disk space falls below these limits.
 LEAST_MEMORY_MIB = 2 << 10
 LEAST_DISK_MIB = 5 << 10
-# An fsm sleeps after 30 to 34 s, and the threads that have seen to it end 10 s later.
+# An fsm sleeps after 30 to 34 s, and the threads that put it to sleep exit 10 s later.
 IDLE_AFTER = 46
-# Idle time is shown in so many windows, so that one sees whether it had begun.
+# The number of idle measurement windows, which show whether the nodes have become idle.
 WINDOWS = 3
 # Kinds of warnings that are shown in the end.
 SHOWN_WARNINGS = 8
@@ -125,7 +125,7 @@ class Nodes(Coracle):
                 raise SystemExit(f"a node could not join: {(self.folder / 'nodes.log').read_text()[-1000:]}")
             time.sleep(RETRY_INTERVAL)
         if self.settings:
-            # Only now does it have a file for them.
+            # The node's configuration file exists only after the join.
             self.nodes[-1].terminate()
             self.nodes.pop().wait()
             self.spawn(self.program, "start", folder, env=self.env)
@@ -139,7 +139,7 @@ class Nodes(Coracle):
         return f"PSS {sum(each)} MiB {each}"
 
     def create_batches(self, numbers: range, flags: tuple[str, ...]) -> None:
-        """Those that have failed are asked for again."""
+        """Creates fsms, and retries those that failed."""
         names = {f"f{it}" for it in numbers}
         command = [str(self.program), "fsm", "create-many", "-", str(self.plugin), *flags, "-o", "json"]
         for _ in range(TRIES):
@@ -189,7 +189,7 @@ class Clients:
         self.failed: list[str] = []
 
     def command(self, number: int) -> float:
-        """Returns its seconds. A failure is only noted, so that a long run still gives its other figures."""
+        """Returns the latency in seconds. A failure is only recorded, so that a long run can continue."""
         node, began = self.nodes[number % len(self.nodes)], time.monotonic()
         connection = vars(self.own).setdefault(node, http.client.HTTPConnection(node, timeout=REQUEST_TIMEOUT))
         for _ in range(TRIES):
@@ -211,7 +211,7 @@ class Clients:
         return time.monotonic() - began
 
     def command_some(self, count: int, at_once: int) -> None:
-        """One command each for so many fsms, evenly chosen. The threads are new, so no connection has timed out."""
+        """Sends one command each to an even sample of fsms. New threads avoid timed-out connections."""
         count, began = min(count, self.options.count), time.monotonic()
         with ThreadPoolExecutor(at_once) as threads:
             times = list(threads.map(self.command, (it * self.options.count // count for it in range(count))))

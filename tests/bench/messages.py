@@ -31,13 +31,13 @@ from peers.nodes import LOOK, Requests, connect
 
 BANK = ROOT / "tests/languages/methods/messages/javascript/main.js"
 MONEY = 10**9
-# As many as a hook has.
+# Matches the concurrency of a webhook.
 CONNECTIONS = 16
 # Messages of one command while a backlog is made, and the padding of each.
 BATCH, PAD_BYTES = 500, 256
 # Transfers that are timed one by one.
 ROUNDS = 200
-# Seconds for a backlog to drain, between two looks at it, and before a command that is to find the nodes idle.
+# The timeout and polling interval for draining a backlog, and the pause that lets nodes go idle, in seconds.
 DRAIN_TIMEOUT, POLL_INTERVAL, IDLE_PAUSE = 60, 0.02, 0.005
 
 
@@ -95,7 +95,7 @@ class Banks(Nodes):
         return project / "bank.wasm"
 
     def settled_rate(self, load: str, seconds: float) -> float:
-        """Each command of the load sends 1 away. The clock runs until the last of them is settled."""
+        """Measures transfers of one unit each, until the last transfer is settled."""
         command = [*go("coracle"), load, self.options.clients, seconds, self.leader("bank")]
         with self.requests() as bank:
             had, began = bank.call("total"), time.monotonic()
@@ -122,7 +122,7 @@ class Banks(Nodes):
             expect("the link", (full["state"], full["backlog"]), ("held", count))
             with ThreadPoolExecutor() as threads:
                 linking = threads.submit(self.ask, "fsm", "link", "bank", name, "--resend")
-                # The time for linking would hide how that for draining grows.
+                # Exclude the time for linking, which would hide how the drain time grows.
                 until(True, lambda: linking.done() or link_of(bank)["state"] == "open", IDLE_PAUSE)
                 began = time.monotonic()
                 try:
@@ -134,7 +134,7 @@ class Banks(Nodes):
         return took, full["backlog_bytes"] / (1 << 20)
 
     def resident_mib(self) -> list[float]:
-        """Of each node, without the files that it has mapped."""
+        """Returns each node's memory usage, excluding mapped files."""
         return [sum(mib(f"/proc/{it.pid}/status", key) for key in ("RssAnon:", "RssShmem:")) for it in self.nodes]
 
 
@@ -150,7 +150,7 @@ def transfers(options: argparse.Namespace) -> None:
 
 
 def answer(options: argparse.Namespace) -> None:
-    """The teller emits nothing, so it is asked without a pause. That adds about one look to each time."""
+    """Polls continuously because the teller emits no events. This adds about one poll to each latency."""
 
     def millis(work: Callable[[], object]) -> float:
         time.sleep(IDLE_PAUSE)
@@ -212,7 +212,7 @@ def hooks(options: argparse.Namespace) -> None:
 
 
 def time_backlog(options: argparse.Namespace, count: int) -> float:
-    """The nodes are new, since others would reuse the memory of the last backlog."""
+    """Uses fresh nodes, because old nodes would reuse the memory of the previous backlog."""
     with ThreadPoolExecutor() as threads, Banks(options) as cluster:
         cluster.open(cluster.plugin)
         cluster.hold()

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 sys.dont_write_bytecode = True
 from crowds import Clients, Nodes, arguments, tell
 
-# Seconds between two polls at the moves. Two equal polls without one end the wait.
+# The polling interval in seconds. Two equal polls without a move in progress end the wait.
 POLL_INTERVAL = 3
 # Polls for each line of progress.
 POLLS_PER_LINE = 5
@@ -26,7 +26,7 @@ def by_node(replicas: dict[str, int]) -> list[int]:
 
 
 def settle(cluster: Nodes, nodes: int, began: float) -> float:
-    """Waits until the cluster has so many nodes, and nothing moves. Returns when that was first seen."""
+    """Waits for the given number of nodes with no move in progress. Returns when that was first seen."""
     before, since, polls, used = None, began, 0, cluster.cpu_seconds()
     while (now := cluster.ask("placement", "show"))["moves"] or now["replicas"] != before or len(before or ()) != nodes:
         before, since, polls = now["replicas"], time.monotonic(), polls + 1
@@ -52,7 +52,7 @@ def resize(cluster: Nodes, nodes: int) -> float:
 
 
 def command_until(ended: threading.Event, clients: Clients) -> int:
-    """Commands to each fsm in turn. Returns how many."""
+    """Sends commands to each fsm in turn, and returns their number."""
     sent = 0
     while not ended.wait(COMMAND_PAUSE):
         clients.command(sent % clients.options.count)

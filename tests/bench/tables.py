@@ -30,13 +30,13 @@ from peers.nodes import LOOK, Requests, connect
 from peers.postgres import STATEMENTS, Postgres
 
 MIB = 1 << 20
-# What a row counts beside its value.
+# The bytes charged for a row in addition to its value.
 EXTRA_BYTES = 10 + 32
 # Rows of one command while loading, and of one turn of the queue.
 BATCH, TURN = 1000, 500
 # Turns of the queue in a window, and the clients that write during a change.
 TURNS, STEADY_CLIENTS = 1000, 4
-# Seconds between two samples of memory and disk, without a change until the disk has settled, and for a replica.
+# In seconds: the sampling interval, the quiet period after which disk usage has settled, and the replica timeout.
 SAMPLE_INTERVAL, SETTLE_TIME, CHANGE_TIMEOUT = 1, 5, 1800
 
 
@@ -51,7 +51,7 @@ class Tables(Nodes):
     rows = 0
 
     def disk_mib(self) -> float:
-        """Of the first node, without its log. A file with several links counts once."""
+        """Returns the first node's disk usage without its log. A file with several hard links counts once."""
         sizes = {}
         for part in ("rows", "snapshots", "rollback"):
             for folder, _, names in os.walk(self.folder / "cluster/n1/data" / part):
@@ -170,7 +170,7 @@ class Tables(Nodes):
         return 0
 
     def time_change(self, name: str, change: Callable[[], str]) -> None:
-        """Until the node whose endpoint the change returns has all that was applied before."""
+        """Measures until the node whose endpoint the change returns has caught up."""
         index, began = max(map(self.applied, self.urls)), time.monotonic()
         endpoint = change()
         while self.applied(endpoint) < index:
@@ -216,7 +216,7 @@ def large_files(folder: Path) -> Iterator[BinaryIO]:
 
 @contextmanager
 def cached(folder: Path) -> Iterator[None]:
-    """Reads the files below a folder, since a virtual machine may drop idle pages although it has free memory."""
+    """Reads a directory into the page cache. A virtual machine may drop idle pages even with free memory."""
     for file in large_files(folder):
         while file.read(MIB):
             pass
@@ -225,7 +225,7 @@ def cached(folder: Path) -> Iterator[None]:
 
 @contextmanager
 def uncached(folder: Path) -> Iterator[None]:
-    """Has the system forget the files below a folder, again and again."""
+    """Repeatedly evicts the files under a directory from the page cache."""
     ended = threading.Event()
 
     def forget() -> None:

@@ -1,4 +1,4 @@
-"""Which of three mock nodes gets a call. It takes the command line of a runner. See tests/placement.rs."""
+"""Tests which of three mock nodes gets a call. The arguments are a runner's command. See tests/placement.rs."""
 
 import json
 import os

@@ -107,7 +107,7 @@ class Release:
 
 @dataclass(frozen=True)
 class Scope:
-    """What an item stands in: a module, a type, a variant or a trait."""
+    """The parent of an item: a module, a type, a variant or a trait."""
 
     release: Release
     crate: Json
@@ -117,7 +117,7 @@ class Scope:
     # The type that `Self` stands for.
     own: Json | None = None
     trait: Json | None = None
-    # The use shows that a future can move to another thread, if all that it is given can.
+    # The generated use checks that a future is `Send` if all its arguments are.
     is_sent: bool = False
 
     def get(self, number: int) -> Json:

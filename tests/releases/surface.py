@@ -60,7 +60,7 @@ def offered(page: str) -> list[str]:
 
 
 def commands(pages: list[tuple[list[str], str]]) -> list[str]:
-    """What all commands have stands once, without a command."""
+    """Lists the commands and their options. Global options appear once, without a command."""
     everywhere = offered(pages[0][1])
     lines = [f": {it}" for it in everywhere]
     for words, page in pages[1:]:
@@ -105,7 +105,7 @@ class Node:
 
 
 def routes(node: Node, commit: str) -> list[str]:
-    """The source says which paths there may be, and the node which methods each has."""
+    """Takes candidate paths from the source, and asks the node which methods each supports."""
     quoted = git("grep", "-hoE", '"/[a-z0-9./{}-]+"', commit, "--", "host/*src/api/*", ":!*tests*")
     lines = set()
     # With `{}` it is a format string.
@@ -119,14 +119,14 @@ def routes(node: Node, commit: str) -> list[str]:
 
 
 def fields(node: Node) -> list[str]:
-    """Where the description of the interface has the members of bodies, if there is one."""
+    """Lists the body fields in the OpenAPI document, if the release has one."""
     status, _, text = node.ask("GET", "/openapi.json")
     schemas = json.loads(text)["components"]["schemas"] if status == 200 else {}
     return [f"{name}.{it}" for name, schema in schemas.items() for it in schema.get("properties", {})]
 
 
 def metrics(nodes: list[Node], wasm: bytes) -> list[str]:
-    """Name, type and labels. Some only a leader has."""
+    """Lists each metric's name, type and labels. Some metrics exist only on a leader."""
     node = nodes[0]
     digest = hashlib.sha256(wasm).hexdigest()
     node.ok("PUT", f"/v1/plugins/{digest}", wasm)
@@ -144,7 +144,7 @@ def metrics(nodes: list[Node], wasm: bytes) -> list[str]:
 
 
 def settings(node: Node, start: list[str], config: Path) -> list[str]:
-    """Each with a value that works, or `own` if that differs from node to node; and whether it is hot."""
+    """Lists each setting with a valid value (`own` if it differs per node), and whether it can change at run time."""
     lines = {}
     for it in json.loads(node.ok("GET", "/v1/config"))["settings"]:
         value = "own" if it["origin"] == "file" else json.dumps(it["value"])
@@ -167,7 +167,7 @@ def settings(node: Node, start: list[str], config: Path) -> list[str]:
 
 
 def golden(commit: str) -> list[str]:
-    """As sha256sum writes it."""
+    """Lists checksums in the format of sha256sum."""
     paths = git("ls-tree", "-r", "--name-only", commit).decode().splitlines()
     kept = (it for it in paths if re.search(r"(?<!^tests)/golden/|/contract-[0-9.]+/", it))
     return [f"{hashlib.sha256(git('show', f'{commit}:{it}')).hexdigest()}  {it}" for it in kept]

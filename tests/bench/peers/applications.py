@@ -34,7 +34,7 @@ def cells(pairs: list[Pair]) -> list[str]:
 
 
 def measure(name: str, run: Run) -> dict[str, list[str]]:
-    """The lines of a row, by their titles. One that fails says so, and why."""
+    """Returns the lines of a row by title. A failed measurement shows its error."""
     row, began = ROWS[name], time.monotonic()
     try:
         rounds = list(row.measure(run))

@@ -38,7 +38,7 @@ def install_etcd() -> None:
 
 
 def free_ports() -> int:
-    """The first of six ports in a row, below those that the system hands out."""
+    """Returns the first of six consecutive ports below the ephemeral range."""
     while True:
         first = random.randrange(10_000, 30_000)
         try:
@@ -160,7 +160,7 @@ class Coracle(Cluster):
         return self.ask("apply", "kv", "--lines", self.lines(count))["rate"]
 
     def leader(self, fsm: str) -> str:
-        """The endpoint of the node that leads it."""
+        """Returns the leader's endpoint."""
         node = next(it for it in self.ask("status")["fsms"] if it["name"] == fsm)["leader"]
         return str(self.urls[node - 1])
 
@@ -168,7 +168,7 @@ class Coracle(Cluster):
         return self.batch("kv", self.lines(count), count)[0]
 
     def batch(self, fsm: str, file: Path, count: int) -> tuple[float, str]:
-        """Lines a second of one request, and its answer."""
+        """Returns the lines per second of one request, and its response."""
         leader, began = self.leader(fsm), time.monotonic()
         said = run(
             "curl", "-sS", "-H", f"Authorization: Bearer {self.token}", "-H", "Content-Type: application/x-ndjson",

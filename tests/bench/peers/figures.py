@@ -1,4 +1,4 @@
-"""How each figure of applications is measured. Each row has clusters of its own, so none suffers from another."""
+"""The application benchmarks. Each row uses its own clusters, so that rows do not affect each other."""
 
 import json
 import random
@@ -14,11 +14,11 @@ from nodes import Ours, Peer, Requests
 
 IN_FLIGHT = 256
 LOCK_CLIENTS = 16
-# One command has neither the fuel nor the reply for many more.
+# Bounded by the fuel and reply size limits of one command.
 TIMERS_AT_ONCE = 2000
 MIB_AT_ONCE = 8
 HOUR = 3600
-# From a call until its entry has its time.
+# The delay from a call until its entry is timestamped.
 LONGEST_WAY_MS = 10
 ROOM = {"timer_bytes": 256 << 20, "event_bytes": 256 << 20}
 MANY_WATCHERS = "[limits]\nwatchers = 16384\nhttp_connections = 16384"
@@ -44,7 +44,7 @@ class Run:
         return Ours(self.coracle, self.plugins, self.seconds, settings)
 
     def in_turns(self, ours: Callable[[], float], peer: Callable[[], float]) -> Rounds:
-        """Each goes first in every other round."""
+        """Alternates which system is measured first in each round."""
         for at in range(self.rounds):
             if at % 2:
                 theirs = peer()
@@ -81,7 +81,7 @@ def watch(watchers: int, run: Run) -> Rounds:
 
 
 def batch(cluster: Ours, fsm: str, lines: list[str], refused: bool = False) -> float:
-    """By curl, which takes the least time from the nodes."""
+    """Uses curl, which takes the least CPU time away from the nodes."""
     file = cluster.folder / "lines.txt"
     file.write_text("".join(f"{line}\n" for line in lines))
     rate, said = cluster.batch(fsm, file, len(lines))
@@ -150,14 +150,14 @@ def freezes(run: Run) -> Rounds:
 
 
 def schedule(fsm: Requests, count: int, due: float) -> None:
-    """Sets or moves timers. Each is due at this time or, by the way of its command, a little later."""
+    """Sets or reschedules timers. Each is due at this time plus the latency of its command."""
     for first in range(0, count, TIMERS_AT_ONCE):
         ms = max(0, round((due - time.time()) * 1000))
         fsm.call("schedule", method="tick", id=first, ms=ms, count=min(TIMERS_AT_ONCE, count - first))
 
 
 def timers_at_once(cluster: Ours, count: int) -> float:
-    """Seconds from when they are due until a watcher hears of the last."""
+    """Returns the seconds from the timers' due time until a watcher receives the last event."""
     with cluster.requests("bench") as fsm, cluster.requests("bench") as watcher:
         fired, began = fsm.call("state")["fired"], time.time()
         # Tells how long it takes to set them all.
@@ -168,12 +168,12 @@ def timers_at_once(cluster: Ours, count: int) -> float:
         if time.time() > due:
             raise SystemExit("the first timers were due before the last were set")
         last = watcher.watch("rang")
-        # Timers come in order, so this one comes last. If the way of a command was longer still, the second does.
+        # Timers fire in order, so this one is last. If a command's latency was even higher, the second is.
         for rings in (1, 2):
             fsm.call("schedule", method="ring", id=0, ms=max(0, round((due - time.time()) * 1000) + LONGEST_WAY_MS))
             last()
             ended = time.time()
-            # The node has closed it if it was idle for long. The next call opens another.
+            # The node may have closed the idle connection. The next call reconnects.
             fsm.connection.close()
             if fsm.call("state")["fired"] == fired + count + rings:
                 return ended - due
@@ -202,7 +202,7 @@ def lateness(run: Run) -> Rounds:
 
 
 def growth(work: Callable[[Ours, int], float], count: int, run: Run) -> Rounds:
-    """Once, and each size on new nodes, since a node keeps memory that it has had."""
+    """Measures each size once on fresh nodes, because a node retains memory that it has used."""
 
     def measured(size: int) -> tuple[float, float]:
         with run.ours(MANY_WATCHERS) as cluster:

@@ -22,7 +22,7 @@ Command = list[str | Path]
 
 
 def go_compiler() -> str | Path:
-    """Debian's is too old for our library, so `.ci/run` may have installed another."""
+    """Finds Go. Debian's version is too old for the client library, so `.ci/run` may have installed another."""
     for program in [shutil.which("go"), *Path.home().glob(".local/share/coracle-ci/go-*/bin/go")]:
         release = re.search(r"go1\.(\d+)", run(program, "version")) if program else None
         if program and release and int(release[1]) >= OLDEST_GO:

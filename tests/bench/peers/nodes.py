@@ -1,4 +1,4 @@
-"""Clusters for the figures of applications, and what is done with them."""
+"""Clusters and helpers for the application benchmarks."""
 
 import json
 import time
@@ -14,7 +14,7 @@ from generators import Command
 
 # Seconds after which a load or a request has failed.
 PATIENCE = 120
-# Seconds between two looks at something that is awaited.
+# The polling interval in seconds.
 LOOK = 0.05
 
 
@@ -35,7 +35,7 @@ class Peer(Etcd):
             return False
 
     def measure(self, load: Command, count: int) -> float:
-        """What a program of `loads/` prints, whose clients go straight to the leader."""
+        """Runs a program from `loads/` directly against the leader, and returns its result."""
         deadline = time.monotonic() + PATIENCE
         while not (leader := next(filter(self.leads, self.urls[:3]), None)):
             if time.monotonic() > deadline or any(node.poll() is not None for node in self.nodes):
@@ -45,7 +45,7 @@ class Peer(Etcd):
 
 
 class Ours(Coracle):
-    """It begins without an fsm. `settings` are added to the configuration of each node."""
+    """Starts without an fsm. `settings` are added to the configuration of each node."""
 
     def __init__(self, program: Path, plugins: Path, seconds: float, settings: str = "") -> None:
         super().__init__(program, plugins, seconds)
@@ -64,7 +64,7 @@ class Ours(Coracle):
         self.ask("fsm", "create", fsm, self.plugin / f"{plugin}.wasm", *given)
 
     def measure(self, load: Command, count: int, fsm: str) -> float:
-        """What a program of `loads/` prints, whose clients go straight to the leader."""
+        """Runs a program from `loads/` directly against the leader, and returns its result."""
         return float(run(*load, count, self.seconds, self.leader(fsm), env=self.env | {"FSM": fsm}, timeout=PATIENCE))
 
     @contextmanager
@@ -73,13 +73,13 @@ class Ours(Coracle):
             yield Requests(connection, fsm, self.token)
 
     def megabytes(self) -> float:
-        """Of the largest node, without the files that it has mapped."""
+        """Returns the memory usage of the largest node, excluding mapped files."""
         states = [Path(f"/proc/{node.pid}/status").read_text().splitlines() for node in self.nodes]
         kinds = ("RssAnon", "RssShmem")
         return max(sum(int(it.split()[1]) for it in lines if it.startswith(kinds)) for lines in states) * 1024 / 1e6
 
     def with_memory(self, work: Callable[[], float]) -> tuple[float, float]:
-        """What the work has returned, and by how many megabytes it has made the largest node grow at most."""
+        """Returns the work's result, and the peak memory growth of the largest node in megabytes."""
         before = most = self.megabytes()
         with ThreadPoolExecutor() as pool:
             working = pool.submit(work)
@@ -108,7 +108,7 @@ class Requests:
         return json.loads(self.post(f"call/{name}", json.dumps(arguments), "application/json"))
 
     def watch(self, topic: str) -> Callable[[], Any]:
-        """Takes the connection, and has begun when it returns. The function waits for the data of the next event."""
+        """Starts a watch on this connection, and returns a function that waits for the next event's data."""
         self.connection.request("GET", f"{self.path}/watch?topic={topic}", headers=self.headers)
         stream = self.connection.getresponse()
         stream.readline()

@@ -12,7 +12,7 @@ from clusters import Cluster, run
 
 # The default of `store.cache_bytes`.
 CACHE = "32MB"
-# Seconds for a server to start, and between two looks at it.
+# The startup timeout and the polling interval, in seconds.
 START_TIMEOUT, POLL_INTERVAL = 60, 0.1
 STATEMENTS = {
     "updates": "update t set value = reverse(value) where id = :id",
@@ -31,7 +31,7 @@ class Postgres(Cluster):
         if not found:
             raise SystemExit("PostgreSQL is missing; install it with `apt-get install postgresql`")
         self.programs = found[-1].parent
-        # It refuses to run as root.
+        # PostgreSQL refuses to run as root.
         self.user = "postgres" if os.geteuid() == 0 else None
         if self.user:
             shutil.chown(self.folder, self.user)

@@ -1,5 +1,5 @@
-//! Searches for the instructions that take longest for their fuel. Each runs in a loop until a command's
-//! fuel is used up, so the time is that of so much fuel; `kv`'s own commands are the measure.
+//! Finds the instructions with the highest time per unit of fuel. Each sequence loops until a command runs out of fuel,
+//! and is compared with the commands of the `kv` plugin.
 
 use std::fmt::Write as _;
 use std::hint::black_box;
@@ -15,7 +15,7 @@ use crate::subject::{Frames, Sandboxed, environment, spec};
 /// Fuel of one measurement.
 const FUEL: u64 = 20_000_000;
 
-/// Nanoseconds for a unit of fuel, the dearest sequence first, in multiples of what `kv` takes.
+/// Reports each sequence's time per unit of fuel relative to `kv`, slowest first.
 pub(crate) fn search(engine: &Engine, kv: &Plugin, bytes: usize) -> anyhow::Result<String> {
     let own = of_kv(kv, bytes)?;
     let mut found = Vec::new();

@@ -24,7 +24,7 @@ use measure::per_unit;
 use report::{Group, Report};
 use subject::{Frames, Native, Sandboxed};
 
-/// Sizes of the groups.
+/// The batch sizes to measure.
 const GROUPS: [usize; 3] = [1, 16, 256];
 
 /// Commands in one round.
@@ -107,7 +107,7 @@ fn plugin_path(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     }
 }
 
-/// An engine of its own each time, as in the one process that has one.
+/// Compiles a plugin with a fresh engine, as a new process would.
 fn stage(bytes: &[u8], depth_counter: bool) -> anyhow::Result<Plugin> {
     let engine = Engine::new(EngineOptions {
         depth_counter,

@@ -1,8 +1,8 @@
-//! A median of CPU time.
+//! Measures median CPU time.
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Runs `round` once to warm up and then `rounds` times; nanoseconds of this thread per unit.
+/// Runs `round` once to warm up, then `rounds` times. Returns the median thread CPU time per unit, in nanoseconds.
 pub(crate) fn per_unit(
     rounds: usize,
     units: usize,

@@ -1,4 +1,4 @@
-//! The table and the JSON.
+//! Formats benchmark results as a table or as JSON.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Snapshot and restore, whose work is done on a thread of their own: wall time, best of some.
+//! Benchmarks snapshot and restore. They run on another thread, so the result is the best wall time of several
+//! attempts.
 
 use std::time::Instant;
 
@@ -16,7 +17,7 @@ const VALUE_BYTES: usize = 1024;
 /// Attempts of which the best counts.
 const ATTEMPTS: usize = 5;
 
-/// What leaving and entering an instance costs, milliseconds.
+/// The time to save and restore an instance's state, in milliseconds.
 #[derive(Debug, Serialize)]
 pub(crate) struct State {
     pub(crate) bytes: usize,

@@ -49,7 +49,7 @@ fn pack(commands: &[Vec<u8>]) -> Vec<u8> {
     frame
 }
 
-/// Compiled natively.
+/// The kv state machine, compiled natively.
 #[derive(Debug)]
 pub(crate) struct Native {
     pub(crate) machine: Kv,
@@ -73,16 +73,16 @@ impl Native {
     }
 }
 
-/// The SDK's error is not one of the standard library's.
+/// Converts the SDK's error, which does not implement `std::error::Error`.
 pub(crate) fn refused(error: coracle_guest::Error) -> anyhow::Error {
     anyhow!("the native machine refused: {error:?}")
 }
 
-/// In the sandbox.
+/// The kv state machine in the Wasm sandbox.
 #[derive(Debug)]
 pub(crate) struct Sandboxed(pub(crate) Instance);
 
-/// Wide enough for any number of keys that a benchmark asks for.
+/// Returns a spec whose limits suffice for every benchmark.
 pub(crate) fn spec() -> MachineSpec {
     MachineSpec {
         plugin: Digest([0; 32]),
@@ -102,7 +102,7 @@ impl Sandboxed {
         Ok(Self(plugin.start(&spec(), &environment(0), None, false)?))
     }
 
-    /// Each frame is an entry of its own.
+    /// Applies each frame as a separate log entry.
     pub(crate) fn apply(&mut self, frames: &Frames, index: &mut u64) -> anyhow::Result<()> {
         for frame in &frames.0 {
             *index += 1;

@@ -14,38 +14,38 @@ use crate::program;
 pub(crate) const QUIC_PORT: u16 = 7400;
 pub(crate) const HTTP_PORT: u16 = 7401;
 
-/// What `coracle init` lays out on.
+/// The base port in the configuration that `coracle init` generates.
 const LAID_OUT_PORT: u16 = 7400;
 
-/// A request of the harness itself.
+/// The timeout of the harness's own requests.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A command line that is waited for; it is asked again as long as the scenario has time.
+/// The timeout of a foreground CLI command. Callers retry until the scenario times out.
 const COMMAND_TIMEOUT: &str = "30s";
 
-/// What every node is told besides the settings of the scenario: small, quick, frank.
+/// Settings that every node gets in addition to the scenario's settings.
 const SETTINGS: &str = "
 [raft]
 election_timeout_ms = 500
 heartbeat_ms = 50
 ";
 
-/// What stands around the node's program: other programs before it, and variables.
+/// A wrapper command and environment for a node's process.
 #[derive(Debug, Clone, Default)]
 pub struct Around {
-    /// Words before `coracle start`.
+    /// The program and arguments that precede `coracle start`.
     pub before: Vec<String>,
-    /// Environment.
+    /// Additional environment variables.
     pub variables: Vec<(String, String)>,
 }
 
-/// The processes; they end with it.
+/// The node processes of a run. Dropping the cluster kills them.
 #[derive(Debug)]
 pub struct Cluster {
     binary: PathBuf,
     folder: PathBuf,
     logs: PathBuf,
-    /// Where each node writes what its core did, if it is wanted.
+    /// The directory for Raft traces, if tracing is enabled.
     pub(crate) traces: Option<PathBuf>,
     nodes: Vec<Node>,
 }
@@ -54,7 +54,7 @@ pub struct Cluster {
 struct Node {
     config: PathBuf,
     process: Option<Child>,
-    /// How its last life has ended by itself.
+    /// The exit status of the node's last process, if it exited by itself.
     ended: Option<ExitStatus>,
     paused: bool,
 }
@@ -68,7 +68,7 @@ pub fn address(id: u64) -> String {
 }
 
 impl Cluster {
-    /// Lays out `count` nodes below `folder`; none is started.
+    /// Initializes `count` nodes under `folder`, without starting them.
     ///
     /// # Errors
     /// If `coracle init` fails.
@@ -106,29 +106,29 @@ impl Cluster {
         })
     }
 
-    /// All nodes there ever were.
+    /// Returns the ids of all nodes, including stopped and removed ones.
     pub fn ids(&self) -> Vec<u64> {
         (1..=self.nodes.len() as u64).collect()
     }
 
-    /// Those whose process is there.
+    /// Returns the ids of the nodes that have a process.
     pub fn running(&self) -> Vec<u64> {
         let mut ids = self.ids();
         ids.retain(|id| self.is_running(*id));
         ids
     }
 
-    /// Whether it has a process, as far as we know.
+    /// Returns true if the node was started and has not been seen to exit.
     pub fn is_running(&self, id: u64) -> bool {
         self.node(id).is_some_and(|node| node.process.is_some())
     }
 
-    /// Where a node keeps its data.
+    /// Returns a node's data directory.
     pub fn data(&self, id: u64) -> PathBuf {
         self.folder.join(format!("n{id}/data"))
     }
 
-    /// The program.
+    /// Returns the path of the `coracle` binary.
     pub fn binary(&self) -> &Path {
         &self.binary
     }
@@ -141,10 +141,10 @@ impl Cluster {
         self.start_in(id, &Around::default())
     }
 
-    /// Starts a node with something around it.
+    /// Starts a node with a wrapper command and environment.
     ///
     /// # Errors
-    /// If the program cannot be run.
+    /// If the binary cannot be executed.
     pub fn start_in(&mut self, id: u64, around: &Around) -> Result<(), Failure> {
         let config = self.known(id)?.config.clone();
         let arguments = ["start".into(), config.into_os_string()];
@@ -217,8 +217,8 @@ impl Cluster {
             .map_err(|error| Failure::harness(format!("start n{id}"), error))
     }
 
-    /// Ends a node as a crash does; answers how it ended, which may have been by itself just before.
-    /// None if that was known already.
+    /// Kills a node and returns its exit status, which may show that it had just exited by itself. Returns `None` if
+    /// the exit was already known.
     ///
     /// # Errors
     /// If it cannot be killed.
@@ -242,17 +242,17 @@ impl Cluster {
         program::line(&format!("kill -{name} {process}")).map(drop)
     }
 
-    /// Lets a node's time stand still, or go on.
+    /// Suspends or resumes a node.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the node is not running.
     pub fn pause(&mut self, id: u64, paused: bool) -> Result<(), Failure> {
         self.signal(id, if paused { "STOP" } else { "CONT" })?;
         self.known(id)?.paused = paused;
         Ok(())
     }
 
-    /// The nodes that stand still.
+    /// Returns the ids of the suspended nodes.
     pub fn paused(&self) -> Vec<u64> {
         let mut ids = self.ids();
         ids.retain(|id| self.node(*id).is_some_and(|node| node.paused));
@@ -270,10 +270,10 @@ impl Cluster {
         Ok(process.id())
     }
 
-    /// How a node has ended, if it has; then it counts as not running.
+    /// Returns a node's exit status if it has exited, and marks it as stopped.
     ///
     /// # Errors
-    /// If the system does not tell.
+    /// If the process status cannot be read.
     pub fn ended(&mut self, id: u64) -> Result<Option<ExitStatus>, Failure> {
         let node = self.known(id)?;
         let Some(process) = node.process.as_mut() else {
@@ -289,20 +289,20 @@ impl Cluster {
         Ok(ended)
     }
 
-    /// How a node that does not run has ended by itself, if it has.
+    /// Returns the exit status of a stopped node that exited by itself.
     pub fn last_end(&self, id: u64) -> Option<ExitStatus> {
         self.node(id)?.ended
     }
 
-    /// A client of some nodes, tried in this order.
+    /// Returns a client that tries these nodes in order.
     ///
     /// # Errors
-    /// If there is none.
+    /// If `ids` is empty.
     pub fn client(&self, ids: &[u64], timeout: Duration) -> Result<Client, Failure> {
         client_of(ids, timeout, true)
     }
 
-    /// Runs the command line on the running nodes; answers stdout.
+    /// Runs the CLI against the running nodes and returns its stdout.
     ///
     /// # Errors
     /// If it fails.
@@ -342,7 +342,7 @@ impl Cluster {
             .map_err(|error| Failure::harness("run coracle", error))
     }
 
-    /// What a node wrote to stderr, over all its lives.
+    /// Returns a node's stderr output, across all restarts.
     pub fn log(&self, id: u64) -> String {
         std::fs::read_to_string(self.logs.join(format!("n{id}.log"))).unwrap_or_default()
     }
@@ -361,21 +361,21 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for id in self.ids() {
-            // What cannot be killed ends with the process ids.
+            // A process that survives is killed when the PID namespace ends.
             let _ended = self.kill(id);
         }
     }
 }
 
-/// Where clients reach a node.
+/// Returns a node's client endpoint.
 pub(crate) fn endpoint(id: u64) -> String {
     format!("http://{}:{HTTP_PORT}", address(id))
 }
 
-/// A client of nodes that need not be there.
+/// Returns a client for nodes that need not exist yet.
 ///
 /// # Errors
-/// If there is none.
+/// If `ids` is empty.
 pub(crate) fn client_of(ids: &[u64], timeout: Duration, retries: bool) -> Result<Client, Failure> {
     let endpoints: Result<Vec<Endpoint>, _> = ids.iter().map(|id| endpoint(*id).parse()).collect();
     let endpoints = endpoints.map_err(|error| Failure::harness("make a client", error))?;
@@ -388,10 +388,10 @@ pub(crate) fn client_of(ids: &[u64], timeout: Duration, retries: bool) -> Result
         .map_err(|error| Failure::harness("make a client", error))
 }
 
-/// Moves every node from its ports to its address, and adds settings.
+/// Replaces the per-node ports in a configuration with per-node addresses, and appends `settings`.
 fn give_addresses(config: &Path, count: u64, settings: &str) -> std::io::Result<()> {
     let mut text = std::fs::read_to_string(config)?;
-    // From the last on, so that no port is the beginning of a later one.
+    // Replace in descending order, so that no port matches the prefix of a later one.
     for id in (1..=count).rev() {
         let laid_out = u64::from(LAID_OUT_PORT) + 2 * (id - 1);
         for (port, own) in [(laid_out, QUIC_PORT), (laid_out + 1, HTTP_PORT)] {

@@ -1,11 +1,11 @@
-//! How a node may end by itself: always in a way that it has chosen.
+//! Checks that a node exits only in a way that the scenario expects.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 
 use crate::failure::Failure;
 
-/// The exit code of a node that says why it cannot go on.
+/// The exit code of a node that reports a fatal error.
 const FAILED: i32 = 1;
 
 /// The exit code of the failpoint action `exit`.
@@ -14,14 +14,14 @@ const FAILPOINT_EXIT: i32 = 86;
 /// The signal of a crash.
 const SIGKILL: i32 = 9;
 
-/// What a scenario allows a node. A panic (101) or another signal than kill -9 is never among it.
+/// An exit that a scenario permits. A panic (101) or a signal other than SIGKILL is never permitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// It says why it cannot go on.
+    /// The node reports a fatal error.
     Failure,
-    /// It was asked to.
+    /// The node shuts down on request.
     Success,
-    /// Somebody else kills it: strace, or the kernel.
+    /// strace or the kernel kills the node.
     Killed,
     /// A failpoint is armed.
     Failpoint {
@@ -33,7 +33,7 @@ pub enum End {
 }
 
 impl End {
-    /// Whether this is such an end.
+    /// Returns true if `status` matches this kind of exit.
     pub fn allows(self, status: ExitStatus) -> bool {
         match (self, status.code()) {
             (Self::Killed, _) => is_kill(status),
@@ -55,15 +55,15 @@ impl End {
     }
 }
 
-/// Whether it was killed as a crash does.
+/// Returns true if the process was killed by SIGKILL.
 pub(crate) fn is_kill(status: ExitStatus) -> bool {
     status.signal() == Some(SIGKILL)
 }
 
-/// Whether a node may have ended so. `last` is what it said last.
+/// Checks a node's exit status. `last` is the end of the node's log.
 ///
 /// # Errors
-/// If it may not.
+/// If the exit was not permitted.
 pub(crate) fn judge(
     id: u64,
     status: ExitStatus,

@@ -1,33 +1,33 @@
-//! How a run ends when it does not end well.
+//! The error type of a chaos run.
 
-/// Why.
+/// The reason why a run did not pass.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Failure {
-    /// This machine lacks something; nothing was tried.
+    /// This machine lacks a prerequisite, so the scenario did not run.
     #[error("skipped: {0}")]
     Skipped(String),
-    /// The test itself could not do what it wanted.
+    /// An operation of the harness failed.
     #[error("cannot {what}: {why}")]
     Harness {
-        /// What it wanted.
+        /// The operation.
         what: String,
-        /// What was in the way.
+        /// The cause of the failure.
         why: String,
     },
-    /// The cluster did not do in time what it must.
+    /// The run timed out waiting for the cluster.
     #[error("waited {seconds} s for {what}: {last}")]
     TooLong {
-        /// What should have happened.
+        /// The awaited condition.
         what: String,
-        /// How long it had.
+        /// The timeout.
         seconds: u64,
-        /// Why not yet, when last looked at.
+        /// The reason why the last poll failed.
         last: String,
     },
-    /// The cluster did what it must never do.
+    /// The cluster violated a guarantee.
     #[error("{0}")]
     Violation(String),
-    /// What a run wrote is not all there: nothing can be said of it.
+    /// The run's files are incomplete, so they cannot be checked.
     #[error("the folder of the run is not whole: {0}")]
     Incomplete(String),
     /// Somebody pressed ctrl-c.

@@ -1,10 +1,9 @@
-//! The private world of a run: its own network, mounts and process ids, so that nothing is left
-//! behind, however it ends.
+//! Isolates a run in network, mount and PID namespaces, so that it leaves nothing behind, even after a crash.
 //!
-//! The program starts itself again twice. The *warden* has network and mounts of its own and waits;
-//! the *inmate* below it is process 1 of its own process ids and does the work: when it ends, all
-//! nodes end. Mounts, and loop devices with them, end with the warden. A file system that the inmate
-//! has frozen is thawed by the warden, since a frozen one cannot be left.
+//! The program re-executes itself twice. The supervisor (`warden`) owns the network and mount namespaces. Its child,
+//! the worker (`Inmate`), is process 1 of a PID namespace and runs the scenarios, so all nodes die when the worker
+//! exits. Mounts and loop devices disappear with the supervisor. The supervisor also thaws file systems that the worker
+//! froze, because a frozen file system blocks cleanup.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
@@ -18,25 +17,25 @@ use crate::failure::Failure;
 use crate::program;
 use crate::tool;
 
-/// Which of the three this process is.
+/// The environment variable that distinguishes the original process, the supervisor and the worker.
 const LEVEL: &str = "CORACLE_CHAOS_LEVEL";
 
-/// Between two looks of the warden at its inmate and at what is frozen.
+/// The interval at which the supervisor polls the worker and the frozen file systems.
 const WATCH: Duration = Duration::from_millis(200);
 
 /// What this process is to do.
 #[derive(Debug)]
 pub enum Part {
-    /// The work.
+    /// Run the scenarios.
     Inmate,
-    /// Nothing more: end with this code.
+    /// Exit with this code.
     Done(ExitCode),
 }
 
-/// Goes inside.
+/// Enters the namespaces.
 ///
 /// # Errors
-/// `Skipped` if this machine does not let us.
+/// `Skipped` if this machine does not permit namespaces.
 pub fn enter() -> Result<Part, Failure> {
     match std::env::var(LEVEL).as_deref() {
         Ok("inmate") => Ok(Part::Inmate),
@@ -45,7 +44,7 @@ pub fn enter() -> Result<Part, Failure> {
     }
 }
 
-/// Becomes the warden; answers only if that fails.
+/// Replaces this process with the supervisor. Returns only on failure.
 fn begin() -> Failure {
     let probe = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "true"])
@@ -69,7 +68,7 @@ fn unshare(how: &[&str], level: &str) -> Command {
     command
 }
 
-/// Where programs are; tools for administrators are not on everybody's path.
+/// Returns `PATH` extended with the directories of administration tools, which not every user has.
 fn path() -> OsString {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
@@ -94,8 +93,7 @@ fn guard() -> Result<ExitCode, Failure> {
         .spawn()
         .map_err(|error| Failure::harness("run unshare", error))?;
     let status: std::io::Result<_> = runtime.block_on(async {
-        // Taking the signals keeps them from ending this process. A terminal sends them to the inmate
-        // as well.
+        // Handling the signals keeps this process alive. A terminal also sends them to the worker.
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         loop {
@@ -110,7 +108,7 @@ fn guard() -> Result<ExitCode, Failure> {
             }
         }
     });
-    // The inmate may have been killed: its nodes cannot end as long as they wait for a disk.
+    // If the worker was killed, its nodes cannot exit while they are blocked on a frozen disk.
     thaw(&frozen, u64::MAX);
     let _gone = std::fs::remove_dir_all(&frozen);
     let status = status.map_err(|error| Failure::harness("wait for the inmate", error))?;
@@ -118,14 +116,14 @@ fn guard() -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(code.unwrap_or(1)))
 }
 
-/// Names the folder of what is frozen to the inmate.
+/// The environment variable that tells the worker where to record frozen file systems.
 const FROZEN: &str = "CORACLE_CHAOS_FROZEN";
 
 fn frozen_folder() -> PathBuf {
     std::env::temp_dir().join(format!("coracle-chaos-{}", std::process::id()))
 }
 
-/// Thaws what was to be frozen until `now`. Each file names a time and a mount point.
+/// Thaws the file systems that are due by `now`. Each file in `folder` contains a deadline and a mount point.
 fn thaw(folder: &Path, now: u64) {
     let Ok(entries) = std::fs::read_dir(folder) else {
         return;
@@ -151,7 +149,7 @@ fn now() -> u64 {
     })
 }
 
-/// Freezes the file system mounted there; it is thawed after `time`, whatever becomes of us.
+/// Freezes the file system at `mount`. The supervisor thaws it after `time`, even if this process dies.
 ///
 /// # Errors
 /// If it cannot be frozen.

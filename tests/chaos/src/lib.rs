@@ -1,6 +1,5 @@
-//! Chaos: real faults on real processes. Every run has a private network namespace, a cluster in
-//! it, clients that write a history of what they were told, and faults that follow from a seed;
-//! afterwards everything that was seen is checked, from files.
+//! Chaos tests, which inject real faults into real processes. Each run starts a cluster in a private network namespace
+//! and derives its faults from a seed. Clients record their responses in files, which are checked afterwards.
 
 pub mod bank;
 pub mod cluster;

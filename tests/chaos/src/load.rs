@@ -1,4 +1,4 @@
-//! Clients that read and write a few hot keys, and note what they were told.
+//! Clients that read and write a few hot keys and record the responses.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,17 +25,16 @@ use crate::timeline::Timeline;
 /// The fsm of the load.
 pub(crate) const FSM: &str = "kv";
 
-/// Clients of one load that read and write.
+/// The number of clients that both read and write.
 const CLIENTS: u64 = 4;
 
-/// And one for each of the first nodes that only reads, and only there: whoever stands still or is cut
-/// off has somebody who asks it.
+/// The number of read-only clients. Each is pinned to one node, so that paused or partitioned nodes still get reads.
 const READERS: u64 = 3;
 
-/// Keys that everybody uses at the same time.
+/// The number of keys that all clients use concurrently.
 const HOT_KEYS: u64 = 5;
 
-/// Operations of all clients until the hot keys are others: a search through a history has to end.
+/// The total number of operations after which the hot keys change. This bounds the linearizability search.
 const EPOCH: u64 = 900;
 
 /// Time one attempt may take.
@@ -44,7 +43,7 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 /// Attempts of one operation under one idempotency key before it counts as unknown.
 const MAX_ATTEMPTS: u64 = 20;
 
-/// Of a hundred operations, those from here on are reads.
+/// An operation is a read if a random number below 100 is at least this value.
 const READS: u64 = 70;
 
 /// Longest pause between two operations, in milliseconds.
@@ -53,13 +52,13 @@ const MAX_PAUSE_MS: u64 = 30;
 /// Commands that a client gives to a session at once.
 const PIPELINED: u64 = 16;
 
-/// Streams of the seed from here on are those of the clients.
+/// The first random stream number reserved for the clients.
 const STREAM: u64 = 100;
 
-/// What a load is made of.
+/// Options of the workload.
 #[derive(Debug, Clone, Copy)]
 pub struct Mix {
-    /// Whether leases may be trusted: clocks keep their pace.
+    /// Whether to use lease reads, which require clocks that run at the correct rate.
     pub lease_reads: bool,
     /// Bytes added to each value.
     pub padding: usize,
@@ -90,10 +89,10 @@ struct Shared {
 }
 
 impl Load {
-    /// Starts clients of the nodes 1 to `last`, of which some may come later.
+    /// Starts clients for nodes 1 to `last`, including nodes that join later.
     ///
     /// # Errors
-    /// If a history cannot be made.
+    /// If a history cannot be created.
     pub fn start(
         runtime: &Handle,
         folder: &Path,
@@ -113,7 +112,7 @@ impl Load {
             let name = format!("client-{id}.ndjson");
             let history = File::create(folder.join(&name));
             let history = history.map_err(|error| Failure::harness("make a history", error))?;
-            // Each begins at another node.
+            // Each client tries a different node first.
             let order: Vec<u64> = (0..last).map(|at| (at + id) % last + 1).collect();
             let own = if id < CLIENTS {
                 order[0]
@@ -146,7 +145,7 @@ impl Load {
         self.shared.done.load(Ordering::Relaxed)
     }
 
-    /// Operations so far, and those of which nobody knows the outcome.
+    /// Returns the number of operations so far, and how many have an unknown outcome.
     pub fn counts(&self) -> (u64, u64) {
         (
             self.shared.asked.load(Ordering::Relaxed),
@@ -154,7 +153,7 @@ impl Load {
         )
     }
 
-    /// Ends the clients; the histories are whole then. Answers the operations of each.
+    /// Stops the clients, and returns the number of operations in each completed history file.
     ///
     /// # Errors
     /// If a history could not be written.
@@ -174,15 +173,15 @@ impl Load {
 struct Worker {
     id: u64,
     rng: Rng,
-    /// Asks all nodes, again and again.
+    /// A client of all nodes, with retries.
     patient: Client,
-    /// Asks all nodes, each request once.
+    /// A client of all nodes, without retries.
     hasty: Client,
-    /// Asks one node only.
+    /// A client of a single node.
     here: Client,
     recorder: Recorder,
     file: BufWriter<File>,
-    /// The newest index it has been told of.
+    /// The highest index in any response so far.
     index: u64,
     timeline: Timeline,
     shared: Arc<Shared>,
@@ -210,7 +209,7 @@ impl Worker {
         Ok(self.count)
     }
 
-    /// Something random; its answer is written down.
+    /// Performs a random operation and records the response.
     async fn operation(&mut self) {
         self.count += 1;
         let hot = self.rng.below(HOT_KEYS);
@@ -268,11 +267,11 @@ impl Worker {
             .invoke(begin, FSM, key, action.clone(), session);
         let mut attempts = 1;
         let mut answer = self.attempt(&action, &body, session).await;
-        // The same key until it is known what became of it.
+        // Retry with the same idempotency key until the outcome is known.
         while session.is_some() && matches!(answer, Answer::Unknown) && attempts < MAX_ATTEMPTS {
             attempts += 1;
             answer = match self.attempt(&action, &body, session).await {
-                // This attempt has not; what became of the earlier ones is still not known.
+                // This attempt was not applied, but the outcome of earlier attempts is still unknown.
                 Answer::Never => Answer::Unknown,
                 answer => answer,
             };
@@ -287,7 +286,7 @@ impl Worker {
         self.note(at, id, &answer, value);
     }
 
-    /// A chain of commands in one session, of which each succeeds only right behind the one before.
+    /// Pipelines commands in one session. Each command succeeds only if applied directly after its predecessor.
     async fn pipeline(&mut self) {
         let key = format!("p{}-{}", self.id, self.count);
         let value = |step: u64| format!("{key}-{step}");
@@ -304,7 +303,10 @@ impl Worker {
         };
         self.count += PIPELINED - 1;
         let begin = self.timeline.now();
-        let bodies: Vec<Bytes> = actions.iter().map(|it| it.body(&key).into()).collect();
+        let bodies: Vec<Bytes> = actions
+            .iter()
+            .map(|action| action.body(&key).into())
+            .collect();
         let mut answers = session.apply(stream::iter(bodies));
         for action in actions {
             let id = self
@@ -312,7 +314,7 @@ impl Worker {
                 .invoke(begin, FSM, key.clone(), action.clone(), None);
             let answer = match answers.next().await {
                 Some(Ok(applied)) => Answer::of(&action, applied.index, false, &applied.reply),
-                // Any order is linearizable for commands that were given at once, but a session has promised this one.
+                // Concurrent commands are linearizable in any order, but a session guarantees submission order.
                 Some(Err(error)) => match failed(&action, &error) {
                     Answer::Is(index, _) => {
                         Answer::Is(index, Outcome::Value("?out of order".into()))
@@ -342,7 +344,7 @@ impl Worker {
 
     async fn read(&mut self, at: usize, key: String, kind: ReadKind) {
         let (client, consistency) = match kind {
-            // Wherever it is answered, or here and nowhere else.
+            // Read either from any node, or only from this client's node.
             ReadKind::Linearizable if self.id < CLIENTS && self.rng.chance(50) => {
                 (&self.patient, Consistency::Linearizable)
             }
@@ -395,19 +397,19 @@ impl Worker {
     }
 }
 
-/// What an attempt has come to.
+/// The outcome of an attempt.
 #[derive(Debug)]
 enum Answer {
     /// The fsm's answer, at an index.
     Is(u64, Outcome),
-    /// It has not happened and will not.
+    /// The operation was not applied and never will be.
     Never,
-    /// Nobody knows.
+    /// The operation may or may not have been applied.
     Unknown,
 }
 
 impl Answer {
-    /// An answer that this fsm does not give is kept as one that no order explains.
+    /// Parses a reply. An unexpected reply is recorded as an outcome that fails the linearizability check.
     fn of(action: &Action, index: u64, refused: bool, reply: &[u8]) -> Self {
         let strange = || Outcome::Value(format!("?{}", String::from_utf8_lossy(reply)));
         Self::Is(

@@ -1,4 +1,4 @@
-//! `coracle-chaos`: plays scenarios, and checks the folders that they leave.
+//! `coracle-chaos`: runs scenarios and checks their run directories.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -170,7 +170,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, Failure> {
     })
 }
 
-/// The inmate is process 1 of its world: a signal without a handler would do nothing.
+/// The worker is process 1 of its PID namespace, which ignores signals that have no handler.
 fn listen_for_interrupt() -> Result<Arc<AtomicBool>, Failure> {
     let flag = Arc::new(AtomicBool::new(false));
     let shared = Arc::clone(&flag);
@@ -231,7 +231,7 @@ fn list(output: Output) {
     }
 }
 
-/// Prints what they have come to together.
+/// Prints the summary of all runs.
 fn summary(output: Output, results: &[Played]) -> ExitCode {
     let summary = Summary::of(results);
     print(&output.summary(&summary));
@@ -242,7 +242,7 @@ fn summary(output: Output, results: &[Played]) -> ExitCode {
     }
 }
 
-/// This machine lets us play nothing at all.
+/// Reports all scenarios as skipped because this machine cannot run any.
 fn nothing(arguments: &Arguments, chosen: &[&Scenario], why: &str) -> ExitCode {
     let seed = arguments.seed.unwrap_or_else(fresh_seed);
     let skipped = chosen.iter().map(|scenario| {
@@ -279,7 +279,7 @@ fn say(line: &str) {
 mod tests {
     use super::*;
 
-    /// What `clap` ends the program with.
+    /// Returns the exit code with which `clap` rejects a command line.
     fn code(line: &str) -> Option<i32> {
         let words = std::iter::once("coracle-chaos").chain(line.split_whitespace());
         let error = Arguments::try_parse_from(words).err();

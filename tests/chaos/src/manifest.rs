@@ -1,4 +1,4 @@
-//! What a run has written down, by its own count: a folder that holds less proves nothing.
+//! Counts the records that a run wrote, so that the checker can reject an incomplete run directory.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,49 +11,49 @@ use crate::failure::Failure;
 
 /// The name of the file.
 pub(crate) const MANIFEST: &str = "manifest.json";
-/// The plan of a run.
+/// The name of the file with the run's plan.
 pub(crate) const PLAN: &str = "plan.json";
-/// Its faults.
+/// The name of the file that lists the injected faults.
 pub(crate) const TIMELINE: &str = "timeline.ndjson";
-/// The folder of what the nodes wrote to stderr.
+/// The directory for the nodes' stderr output.
 pub(crate) const LOGS: &str = "logs";
 
-/// Lines about each group.
+/// Line counts by group id.
 pub(crate) type Lines = BTreeMap<u64, u64>;
 
-/// What there must be. Each number is counted by whoever wrote the file, not read from it.
+/// The expected contents of a run directory. Counts come from the writer of each file, not from reading the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The operations of each history, by the name of its file.
     pub histories: BTreeMap<String, u64>,
     /// The lines about each group that each node's file of chains holds.
     pub chains: BTreeMap<String, Lines>,
-    /// The notes of the bank's clients, if it was there.
+    /// The number of records of the bank's clients, if the bank ran.
     pub bank: Option<u64>,
     /// The samples of the [probe](crate::progress), if it ran.
     pub samples: Option<usize>,
-    /// The nodes of which the end is known; none if the run did not come to its end.
+    /// The nodes whose final state was recorded. Empty if the run did not complete.
     pub ends: Vec<u64>,
     /// The lines of the timeline.
     pub timeline: u64,
-    /// Whether nodes wrote what their cores did.
+    /// Whether nodes wrote Raft traces.
     pub traced: bool,
-    /// Bytes of the files that the nodes wrote themselves, when the last of them had ended.
+    /// The sizes of the files that the nodes wrote, measured after all nodes exited.
     pub files: BTreeMap<String, u64>,
 }
 
 impl Manifest {
-    /// Reads that of a run.
+    /// Reads the manifest from a run directory.
     ///
     /// # Errors
-    /// If there is none.
+    /// If the manifest cannot be read.
     pub fn read(folder: &Path) -> Result<Self, Failure> {
         let path = folder.join(MANIFEST);
         let text = std::fs::read(&path).map_err(|error| unreadable(&path, error))?;
         serde_json::from_slice(&text).map_err(|error| unreadable(&path, error))
     }
 
-    /// Adds the files of a folder of the run, with their length.
+    /// Records the sizes of the files in a subdirectory of the run.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -71,7 +71,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// What the folder lacks of what does not have to be understood to be counted.
+    /// Lists the missing data that can be detected without parsing the files.
     pub(crate) fn lacks(&self, folder: &Path) -> Vec<String> {
         let mut lacks = Vec::new();
         if !folder.join(PLAN).is_file() {
@@ -97,7 +97,7 @@ impl Manifest {
         lacks
     }
 
-    /// What differs between what was counted and what was found, by file.
+    /// Lists the files whose expected and actual counts differ.
     pub(crate) fn differences<T: PartialEq + std::fmt::Debug>(
         folder: &str,
         wrote: &BTreeMap<String, T>,
@@ -123,13 +123,13 @@ fn count_lines(path: &Path) -> u64 {
     File::open(path).map_or(0, |file| BufReader::new(file).lines().count() as u64)
 }
 
-/// The name of a file in its folder.
+/// Returns the last component of a path.
 pub(crate) fn name_of(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default();
     name.to_string_lossy().into_owned()
 }
 
-/// The files of a folder with lines of JSON.
+/// Lists the JSON lines files in a directory.
 pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
     let entries = std::fs::read_dir(folder).map_err(|error| unreadable(folder, error))?;
     let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();

@@ -1,4 +1,4 @@
-//! Who hears whom: packets dropped on their way in by nftables, by the addresses of both ends.
+//! Network partitions: nftables drops incoming packets by source and destination address.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,8 +12,8 @@ use crate::failure::Failure;
 use crate::program;
 use crate::tool::Tool;
 
-/// The rules of this run's own network. Before the translation of addresses, so that the two ends of
-/// a packet are a node and a node, or a node and a relay.
+/// The nftables rules of a run. They apply before address translation, so each packet travels between two nodes or
+/// between a node and the relay.
 const TABLE: &str = "
 table ip chaos {
   set cuts { type ipv4_addr . ipv4_addr; counter; }
@@ -24,7 +24,7 @@ table ip chaos {
 }
 ";
 
-/// What is cut off from what.
+/// The current partitions of a run's network.
 #[derive(Debug)]
 pub struct Network {
     usable: bool,
@@ -36,14 +36,14 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network in which everybody hears everybody. Without `nft` it stays so.
+    /// Sets up a fully connected network. Partitions require `nft`.
     ///
     /// # Errors
     /// If the rules are refused.
     pub fn set_up() -> Result<Self, Failure> {
         let usable = Tool::Nft.check().is_ok();
         if usable {
-            // An earlier run in this network has left its own, perhaps the way to its relay.
+            // An earlier run in this namespace may have left tables, including redirects to its relay.
             for table in ["chaos", "relayed"] {
                 nft(&format!("add table ip {table}\ndelete table ip {table}"))?;
             }
@@ -57,10 +57,10 @@ impl Network {
         })
     }
 
-    /// From now on, what each `from` sends does not reach its `to`; all else does.
+    /// Drops packets for each `(from, to)` pair, and lets all other packets through.
     ///
     /// # Errors
-    /// If there is no `nft`, or it refuses.
+    /// If `nft` is missing or fails.
     pub fn cut(&mut self, pairs: &[(u64, u64)]) -> Result<(), Failure> {
         if !self.usable {
             return Tool::Nft.check();
@@ -80,10 +80,10 @@ impl Network {
         Ok(())
     }
 
-    /// The packets that each direction that is cut now has cost.
+    /// Returns the number of dropped packets for each currently blocked direction.
     ///
     /// # Errors
-    /// If `nft` does not tell.
+    /// If the counters cannot be read.
     pub fn dropped(&self) -> Result<BTreeMap<(u64, u64), u64>, Failure> {
         let list = program::line("nft -j list set ip chaos cuts")?;
         let counted =
@@ -95,10 +95,10 @@ impl Network {
         Ok(self.cuts.iter().map(|pair| (*pair, of(pair))).collect())
     }
 
-    /// The packets that all cuts so far have cost, if there was one.
+    /// Returns the total number of dropped packets, or `None` if there was no partition.
     ///
     /// # Errors
-    /// If `nft` does not tell, or if nobody has noticed any cut.
+    /// If the counters cannot be read, or no partition dropped a packet.
     pub fn felt(&self) -> Result<Option<u64>, Failure> {
         match (self.count, self.all_dropped()?) {
             (0, _) => Ok(None),
@@ -118,7 +118,7 @@ impl Network {
         Ok(self.dropped + now)
     }
 
-    /// Everybody hears everybody.
+    /// Removes all partitions.
     ///
     /// # Errors
     /// If `nft` refuses.
@@ -153,10 +153,10 @@ fn relaying(rules: &str) -> String {
     )
 }
 
-/// Whether the kernel takes such rules.
+/// Checks that the kernel accepts the rules.
 ///
 /// # Errors
-/// Why it does not.
+/// If the rules are rejected.
 pub(crate) fn probe() -> Result<(), Failure> {
     let rules = "    udp dport 1 dnat to 127.0.0.1:1\n";
     let both = format!("{TABLE}{}", relaying(rules));
@@ -168,7 +168,7 @@ pub(crate) fn probe() -> Result<(), Failure> {
     nft("delete table ip tried\ndelete table ip tried2")
 }
 
-/// The two ends of what `from` sends to `to`: it may go over a relay, which stands for the other end.
+/// Returns the source and destination addresses of packets from `from` to `to`, both direct and relayed.
 fn ways(from: u64, to: u64) -> [(String, String); 3] {
     [address(to), relayed(from, to), relayed(to, from)].map(|there| (address(from), there))
 }
@@ -194,7 +194,7 @@ pub(crate) fn relayed(from: u64, to: u64) -> String {
     format!("127.1.{}.{}", from + 1, to + 1)
 }
 
-/// Everybody in `one` and nobody in `other` hears the other, and the other way round.
+/// Returns the pairs that separate `one` from `other` in both directions.
 pub fn apart(one: &[u64], other: &[u64]) -> Vec<(u64, u64)> {
     let mut pairs = Vec::new();
     for a in one {
@@ -205,7 +205,7 @@ pub fn apart(one: &[u64], other: &[u64]) -> Vec<(u64, u64)> {
     pairs
 }
 
-/// Nobody hears `one`, which hears all others; or, with `deaf`, it hears nobody.
+/// Returns the pairs that block the outgoing packets of `one`, or its incoming packets if `deaf` is set.
 pub fn one_way(one: u64, others: &[u64], deaf: bool) -> Vec<(u64, u64)> {
     let others = others.iter().filter(|other| **other != one);
     others

@@ -1,4 +1,4 @@
-//! Plays a scenario from beginning to end.
+//! Runs a scenario: setup, faults, recovery and checks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,25 +30,25 @@ use crate::verdict::{
 };
 use crate::watch::Watch;
 
-/// Time in which a healed cluster must be well again.
+/// The time within which the cluster must recover after the faults end.
 const WELL_AGAIN: Duration = Duration::from_secs(60);
 
-/// Time for a request of the harness that may compile a plugin.
+/// The timeout of a harness request that may compile a plugin.
 const SLOW: Duration = Duration::from_secs(120);
 
-/// Bytes of one page of the final reading, about.
+/// The approximate page size of the final read of all keys.
 const PAGE_BYTES: usize = 200_000;
 
-/// Bytes that a key takes in it beside its value.
+/// The bytes that a key takes in a page, excluding its value.
 const KEY_BYTES: usize = 64;
 
-/// The file of its history.
+/// The history file of the final read.
 const THE_END: &str = "the-end.ndjson";
 
 /// A bank with tables writes a file after some dozens of commands.
 const SMALL_FLUSHES: &str = "\n[store]\nflush_bytes = 16384\n";
 
-/// What one run is made of.
+/// The parameters that identify a run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Plan {
     /// The scenario.
@@ -59,18 +59,18 @@ pub struct Plan {
     pub all: bool,
 }
 
-/// Where things are, and how to behave.
+/// Paths and options shared by all runs.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The program.
+    /// The path of the `coracle` binary.
     pub binary: PathBuf,
-    /// The folder with the components.
+    /// The directory of built plugins.
     pub plugins: PathBuf,
-    /// Where the folders of runs go.
+    /// The parent of the run directories.
     pub reports: PathBuf,
-    /// Whether nodes write what their cores did, to be judged by the abstract specification.
+    /// Whether nodes write Raft traces, which are checked against the abstract specification.
     pub traces: bool,
-    /// Of the places of `failpoints`, only these; all if there are none.
+    /// The failpoints to test. Empty means all.
     pub places: Vec<String>,
     /// Whether every fault is shown.
     pub verbose: bool,
@@ -78,27 +78,27 @@ pub struct Settings {
     pub interrupted: Arc<AtomicBool>,
 }
 
-/// How a run has ended.
+/// The result of a run.
 #[derive(Debug, Serialize)]
 pub struct Played {
-    /// What was played.
+    /// The parameters of the run.
     pub plan: Plan,
     /// `passed`, `failed` or `skipped`.
     pub result: &'static str,
-    /// Why it has not passed.
+    /// The reasons why the run did not pass.
     pub why: Vec<String>,
-    /// What was done, how often.
+    /// The number of faults of each kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// What was checked.
+    /// The result of checking the run's files.
     pub checked: Option<Verdict>,
-    /// How long it took, in seconds.
+    /// The duration of the run.
     pub seconds: u64,
-    /// Its folder.
+    /// The run directory.
     pub folder: PathBuf,
 }
 
 impl Played {
-    /// A run of which nothing is known yet.
+    /// Creates an empty result.
     pub fn of(plan: Plan, folder: PathBuf) -> Self {
         Self {
             plan,
@@ -111,22 +111,22 @@ impl Played {
         }
     }
 
-    /// It cannot be played here.
+    /// Marks the run as skipped.
     pub fn skip(&mut self, why: String) {
         self.result = SKIPPED;
         self.why.push(why);
     }
 }
 
-/// Where a run leaves what was seen.
+/// Returns the run directory for a plan.
 pub fn folder_of(reports: &Path, plan: &Plan) -> PathBuf {
     reports.join(format!("{}-{}", plan.scenario, plan.seed))
 }
 
-/// Plays it; the folder of the run holds all that was seen.
+/// Runs a scenario and stores all observations in the run directory.
 ///
 /// # Errors
-/// If the folder cannot be made; everything else is in the answer.
+/// If the directory cannot be created. Other failures are part of the result.
 pub fn play(settings: &Settings, scenario: &Scenario, plan: Plan) -> Result<Played, Failure> {
     let begin = Instant::now();
     let folder = folder_of(&settings.reports, &plan);
@@ -138,7 +138,7 @@ pub fn play(settings: &Settings, scenario: &Scenario, plan: Plan) -> Result<Play
         }
         Err(failure) => played.why.push(failure.to_string()),
     }
-    // Also after a failure: what was seen until then may show why.
+    // Check failed runs too, because their records may reveal the cause.
     if played.result != SKIPPED {
         match verdict::judge(&played.folder, played.why.is_empty()) {
             Ok(checked) => {
@@ -154,7 +154,7 @@ pub fn play(settings: &Settings, scenario: &Scenario, plan: Plan) -> Result<Play
     }
     played.seconds = begin.elapsed().as_secs();
     if played.result == PASSED {
-        // Of a good run the logs and histories are enough.
+        // A passing run needs to keep only its logs and histories.
         let _gone = std::fs::remove_dir_all(played.folder.join("cluster"));
         for id in 1..=scenario.nodes_at_most {
             let _gone = std::fs::remove_file(played.folder.join(format!("disk-n{id}")));
@@ -194,17 +194,17 @@ fn staged(settings: &Settings, scenario: &Scenario, played: &mut Played) -> Resu
     if let Ok(Some(dropped)) = felt {
         played.faults.insert("packets cut off", dropped);
     }
-    // After a failure the clients are still there; their histories are wanted all the same.
+    // After a failure the clients are still running. Stop them to complete their histories.
     let stopped = stop_load(&mut run).and(stop_bank(&mut run));
     played.faults.extend(std::mem::take(&mut run.totals));
     let mut manifest = std::mem::take(&mut run.manifest);
     manifest.timeline = run.timeline.counts().values().sum();
     manifest.traced = settings.traces;
     let mounts = std::mem::take(&mut run.mounts);
-    // The nodes end with it.
+    // Dropping the run kills the nodes.
     drop(run);
     for mount in mounts {
-        // A last resort is the end of the warden, which owns the mounts.
+        // If this fails, the mount disappears when the supervisor exits.
         let _gone = program::output(Command::new("umount").arg("-l").arg(mount));
     }
     let felt = felt.map(drop);
@@ -215,7 +215,7 @@ fn staged(settings: &Settings, scenario: &Scenario, played: &mut Played) -> Resu
         .and(note_down(folder, manifest))
 }
 
-/// Writes what there must be; the nodes have ended.
+/// Writes the manifest. All nodes must have exited.
 fn note_down(folder: &Path, mut manifest: Manifest) -> Result<(), Failure> {
     manifest.weigh(folder, LOGS)?;
     if manifest.traced {
@@ -311,7 +311,7 @@ fn act(scenario: &Scenario, seed: u64, run: &mut Run) -> Result<(), Failure> {
     run.deadline = Instant::now() + run.bound;
     let faults = (scenario.faults)(run);
     let well = faults.and_then(|()| well_again(scenario, run));
-    // Whoever has ended since the last look.
+    // Detect nodes that exited since the last poll.
     let well = well.and_then(|()| run.check());
     let watched = watch.stop(runtime.handle());
     let watched = watched.map(|wrote| run.manifest.chains = wrote);
@@ -332,7 +332,7 @@ pub(crate) fn create_fsm(run: &mut Run, name: &str, plugin: &str) -> Result<(), 
     })
 }
 
-/// Everything that was broken is mended; then the cluster must serve, and agree.
+/// Ends all faults, then checks that the cluster serves requests and its replicas agree.
 fn well_again(scenario: &Scenario, run: &mut Run) -> Result<(), Failure> {
     run.timeline.note("heal", "everything");
     run.bound = WELL_AGAIN;

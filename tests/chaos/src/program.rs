@@ -1,4 +1,4 @@
-//! Runs the tools of the system: one place for their errors.
+//! Runs system tools with uniform error handling.
 
 use std::process::{Command, Stdio};
 
@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// Lines of a program's stderr that are kept when it fails.
 const REASON_LINES: usize = 3;
 
-/// Runs it to its end; answers what it printed.
+/// Runs a command to completion and returns its stdout.
 ///
 /// # Errors
 /// If it cannot be run or fails.
@@ -28,7 +28,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String, Failure> {
     ))
 }
 
-/// Runs a line of words without spaces in them.
+/// Runs a command line whose arguments are separated by spaces, without quoting.
 pub(crate) fn line(text: &str) -> Result<String, Failure> {
     let mut words = text.split_whitespace();
     let program = words.next().unwrap_or("true");

@@ -1,6 +1,5 @@
-//! A relay of UDP packets between the nodes: one address for each directed pair of a node that
-//! dials and the one it dials. The nodes know nothing of it: the network of the run sends their
-//! packets here.
+//! A UDP relay that injects packet faults between nodes. It has one address per ordered pair of connecting and
+//! accepting node. nftables redirects packets to the relay, transparently to the nodes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -20,32 +19,32 @@ use crate::network::{Network, relayed};
 use crate::rng::Rng;
 use crate::weather::Weather;
 
-/// Names of what can become of a packet.
+/// The counter name for relayed packets.
 pub const CARRIED: &str = "packets carried";
-/// It never arrives.
+/// The counter name for dropped packets.
 pub const LOST: &str = "packets lost";
-/// It arrives later than at once.
+/// The counter name for delayed packets.
 pub const LATE: &str = "packets late";
-/// A later one has arrived before it.
+/// The counter name for reordered packets.
 pub const OVERTAKEN: &str = "packets overtaken";
-/// It arrives twice.
+/// The counter name for duplicated packets.
 pub const DOUBLED: &str = "packets doubled";
-/// It arrives with a bit flipped.
+/// The counter name for packets with a flipped bit.
 pub const DAMAGED: &str = "packets damaged";
 
 /// Largest datagram that UDP has.
 const DATAGRAM: usize = 65_536;
 
-/// Packets that wait between two nodes; beyond, they are lost as in any router.
+/// The maximum number of packets queued between two nodes. Further packets are dropped.
 const MAX_WAITING: usize = 8_192;
 
-/// Streams of the seed from here on are those of the pairs.
+/// The first random stream number reserved for node pairs.
 const STREAM: u64 = 10_000;
 
-/// Nodes that a stream number has room for.
+/// The multiplier that combines two node ids into a stream number.
 const NODES: u64 = 100;
 
-/// The relay; it ends with it.
+/// A running relay, which stops when dropped.
 #[derive(Debug)]
 pub struct Relay {
     shared: Arc<Shared>,
@@ -55,12 +54,12 @@ pub struct Relay {
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// By who sends and who is meant.
+    /// The network conditions by sender and receiver.
     weather: Mutex<BTreeMap<(u64, u64), Weather>>,
     counts: Counts,
 }
 
-/// What has become of packets.
+/// Packet counters.
 #[derive(Debug, Default)]
 struct Counts {
     carried: AtomicU64,
@@ -76,7 +75,7 @@ fn count(counter: &AtomicU64, yes: bool) {
 }
 
 impl Relay {
-    /// Stands between the nodes 1 to `last`.
+    /// Starts relaying between nodes 1 to `last`.
     ///
     /// # Errors
     /// If an address is taken or there is no `nft`.
@@ -125,24 +124,24 @@ impl Relay {
         &self.pairs
     }
 
-    /// From now on, what `from` sends to `to` has this weather.
+    /// Sets the network conditions for packets from `from` to `to`.
     pub fn set(&self, from: u64, to: u64, weather: Weather) {
         if let Ok(mut all) = self.shared.weather.lock() {
             all.insert((from, to), weather);
         }
     }
 
-    /// Fair weather everywhere.
+    /// Ends all packet faults.
     pub fn clear(&self) {
         if let Ok(mut all) = self.shared.weather.lock() {
             all.clear();
         }
     }
 
-    /// Whether packets have come this way at all.
+    /// Checks that traffic passes through the relay.
     ///
     /// # Errors
-    /// If none has.
+    /// If no packet was relayed.
     pub fn used(&self) -> Result<(), Failure> {
         match self.shared.counts.carried.load(Ordering::Relaxed) {
             0 => Err(Failure::harness("relay packets", "none has come this way")),
@@ -150,7 +149,7 @@ impl Relay {
         }
     }
 
-    /// What has become of packets, by name.
+    /// Returns the packet counters with their names.
     pub fn counts(&self) -> [(&'static str, u64); 6] {
         let counts = &self.shared.counts;
         [
@@ -187,12 +186,12 @@ struct Line {
     dialed_at: SocketAddr,
     rng: Rng,
     shared: Arc<Shared>,
-    /// The first to arrive on top.
+    /// Queued packets, earliest delivery first.
     waiting: BinaryHeap<Reverse<Packet>>,
     sequence: u64,
     /// The newest packet that each direction has delivered.
     newest: [u64; 2],
-    /// When each direction is done with what it has.
+    /// The time at which each direction finishes transmitting its queued packets.
     free: [Instant; 2],
 }
 
@@ -211,11 +210,11 @@ impl Line {
         let mut buffer = vec![0; DATAGRAM];
         loop {
             let next = self.waiting.peek().map(|Reverse(packet)| packet.due);
-            // Anything later than every packet; the branch is off then.
+            // The fallback is arbitrary, because the branch is disabled when no packet is queued.
             let due = next.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
             tokio::select! {
                 received = socket.recv_from(&mut buffer) => {
-                    // What the other end of a dead node's socket reports is no reason to end.
+                    // Ignore errors caused by the closed socket of a dead node.
                     if let Ok((bytes, from)) = received {
                         self.take(from, buffer.get(..bytes).unwrap_or_default());
                     }
@@ -275,7 +274,7 @@ impl Line {
             let Some(Reverse(packet)) = self.waiting.pop() else {
                 return;
             };
-            // A node that is down takes none; that is what it means to be down.
+            // Sending is expected to fail while the node is down.
             let _sent = socket.send_to(&packet.bytes, packet.to).await;
             let newest = &mut self.newest[usize::from(packet.out)];
             count(&self.shared.counts.overtaken, packet.sequence < *newest);

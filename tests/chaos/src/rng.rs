@@ -1,4 +1,4 @@
-//! Numbers that follow from a seed alone (`SplitMix64`).
+//! A deterministic random number generator (`SplitMix64`).
 
 /// A stream of numbers.
 #[derive(Debug, Clone)]
@@ -7,7 +7,7 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// The stream `stream` of a seed; streams of one seed have nothing to do with each other.
+    /// Creates a generator. Different streams of the same seed are independent.
     pub fn new(seed: u64, stream: u64) -> Self {
         let mut rng = Self {
             state: seed ^ stream.wrapping_mul(0xd6e8_feb8_6659_fd93),
@@ -30,7 +30,7 @@ impl Rng {
         self.draw().checked_rem(end).unwrap_or(0)
     }
 
-    /// A number from `low` to below `high`.
+    /// Returns a number in `low..high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low))
     }
@@ -40,7 +40,7 @@ impl Rng {
         self.below(100) < percent
     }
 
-    /// One of them; `None` if there is none.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         let at = usize::try_from(self.below(from.len() as u64)).ok()?;
         from.get(at)

@@ -1,4 +1,4 @@
-//! One run while it lasts: what scenarios have in their hands.
+//! The state of a run in progress, through which scenarios control the cluster.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,24 +21,24 @@ use crate::relay::Relay;
 use crate::rng::Rng;
 use crate::timeline::Timeline;
 
-/// Between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// Time for a node's answer about itself.
+/// The timeout of a status request.
 const STATUS: Duration = Duration::from_secs(1);
 
-/// A run.
+/// The cluster, network and clients of a running scenario.
 #[derive(Debug)]
 pub struct Run {
     /// The processes.
     pub cluster: Cluster,
-    /// The packets between them.
+    /// The network partitions.
     pub network: Network,
-    /// The relay that they go over, if this scenario wants one.
+    /// The packet relay, if the scenario uses one.
     pub relay: Option<Relay>,
-    /// The scenario's own numbers.
+    /// The scenario's random number generator.
     pub rng: Rng,
-    /// What has happened.
+    /// The record of injected faults.
     pub timeline: Timeline,
     /// The clients.
     pub load: Option<Load>,
@@ -46,21 +46,21 @@ pub struct Run {
     pub(crate) bank: Option<Staff>,
     /// Whether the bank keeps its accounts in a table.
     pub(crate) has_tables: bool,
-    /// Commands that nobody waits for.
+    /// Background CLI commands.
     pub(crate) errands: Vec<Child>,
     /// What has to be unmounted in the end.
     pub(crate) mounts: Vec<PathBuf>,
-    /// What the clients did, once they are done.
+    /// Totals of the clients' operations, filled in when they stop.
     pub(crate) totals: BTreeMap<&'static str, u64>,
-    /// What has been written down.
+    /// The counts of the records written so far.
     pub(crate) manifest: Manifest,
-    /// Where files of this run may lie.
+    /// The run directory.
     pub folder: PathBuf,
-    /// Where the components are.
+    /// The directory of built plugins.
     pub plugins: PathBuf,
     /// Whether the long form is wanted.
     pub all: bool,
-    /// Of places in the code, only these; all if there are none.
+    /// The failpoints to test. Empty means all.
     pub only: Vec<String>,
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) deadline: Instant,
@@ -76,10 +76,10 @@ impl Run {
         if self.all { many } else { few }
     }
 
-    /// Waits until `look` gives something, within the time of the scenario.
+    /// Polls `look` until it succeeds.
     ///
     /// # Errors
-    /// If time runs out, or a node ends that must not.
+    /// If the scenario times out, or a node exits unexpectedly.
     pub fn eventually<T>(
         &mut self,
         what: &str,
@@ -102,10 +102,10 @@ impl Run {
         }
     }
 
-    /// Looks after the processes.
+    /// Checks whether any node has exited.
     ///
     /// # Errors
-    /// If one has ended that must not, or otherwise than it may.
+    /// If a node exited in a way that the scenario does not permit.
     pub fn check(&mut self) -> Result<(), Failure> {
         if self.interrupted.load(Ordering::Relaxed) {
             return Err(Failure::Interrupted);
@@ -126,10 +126,10 @@ impl Run {
         ends::judge(id, status, self.may_end.get(&id).copied(), last)
     }
 
-    /// Lets everything go on for a while. Faults need time; nothing is asserted about it.
+    /// Waits for `time` to let a fault take effect.
     ///
     /// # Errors
-    /// If a node ends that must not.
+    /// If a node exits unexpectedly.
     pub fn stay(&mut self, time: Duration) -> Result<(), Failure> {
         let until = Instant::now() + time;
         while Instant::now() < until {
@@ -139,38 +139,38 @@ impl Run {
         Ok(())
     }
 
-    /// What a node says of the load's fsm.
+    /// Requests the status of the workload's fsm from a node.
     ///
     /// # Errors
-    /// Why it says nothing.
+    /// If the request fails.
     pub fn status(&self, id: u64) -> Result<FsmStatus, String> {
         self.status_of(id, FSM)
     }
 
-    /// What a node says of an fsm.
+    /// Requests the status of an fsm from a node.
     ///
     /// # Errors
-    /// Why it says nothing.
+    /// If the request fails.
     pub fn status_of(&self, id: u64, name: &str) -> Result<FsmStatus, String> {
         let mut fsms = self.node_status(id)?.fsms.into_iter();
         fsms.find(|fsm| fsm.name == name)
             .ok_or_else(|| format!("n{id} has no fsm {name}"))
     }
 
-    /// What a node says of itself.
+    /// Requests a node's status.
     ///
     /// # Errors
-    /// Why it says nothing.
+    /// If the request fails.
     pub fn node_status(&self, id: u64) -> Result<Status, String> {
         let client = client_of(&[id], STATUS, false).map_err(|error| error.to_string())?;
         let status = self.runtime.block_on(client.status());
         status.map_err(|error| error.to_string())
     }
 
-    /// Waits until a node that runs leads the load's fsm; answers it.
+    /// Waits until a running node leads the workload's fsm, and returns its id.
     ///
     /// # Errors
-    /// If time runs out.
+    /// If the scenario times out.
     pub fn leader(&mut self) -> Result<u64, Failure> {
         self.leader_among(None)
     }
@@ -192,14 +192,14 @@ impl Run {
         self.eventually(&format!("a leader of {fsm}"), |run| {
             let leads = |id: &u64| {
                 run.status_of(*id, fsm)
-                    .is_ok_and(|it| it.leader == Some(*id))
+                    .is_ok_and(|status| status.leader == Some(*id))
             };
             let leader = among.iter().copied().find(leads);
             leader.ok_or_else(|| "nobody leads".to_owned())
         })
     }
 
-    /// Running nodes that do not stand still.
+    /// Returns the running nodes that are not suspended.
     pub fn awake(&self) -> Vec<u64> {
         let paused = self.cluster.paused();
         let mut ids = self.cluster.running();
@@ -207,7 +207,7 @@ impl Run {
         ids
     }
 
-    /// A running node that is not this one.
+    /// Picks a running node other than `one`.
     ///
     /// # Errors
     /// If there is none.
@@ -218,10 +218,10 @@ impl Run {
         picked.ok_or_else(|| Failure::harness("pick a node", "there is no other"))
     }
 
-    /// Waits until the clients have had so many more writes acknowledged.
+    /// Waits until `more` further writes are acknowledged.
     ///
     /// # Errors
-    /// If time runs out.
+    /// If the scenario times out.
     pub fn writes(&mut self, more: u64) -> Result<(), Failure> {
         let done = |run: &Self| run.load.as_ref().map_or(0, Load::done);
         let goal = done(self) + more;
@@ -257,7 +257,7 @@ impl Run {
     /// Kills a node.
     ///
     /// # Errors
-    /// If it cannot be killed, or has just ended by itself and must not.
+    /// If the node cannot be killed, or has just exited unexpectedly.
     pub fn kill(&mut self, id: u64) -> Result<(), Failure> {
         match self.cluster.kill(id)? {
             Some(status) if ends::is_kill(status) => {
@@ -277,16 +277,16 @@ impl Run {
         self.start_in(id, &Around::default())
     }
 
-    /// Starts a node with something around it.
+    /// Starts a node with a wrapper command and environment.
     ///
     /// # Errors
-    /// If the program cannot be run.
+    /// If the binary cannot be executed.
     pub fn start_in(&mut self, id: u64, around: &Around) -> Result<(), Failure> {
         self.timeline.note("start", &format!("n{id}"));
         self.cluster.start_in(id, around)
     }
 
-    /// The component of this name.
+    /// Returns the path of the named plugin.
     pub fn plugin(&self, name: &str) -> PathBuf {
         match self.has_tables && name.starts_with(BANK) {
             true => plugin(&self.plugins, &format!("{name}{WITH_TABLES}")),
@@ -298,13 +298,13 @@ impl Run {
 impl Drop for Run {
     fn drop(&mut self) {
         for errand in &mut self.errands {
-            // It may have ended long ago.
+            // The process may already have exited.
             let _ended = errand.kill().and_then(|()| errand.wait());
         }
     }
 }
 
-/// The component `name` in a folder of them.
+/// Returns the path of the plugin `name` in `folder`.
 fn plugin(folder: &Path, name: &str) -> PathBuf {
     folder.join(format!("{name}.wasm"))
 }

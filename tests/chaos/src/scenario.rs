@@ -7,35 +7,35 @@ use crate::load::Mix;
 use crate::run::Run;
 use crate::tool::Tool;
 
-/// One of them. Its faults are drawn from the seed of the run.
+/// The definition of a scenario. Its faults derive from the run's seed.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// As on the command line.
+    /// The name used on the command line.
     pub name: &'static str,
-    /// What it does, in a line.
+    /// A one-line description.
     pub about: &'static str,
-    /// Without these it is skipped.
+    /// The required tools. The scenario is skipped if any is missing.
     pub needs: &'static [Tool],
-    /// Nodes in the beginning.
+    /// The initial number of nodes.
     pub nodes: u64,
-    /// Nodes that may be there in the end, at most.
+    /// The maximum number of nodes, including those that join.
     pub nodes_at_most: u64,
     /// Lines added to every node's configuration, under `[snapshot]` or other tables that
     /// [`cluster`](crate::cluster) does not have.
     pub settings: &'static str,
-    /// What clients do.
+    /// The workload options.
     pub mix: Mix,
-    /// Whether the [bank](crate::bank) runs beside them.
+    /// Whether the [bank](crate::bank) workload also runs.
     pub bank: bool,
     /// Whether packets go over the relay.
     pub relayed: bool,
-    /// Time for its faults in the short form, at most.
+    /// The timeout for the faults in the short form.
     pub bound: Duration,
-    /// Time in the long form.
+    /// The timeout for the faults in the long form.
     pub bound_all: Duration,
-    /// Before the nodes are started.
+    /// Runs before the nodes start.
     pub prepare: fn(&mut Run) -> Result<(), Failure>,
-    /// The faults.
+    /// Injects the faults.
     pub faults: fn(&mut Run) -> Result<(), Failure>,
 }
 
@@ -49,7 +49,7 @@ impl Scenario {
     }
 }
 
-/// What most scenarios are.
+/// The default values for scenarios.
 pub(crate) const USUAL: Scenario = Scenario {
     name: "",
     about: "",
@@ -69,7 +69,7 @@ pub(crate) const USUAL: Scenario = Scenario {
     faults: |_| Ok(()),
 };
 
-/// Small enough that checkpoints, compaction and snapshots to those who were away take part.
+/// Limits low enough to trigger checkpoints, log compaction and snapshot transfers to lagging nodes.
 pub(crate) const SMALL_TAIL: &str = "
 [snapshot]
 entries = 400

@@ -1,4 +1,4 @@
-//! What a node says under `/metrics`.
+//! Reads a node's `/metrics`.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +9,7 @@ use crate::cluster::{HTTP_PORT, TOKEN, address};
 /// Time for each step of a request.
 const IO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes of an answer, at most.
+/// The maximum response size in bytes.
 const MAX_ANSWER: u64 = 4 << 20;
 
 /// The metrics of a node at one time.
@@ -17,10 +17,10 @@ const MAX_ANSWER: u64 = 4 << 20;
 pub struct Scrape(String);
 
 impl Scrape {
-    /// Asks a node.
+    /// Fetches a node's metrics.
     ///
     /// # Errors
-    /// Why it says nothing.
+    /// If the request fails.
     pub fn of(id: u64) -> Result<Self, String> {
         ask(id).map(Self).map_err(|error| error.to_string())
     }
@@ -42,7 +42,7 @@ impl Scrape {
     }
 }
 
-/// HTTP/1.0: the answer is all there is until the end.
+/// Sends the request with HTTP/1.0, so that the response ends when the connection closes.
 fn ask(id: u64) -> std::io::Result<String> {
     let at = format!("{}:{HTTP_PORT}", address(id));
     let at: SocketAddr = at.parse().map_err(std::io::Error::other)?;

@@ -1,4 +1,4 @@
-//! What scenarios do to a run, each step noted.
+//! The steps from which scenarios are built. Each fault is recorded in the timeline.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
@@ -21,14 +21,14 @@ const REQUEST: Duration = Duration::from_secs(10);
 /// The state of a thread that a signal has stopped.
 const STOPPED: char = 'T';
 
-/// Snapshots that a node gets now.
+/// The metric that counts incoming snapshot transfers.
 const RECEIVING: &str = "coracle_raft_snapshot_inflight{dir=\"received\"}";
 
 /// How long a ticket is good for.
 const TICKET_SECONDS: u64 = 3600;
 
 impl Run {
-    /// Lets a node stand still; it does so when this answers.
+    /// Suspends a node and waits until the kernel has stopped it.
     ///
     /// # Errors
     /// If it does not run, or the kernel does not stop it.
@@ -46,10 +46,10 @@ impl Run {
         Ok(())
     }
 
-    /// Lets it go on.
+    /// Resumes a suspended node.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the node is not running.
     pub fn resume(&mut self, id: u64) -> Result<(), Failure> {
         self.timeline.note("resume", &format!("n{id}"));
         if let Some(staff) = &self.bank {
@@ -58,7 +58,7 @@ impl Run {
         self.cluster.pause(id, false)
     }
 
-    /// Cuts what each first of a pair sends to its second.
+    /// Drops the packets of each `(from, to)` pair.
     ///
     /// # Errors
     /// If there is no `nft`.
@@ -85,7 +85,7 @@ impl Run {
         })
     }
 
-    /// Mends the network.
+    /// Removes all partitions.
     ///
     /// # Errors
     /// If `nft` refuses.
@@ -94,17 +94,17 @@ impl Run {
         self.network.heal()
     }
 
-    /// Fair weather.
+    /// Ends the relay's packet faults.
     pub fn settle_weather(&mut self) {
         if let Some(relay) = &self.relay {
             relay.clear();
         }
     }
 
-    /// Waits until a node has ended by itself, in the way that it may.
+    /// Waits until a node exits by itself in the permitted way.
     ///
     /// # Errors
-    /// If time runs out, or it ends otherwise.
+    /// If the scenario times out, or the node exits in another way.
     pub fn ended(&mut self, id: u64) -> Result<(), Failure> {
         self.eventually(&format!("n{id} to end"), |run| {
             match run.cluster.last_end(id) {
@@ -114,10 +114,10 @@ impl Run {
         })
     }
 
-    /// Asks a node to end, as an operator does, and waits until it has.
+    /// Shuts a node down gracefully and waits for it to exit.
     ///
     /// # Errors
-    /// If time runs out, or it ends otherwise.
+    /// If the scenario times out, or the node exits in another way.
     pub fn terminate(&mut self, id: u64) -> Result<(), Failure> {
         self.may_end.insert(id, End::Success);
         self.timeline.note("terminate", &format!("n{id}"));
@@ -127,24 +127,24 @@ impl Run {
         Ok(())
     }
 
-    /// What a node has written to stderr after the first so many bytes.
+    /// Returns a node's stderr output from offset `bytes`.
     pub fn said_since(&self, id: u64, bytes: usize) -> String {
         let log = self.cluster.log(id);
         log.get(bytes..).unwrap_or_default().to_owned()
     }
 
-    /// Starts the command line beside the scenario.
+    /// Starts a CLI command in the background.
     ///
     /// # Errors
-    /// If it cannot be run.
+    /// If the binary cannot be executed.
     pub fn beside(&self, arguments: &[&str]) -> Result<Child, Failure> {
         self.cluster.beside(arguments)
     }
 
-    /// Lets a new node join, as a learner or voter; answers its id when it runs the fsm.
+    /// Joins a new learner or voter, and returns its id once it runs the fsm.
     ///
     /// # Errors
-    /// If it does not in time.
+    /// If the scenario times out.
     pub fn join(&mut self, role: &str) -> Result<u64, Failure> {
         let id = self.admit(role)?;
         self.caught_up(id)?;
@@ -187,10 +187,10 @@ impl Run {
         Ok(votes.map(|one| one.node).collect())
     }
 
-    /// Sets a key that no client of the load uses.
+    /// Sets a key that the workload does not use.
     ///
     /// # Errors
-    /// What the cluster says.
+    /// If the write fails.
     pub fn put(&mut self, key: &str, value: &str) -> Result<(), Failure> {
         let client = client_of(&self.awake(), REQUEST, true)?;
         let body = format!("put {key} {value}");
@@ -200,7 +200,7 @@ impl Run {
             .map_err(|error| Failure::harness(format!("put {key}"), error))
     }
 
-    /// Who leads the load's fsm right now, if somebody says so of itself.
+    /// Returns a node that currently reports itself as the leader of the workload's fsm.
     pub fn leader_now(&self) -> Option<u64> {
         let mut leading: Vec<(u64, u64)> = Vec::new();
         for id in self.awake() {
@@ -223,10 +223,10 @@ impl Run {
         led.map(|status| status.term).max().unwrap_or(0)
     }
 
-    /// Waits until somebody leads in a later term: whoever led in that one has lost it.
+    /// Waits until there is a leader in a term after `term`.
     ///
     /// # Errors
-    /// If time runs out.
+    /// If the scenario times out.
     pub fn led_after(&mut self, term: u64) -> Result<(), Failure> {
         self.eventually(&format!("a leader after term {term}"), |run| {
             match run.term_now() {
@@ -245,7 +245,7 @@ impl Run {
         status.is_ok_and(|status| status.leader == Some(1))
     }
 
-    /// Where the kernel tells about the processes of this run: `/proc` is that of the world outside.
+    /// Returns a procfs mount for this run's PID namespace. `/proc` shows the outer namespace.
     ///
     /// # Errors
     /// If it cannot be mounted.
@@ -261,20 +261,20 @@ impl Run {
         Ok(folder)
     }
 
-    /// Whether a node gets a snapshot right now.
+    /// Returns true if the node is receiving a snapshot.
     pub fn receives_snapshot(&self, id: u64) -> bool {
         let scrape = Scrape::of(id);
         let moving = scrape.and_then(|scrape| scrape.value(RECEIVING));
         moving.is_ok_and(|snapshots| snapshots > 0.0)
     }
 
-    /// Where a node keeps its data, whether it was laid out or has joined.
+    /// Returns the data directory of a founding or joined node.
     pub fn data(&self, id: u64) -> PathBuf {
         self.cluster.data(id)
     }
 }
 
-/// What the kernel says of a thread in a file `stat`; a blank if there is none.
+/// Returns the thread state from a procfs `stat` file, or a space if unavailable.
 pub(crate) fn thread_state(stat: &Path) -> char {
     let stat = std::fs::read_to_string(stat).unwrap_or_default();
     let state = stat

@@ -1,4 +1,4 @@
-//! What runs have come to, as text or as JSON: a line each, and one about all of them.
+//! Formats results as text or JSON: one line per run, and a summary.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +19,22 @@ pub enum Output {
 /// All runs together.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// How many there were.
+    /// The total number of runs.
     pub runs: usize,
-    /// Those in which nothing was wrong.
+    /// The number of runs that passed.
     pub passed: usize,
-    /// Those in which something was.
+    /// The number of runs that failed.
     pub failed: usize,
-    /// Those that this machine does not allow.
+    /// The number of runs that this machine cannot perform.
     pub skipped: usize,
-    /// What it does not allow, and how many were skipped for it.
+    /// The number of skipped runs by missing prerequisite.
     pub missing: BTreeMap<String, usize>,
-    /// What was done, how often.
+    /// The number of faults of each kind.
     pub faults: BTreeMap<&'static str, u64>,
 }
 
 impl Summary {
-    /// Of these runs.
+    /// Summarizes these runs.
     pub fn of(played: &[Played]) -> Self {
         let mut all = Self {
             runs: played.len(),
@@ -58,7 +58,7 @@ impl Summary {
 }
 
 impl Output {
-    /// A run; if it failed, with all that is needed to look at it.
+    /// Formats one run's result, with the details needed to investigate a failure.
     pub fn run(self, played: &Played) -> String {
         match self {
             Self::Json => json(played),
@@ -66,7 +66,7 @@ impl Output {
         }
     }
 
-    /// All of them.
+    /// Formats the summary.
     pub fn summary(self, summary: &Summary) -> String {
         let Summary {
             runs,

@@ -1,4 +1,4 @@
-//! What was done to the cluster and when: one line of JSON each.
+//! Records the injected faults and their times as JSON lines.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -33,10 +33,10 @@ struct Line<'a> {
 }
 
 impl Timeline {
-    /// An empty one. `shown`: also to stderr.
+    /// Creates an empty timeline. If `shown` is set, faults are also printed to stderr.
     ///
     /// # Errors
-    /// If the file cannot be made.
+    /// If the file cannot be created.
     pub fn create(path: &Path, shown: bool) -> Result<Self, Failure> {
         let file = File::create(path);
         let file = file.map_err(|error| Failure::harness("make the timeline", error))?;
@@ -68,12 +68,12 @@ impl Timeline {
         *inner.counts.entry(what).or_default() += 1;
         if let Ok(mut line) = serde_json::to_vec(&Line { ms, what, detail }) {
             line.push(b'\n');
-            // The check finds a line too few.
+            // The checker detects a failed write as a missing line.
             let _written = inner.file.write_all(&line);
         }
     }
 
-    /// How often each thing was done.
+    /// Returns the number of faults of each kind.
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
         self.inner
             .lock()

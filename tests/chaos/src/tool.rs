@@ -1,5 +1,4 @@
-//! What not every machine has, and whether this one does. It is tried, not looked up: a program may be
-//! there and the kernel refuse what it asks for.
+//! Detects optional tools by running them, because the kernel may reject the operations of an installed tool.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +8,7 @@ use crate::failure::Failure;
 use crate::network;
 use crate::program;
 
-/// Programs, and parts of the kernel.
+/// A program or kernel feature that a scenario may require.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tool {
     /// `nft`: partitions.
@@ -20,7 +19,7 @@ pub enum Tool {
     Faketime,
     /// `mount -t tmpfs`: small disks.
     Tmpfs,
-    /// `losetup`, `mkfs.ext4`, `fsfreeze`: disks that stand still.
+    /// `losetup`, `mkfs.ext4`, `fsfreeze`: frozen disks.
     Freeze,
     /// A memory controller of cgroup v1.
     MemoryGroup,
@@ -40,8 +39,8 @@ const FAKETIME_LIBRARIES: &[&str] = &[
     "/usr/lib/faketime/libfaketimeMT.so.1",
 ];
 
-/// Tried once, before any node runs: what it leaves in the kernel's table of connections would keep
-/// their packets from the relay.
+/// Probed once, before any node runs. The probe's connection tracking entries would otherwise make the nodes' packets
+/// bypass the relay.
 static NFT: LazyLock<Result<(), Failure>> =
     LazyLock::new(|| there(&["nft"]).and_then(|()| allowed("nft", network::probe())));
 
@@ -58,15 +57,15 @@ pub(crate) const MEMORY_GROUPS: &str = "/sys/fs/cgroup/memory";
 /// The controller of processor time.
 pub(crate) const PROCESSOR_GROUPS: &str = "/sys/fs/cgroup/cpu";
 
-/// Injects as the scenarios do, into a program that has nothing to inject into.
+/// A probe that uses the scenarios' injection options on a program that never calls fsync.
 const TRACED: &str = "strace -f -qq --seccomp-bpf -o /dev/null -e trace=fsync \
                       -e inject=fsync:error=EIO:when=1 -- true";
 
 impl Tool {
-    /// Whether it is there; if not, why.
+    /// Checks that the tool works on this machine.
     ///
     /// # Errors
-    /// What is missing.
+    /// If the tool is unavailable.
     pub fn check(self) -> Result<(), Failure> {
         match self {
             Self::Nft => NFT.clone(),
@@ -94,10 +93,10 @@ pub(crate) fn faketime_library() -> Option<&'static str> {
     there.find(|path| Path::new(path).exists()).copied()
 }
 
-/// What this machine refuses is skipped: it says nothing of the cluster.
+/// Converts a failure of this machine into a skip, because it says nothing about the cluster.
 ///
 /// # Errors
-/// That it was refused.
+/// `Skipped`, with the reason.
 pub(crate) fn allowed<T>(what: &str, tried: Result<T, Failure>) -> Result<T, Failure> {
     tried.map_err(|failure| Failure::Skipped(format!("{what} is refused here: {failure}")))
 }
@@ -121,10 +120,10 @@ fn there(programs: &[&str]) -> Result<(), Failure> {
     }
 }
 
-/// Runs a program, or says that this machine does not have it or let it.
+/// Runs a program that this machine may lack or forbid.
 ///
 /// # Errors
-/// That it was refused.
+/// `Skipped`, with the reason.
 pub(crate) fn try_out(what: &str, command: &mut Command) -> Result<String, Failure> {
     allowed(what, program::output(command))
 }

@@ -1,4 +1,4 @@
-//! What a folder of a run shows: everything that is checked, from files alone.
+//! Checks a run using only the files in its directory.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,16 +16,16 @@ use crate::watch::Seen;
 /// The result of a check.
 #[derive(Debug, Default, Serialize)]
 pub struct Verdict {
-    /// What is wrong; nothing, if it is empty.
+    /// The violations found.
     pub violations: Vec<String>,
-    /// What the run has recorded against itself and the files alone cannot show.
+    /// Failures that the run reported itself and that the other files cannot show.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recorded: Vec<String>,
-    /// What the histories hold.
+    /// Statistics of the client histories.
     pub history: Option<Report>,
-    /// What the bank's clients have noted, if it was there.
+    /// Statistics of the bank workload, if it ran.
     pub bank: Option<bank::check::Report>,
-    /// Events of cores that the abstract specification has explained, if they were written.
+    /// The number of Raft trace events that the abstract specification accepted, if tracing was enabled.
     pub explained: Option<u64>,
     /// Indexes at which heads of chains were compared between nodes.
     pub compared: u64,
@@ -33,24 +33,24 @@ pub struct Verdict {
     pub terms: u64,
 }
 
-/// How a node was in the end: `final.json` holds a list of them.
+/// A node's final state, as listed in `final.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Last {
-    /// Which.
+    /// The node id.
     pub node: u64,
-    /// What it had applied.
+    /// The applied index.
     pub index: u64,
-    /// Its head there.
+    /// The head of the outcome chain at that index.
     pub head: String,
 }
 
-/// The folder of a run's histories.
+/// The directory of client histories.
 pub(crate) const HISTORIES: &str = "history";
-/// The folder of what nodes said of themselves.
+/// The directory of the chain heads and leadership claims that nodes reported.
 pub(crate) const CHAINS: &str = "chains";
-/// The folder of what the nodes' cores did.
+/// The directory of Raft traces.
 pub(crate) const TRACES: &str = "traces";
-/// How the run has ended.
+/// The file with the run's result.
 pub(crate) const VERDICT: &str = "verdict.json";
 /// The result of a run without fault.
 pub(crate) const PASSED: &str = "passed";
@@ -58,25 +58,25 @@ pub(crate) const PASSED: &str = "passed";
 pub(crate) const FAILED: &str = "failed";
 /// The result of a run that this machine does not allow.
 pub(crate) const SKIPPED: &str = "skipped";
-/// The client that reads everything in the end; a load has fewer.
+/// The client id of the final read, higher than that of any workload client.
 pub(crate) const READER: u64 = 1_000;
-/// So many operations of a kind, and not one answered: nothing was tested by them.
+/// A kind of operation counts as untested if this many attempts all got no response.
 const MANY: u64 = 20;
-/// How the nodes were in the end.
+/// The file with the nodes' final states.
 pub(crate) const FINAL: &str = "final.json";
 
-/// How a run has ended, as far as a later check asks for it.
+/// The fields of a run's result that a later check needs.
 #[derive(Debug, Deserialize)]
 struct Recorded {
     result: String,
     why: Vec<String>,
 }
 
-/// Looks at everything in the folder of a run, and at what the run has recorded itself: that a
-/// process has ended, or a wait was too long, is in no other file.
+/// Checks a run directory, and includes the failures that the run reported itself, such as unexpected exits and
+/// timeouts.
 ///
 /// # Errors
-/// If it is none, or damaged, or lacks something that the run wrote.
+/// If the directory is not a run directory, or is damaged or incomplete.
 pub fn check(folder: &Path) -> Result<Verdict, Failure> {
     let path = folder.join(VERDICT);
     let text = std::fs::read(&path).map_err(|error| unreadable(&path, error))?;
@@ -97,11 +97,10 @@ pub fn check(folder: &Path) -> Result<Verdict, Failure> {
     Ok(verdict)
 }
 
-/// Looks at everything in a folder of a run. `whole`: the run has come to its end, so that there
-/// must be something of every kind.
+/// Checks a run directory. `whole` means that the run completed, so every kind of record must be present.
 ///
 /// # Errors
-/// If it is none, or damaged, or lacks something that the run wrote.
+/// If the directory is not a run directory, or is damaged or incomplete.
 pub(crate) fn judge(folder: &Path, whole: bool) -> Result<Verdict, Failure> {
     let manifest = Manifest::read(folder)?;
     let mut verdict = Verdict::default();
@@ -137,7 +136,7 @@ pub(crate) fn judge(folder: &Path, whole: bool) -> Result<Verdict, Failure> {
     Err(Failure::Incomplete(lacks.join("; ")))
 }
 
-/// The bank has kept the manual's promises. Answers what is not there.
+/// Checks the bank's records against the manual's guarantees. Returns a description of any missing records.
 fn judge_bank(folder: &Path, wrote: u64, verdict: &mut Verdict) -> Result<Option<String>, Failure> {
     let notes = bank::notes::read(folder)?;
     let (report, violations) = bank::check::check(&notes);
@@ -147,7 +146,7 @@ fn judge_bank(folder: &Path, wrote: u64, verdict: &mut Verdict) -> Result<Option
     Ok((found != wrote).then(|| format!("{NOTES} has {found} lines, the run wrote {wrote}")))
 }
 
-/// What a run that came to its end cannot be without.
+/// Lists the kinds of record that a completed run must contain, but this run lacks.
 fn empty(
     manifest: &Manifest,
     verdict: &Verdict,
@@ -169,7 +168,7 @@ fn empty(
     lacks
 }
 
-/// Kinds of operations that clients have asked for again and again, and never with an answer.
+/// Lists the kinds of operation that were attempted many times and never got a response.
 fn unanswered(history: &History) -> Vec<String> {
     let mut kinds: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     let of_load = history.operations.iter();
@@ -204,7 +203,7 @@ pub(crate) fn histories(folder: &Path) -> Result<History, Failure> {
     read_histories(folder).map(|(history, _)| history)
 }
 
-/// Also how many operations each file holds.
+/// Returns the merged history and the number of operations in each file.
 fn read_histories(folder: &Path) -> Result<(History, BTreeMap<String, u64>), Failure> {
     let mut all = History {
         origin: folder.display().to_string(),
@@ -221,7 +220,7 @@ fn read_histories(folder: &Path) -> Result<(History, BTreeMap<String, u64>), Fai
     Ok((all, counts))
 }
 
-/// Two nodes never have another head at the same index, nor lead in the same term. Answers what is not there.
+/// Checks that nodes agree on the chain head at each index, and that no term has two leaders. Lists missing records.
 fn chains(
     folder: &Path,
     manifest: &Manifest,
@@ -273,8 +272,8 @@ fn chains(
     Ok(Manifest::differences(CHAINS, &manifest.chains, &found))
 }
 
-/// In the end all have applied the same and come to the same. A run that failed has no such end.
-/// Answers what is not there.
+/// Checks that all nodes ended with the same index and chain head. A failed run has no final states. Lists missing
+/// records.
 fn ends(folder: &Path, manifest: &Manifest, verdict: &mut Verdict) -> Result<Vec<String>, Failure> {
     if manifest.ends.is_empty() {
         return Ok(Vec::new());
@@ -301,7 +300,7 @@ fn ends(folder: &Path, manifest: &Manifest, verdict: &mut Verdict) -> Result<Vec
     Ok(Vec::new())
 }
 
-/// What the cores did is a behaviour of Raft.
+/// Checks the traces against the abstract Raft specification.
 fn traces(folder: &Path, verdict: &mut Verdict) -> Result<(), Failure> {
     let folder = folder.join(TRACES);
     let mut events = Vec::new();
@@ -480,7 +479,7 @@ mod tests {
             let folder = good();
             let path = folder.path().join(name);
             let text = std::fs::read_to_string(&path).unwrap();
-            // Of a history the first line is its header.
+            // The first line of a history is its header.
             let first = if name == "logs/n1.log" {
                 ""
             } else {

@@ -1,4 +1,4 @@
-//! Asks every node again and again how it sees itself, and keeps what must agree between them.
+//! Polls every node's status, and records chain heads and leadership claims for later comparison.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,19 +17,19 @@ use crate::cluster::client_of;
 use crate::failure::Failure;
 use crate::manifest::Lines;
 
-/// Between two questions to a node.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(400);
 
-/// Time for an answer.
+/// The timeout of a status request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a node said of one fsm.
+/// A node's report about one fsm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Seen {
     /// The head of the outcome chain at an index.
     Head {
-        /// Who said so.
+        /// The reporting node.
         node: u64,
         /// The fsm's group.
         group: u64,
@@ -40,7 +40,7 @@ pub enum Seen {
     },
     /// The node leads.
     Leads {
-        /// Who said so, of itself.
+        /// The node that claims to lead.
         node: u64,
         /// The fsm's group.
         group: u64,
@@ -50,7 +50,7 @@ pub enum Seen {
 }
 
 impl Seen {
-    /// The group it is about.
+    /// Returns the group that the report describes.
     pub(crate) fn group(&self) -> u64 {
         match self {
             Self::Head { group, .. } | Self::Leads { group, .. } => *group,
@@ -58,7 +58,7 @@ impl Seen {
     }
 }
 
-/// The questioners.
+/// The running polling tasks.
 #[derive(Debug)]
 pub struct Watch {
     stop: Arc<AtomicBool>,
@@ -84,7 +84,7 @@ impl Watch {
         Ok(Self { stop, tasks })
     }
 
-    /// Ends it; the files are whole then. Answers what was written into each.
+    /// Stops polling, and returns the line counts of each completed file.
     ///
     /// # Errors
     /// If a file could not be written.
@@ -107,7 +107,7 @@ async fn ask(
     stop: Arc<AtomicBool>,
 ) -> std::io::Result<Lines> {
     let mut lines = Lines::new();
-    // What was written last, so that a quiet cluster fills no disk.
+    // Skip unchanged reports, so that an idle cluster does not fill the disk.
     let mut last: Vec<Seen> = Vec::new();
     loop {
         let stopping = stop.load(Ordering::Relaxed);

@@ -1,17 +1,17 @@
-//! What happens to packets of one direction between two nodes.
+//! Simulated network conditions for one direction between two nodes.
 
 use std::time::Duration;
 
 use crate::rng::Rng;
 
-/// Chances in percent, times as drawn per packet.
+/// Packet fault settings. Probabilities are in percent, and delays are drawn per packet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Weather {
-    /// Every packet takes at least so long.
+    /// The minimum delay.
     pub delay: Duration,
-    /// And up to so much longer: an exponential distribution, cut at four times its mean.
+    /// The additional random delay: exponentially distributed, and capped at four times the mean.
     pub jitter: Duration,
-    /// Packets that wait so long more that later ones overtake them.
+    /// The percentage of packets delayed enough for later packets to overtake them.
     pub reordered: u64,
     /// Packets that never arrive.
     pub lost: u64,
@@ -21,16 +21,16 @@ pub struct Weather {
     pub damaged: u64,
     /// Nothing arrives.
     pub black_hole: bool,
-    /// Bytes in a second; zero: no limit.
+    /// The limit in bytes per second, or zero for no limit.
     pub bandwidth: u64,
 }
 
-/// Mean delay of a packet that is overtaken, if nothing else gives a measure.
+/// The default mean delay of a reordered packet.
 const OVERTAKEN: Duration = Duration::from_millis(20);
 
 impl Weather {
-    /// When the copies of a packet of so many bytes arrive, counted from now; none if it is lost.
-    /// `busy`: how long the line is still busy with earlier ones; it is brought up to date.
+    /// Returns the delay of each copy of a packet, or no delays if the packet is lost. `busy` is the remaining
+    /// transmission time of earlier packets, and is updated.
     pub fn arrivals(&self, rng: &mut Rng, bytes: usize, busy: &mut Duration) -> Vec<Duration> {
         if self.black_hole || rng.chance(self.lost) {
             return Vec::new();
@@ -42,7 +42,7 @@ impl Weather {
         (0..copies).map(|_| *busy + self.time(rng)).collect()
     }
 
-    /// Flips a bit of some packets; answers whether of this one.
+    /// Randomly flips a bit of the packet, and returns true if it did.
     pub fn damage(&self, rng: &mut Rng, bytes: &mut [u8]) -> bool {
         if !rng.chance(self.damaged) {
             return false;
@@ -63,7 +63,7 @@ impl Weather {
         time
     }
 
-    /// Something bad, drawn.
+    /// Draws random adverse conditions.
     pub fn draw(rng: &mut Rng) -> Self {
         let ms = |low, high, rng: &mut Rng| Duration::from_millis(rng.between(low, high));
         let mut weather = Self::default();
@@ -84,7 +84,7 @@ impl Weather {
     }
 }
 
-/// Drawn with this mean, cut at four times of it.
+/// Draws an exponentially distributed duration, capped at four times `mean`.
 fn exponential(rng: &mut Rng, mean: Duration) -> Duration {
     const STEPS: u64 = 1 << 20;
     #[expect(clippy::cast_precision_loss, reason = "a chance, not a count")]

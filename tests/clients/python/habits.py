@@ -1,4 +1,4 @@
-"""What only Python has, on the fsm `probe`. It takes the token and the first node's address. See tests/habits.rs."""
+"""Tests Python-specific behaviour on the fsm `probe`, given a token and a node's address. See tests/habits.rs."""
 
 import asyncio
 import contextlib

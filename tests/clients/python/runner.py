@@ -1,4 +1,4 @@
-"""Carries out the steps of cases by the plain client or, given `asyncio`, by that for asyncio. See tests/runner.rs."""
+"""Runs test steps with the blocking client or, given `asyncio`, the asyncio client. See tests/runner.rs."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Works at the queue `jobs` in so many tasks, and reports each step. See tests/queue.rs."""
+"""Processes the queue `jobs` with the given number of tasks, and reports each step. See tests/queue.rs."""
 
 import asyncio
 import os

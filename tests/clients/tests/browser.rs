@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use crate::installed::{Language, succeed};
 use crate::nodes::{self, IDS, Process};
 
-/// For a browser to start and to run a page.
+/// The timeout for a browser to start and run a page.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// What a page has seen. It goes on when the connection is dropped.
+/// A page's report. The page continues when the connection is dropped.
 type Told = (Value, TcpStream);
 
 /// Serves the page, the installed package and the settings of its client.
@@ -36,8 +36,8 @@ fn serve(listener: TcpListener, settings: Value) -> Receiver<Told> {
 fn answer(mut stream: TcpStream, settings: String, tell: &Sender<Told>) -> io::Result<()> {
     let mut reader = BufReader::new(&stream);
     let lines = (&mut reader).lines().map_while(Result::ok);
-    let head: Vec<String> = lines.take_while(|it| !it.is_empty()).collect();
-    let path = head.first().and_then(|it| it.split(' ').nth(1));
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let path = head.first().and_then(|line| line.split(' ').nth(1));
     let folder = Language::TypeScript.folder();
     let (kind, body) = match path.unwrap_or_default() {
         "/" => ("text/html", fs::read_to_string(folder.join("page.html"))?),
@@ -46,8 +46,8 @@ fn answer(mut stream: TcpStream, settings: String, tell: &Sender<Told>) -> io::R
         "/told" => {
             let mut lengths = head
                 .iter()
-                .filter_map(|it| it.strip_prefix("Content-Length: "));
-            let length = lengths.find_map(|it| it.parse().ok()).unwrap_or(0);
+                .filter_map(|line| line.strip_prefix("Content-Length: "));
+            let length = lengths.find_map(|length| length.parse().ok()).unwrap_or(0);
             let seen = serde_json::from_reader(reader.take(length))?;
             stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")?;
             return tell.send((seen, stream)).map_err(io::Error::other);
@@ -81,7 +81,7 @@ fn open(cluster: &Cluster, host: &str, port: u16) -> Process {
         .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1")
         .arg(format!("--ignore-certificate-errors-spki-list={keys}"))
         .arg(format!("--user-data-dir={}", profile.display()));
-    // It does not start as root otherwise.
+    // As root, Chromium starts only with this option.
     if fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
         command.arg("--no-sandbox");
     }

@@ -16,7 +16,9 @@ fn the_client_of_the_manual_prints_what_its_page_shows() {
     let cluster = Cluster::start(1);
     cluster.create_fsm("locks", "lock", &[]);
     let ours = cluster.command(&[]);
-    let variables = ours.get_envs().filter_map(|(name, it)| Some((name, it?)));
+    let variables = ours
+        .get_envs()
+        .filter_map(|(name, value)| Some((name, value?)));
     let mut client = Command::new(env!("CARGO_BIN_EXE_coracle-clients-example"));
     let printed = succeed(client.envs(variables));
     let shown = format!("$ cargo run\n{printed}```");

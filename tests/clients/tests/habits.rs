@@ -1,4 +1,4 @@
-//! What only one language has, such as forks, event loops and signals. Each program asserts by itself.
+//! Tests language-specific behaviour, such as forks, event loops and signals. Each program has its own assertions.
 
 use coracle_it::Cluster;
 

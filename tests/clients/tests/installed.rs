@@ -1,4 +1,4 @@
-//! Programs in each language, built as a user would: in a folder of their own, with the package from its file.
+//! Programs in each language, built as a user would: in a directory of their own, with the package from its file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ pub(crate) enum Language {
 impl Language {
     pub(crate) const ALL: [Self; 3] = [Self::Python, Self::TypeScript, Self::Go];
 
-    /// Whether its tools are there. Otherwise the test is skipped.
+    /// Returns true if the language's tools are installed. Otherwise reports the test as skipped.
     pub(crate) fn is_here(self) -> bool {
         let (program, question) = match self {
             Self::Python => ("python3", "--version"),
@@ -29,7 +29,7 @@ impl Language {
         is_here
     }
 
-    /// The folder of its programs, in which the package is installed.
+    /// The directory of its programs, in which the package is installed.
     pub(crate) fn folder(self) -> &'static Path {
         static FOLDERS: [OnceLock<PathBuf>; 3] = [const { OnceLock::new() }; 3];
         FOLDERS[self as usize].get_or_init(|| self.install())
@@ -40,7 +40,7 @@ impl Language {
         self.program_in(self.folder(), name)
     }
 
-    /// Starts a program in a folder that [`Self::install_in`] has prepared.
+    /// Starts a program in a directory that [`Self::install_in`] has prepared.
     pub(crate) fn program_in(self, folder: &Path, name: &str) -> Command {
         let file = folder.join(name);
         let (interpreter, ending) = match self {
@@ -74,13 +74,13 @@ impl Language {
         })
     }
 
-    /// Installs a package in a folder of programs, and builds them. Python also gets the packages `from_pypi`.
+    /// Installs a package in a directory of programs, and builds them. Python also gets the packages `from_pypi`.
     pub(crate) fn install_in(self, folder: &Path, package: &Path, from_pypi: &[&str]) {
         let at = |line: &str| {
             let (program, arguments) = line.split_once(' ').expect("arguments");
             let mut command = Command::new(program);
             command.current_dir(folder).args(arguments.split(' '));
-            // Go gets nothing from elsewhere, and needs no C compiler.
+            // The Go library must build without downloads or a C compiler.
             command.envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
             command
         };
@@ -109,15 +109,16 @@ impl Language {
 pub(crate) fn package(ending: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("clients");
     let files = fs::read_dir(&folder).into_iter().flatten().flatten();
-    let mut files = files.map(|it| it.path());
-    let found = files.find(|it| it.to_string_lossy().ends_with(ending));
+    let mut files = files.map(|entry| entry.path());
+    let found = files.find(|path| path.to_string_lossy().ends_with(ending));
     found.unwrap_or_else(|| panic!("no {ending} in {folder:?}: run `cargo xtask clients` first"))
 }
 
-/// What it prints.
+/// Runs a command that must succeed, and returns its output.
 pub(crate) fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("the program is there");
-    let [said, complaint] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    let [said, complaint] =
+        [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     assert!(output.status.success(), "{command:?}: {said}{complaint}");
     said.into_owned()
 }

@@ -16,11 +16,11 @@ const RUST_PAGE: &str = include_str!("../../../docs/authors/rust-client.md");
 fn blocks(page: &'static str, language: &str) -> Vec<&'static str> {
     let fence = format!("{language}\n");
     let all = page.split("```").skip(1).step_by(2);
-    all.filter_map(|it| it.strip_prefix(fence.as_str()))
+    all.filter_map(|block| block.strip_prefix(fence.as_str()))
         .collect()
 }
 
-/// The language's frame with its blocks put in.
+/// Returns the language's program template with the manual's blocks inserted.
 fn framed(language: &str) -> String {
     let path = format!("{}/manual/{language}.txt", env!("CARGO_MANIFEST_DIR"));
     let (mut blocks, mut lines) = (blocks(PAGE, language).into_iter(), Vec::new());
@@ -28,7 +28,7 @@ fn framed(language: &str) -> String {
         match line.strip_suffix("BLOCK") {
             Some(indent) => {
                 let block = blocks.next().expect("a block for each line `BLOCK`");
-                lines.extend(block.lines().map(|it| format!("{indent}{it}")));
+                lines.extend(block.lines().map(|line| format!("{indent}{line}")));
             }
             None => lines.push(line.to_owned()),
         }
@@ -140,7 +140,10 @@ fn rust() {
 #[test]
 fn the_only_other_blocks_install_the_packages_of_this_version() {
     for (page, run) in [(PAGE, "python ts js go"), (RUST_PAGE, "rust")] {
-        let run = run.split(' ').flat_map(|it| blocks(page, it)).count();
+        let run = run
+            .split(' ')
+            .flat_map(|language| blocks(page, language))
+            .count();
         let all = page.matches("```").count() / 2;
         assert_eq!(all, run + 1, "a block of the page is run by no test");
     }

@@ -40,11 +40,11 @@ pub(crate) fn select_context(cluster: &Cluster) {
         "--ca",
         &ca,
     ]);
-    // There the command line has noted that the members can be reached without TLS too.
+    // Remove the CLI's member cache, which also lists the endpoints without TLS.
     let _ = fs::remove_dir_all(cluster.folder().join("contexts.members"));
 }
 
-/// Has a program know of this cluster's contexts, and of nothing else.
+/// Configures a command with only this cluster's contexts.
 pub(crate) fn in_context<'a>(cluster: &Cluster, command: &'a mut Command) -> &'a mut Command {
     for name in ["ENDPOINTS", "TOKEN", "CA", "CONTEXT"] {
         command.env_remove(format!("CORACLE_{name}"));

@@ -25,7 +25,7 @@ impl Variables {
     }
 
     pub(crate) fn filled(&self, value: &Value) -> Value {
-        if let Some(name) = value.as_str().and_then(|it| it.strip_prefix('$')) {
+        if let Some(name) = value.as_str().and_then(|text| text.strip_prefix('$')) {
             let known = self.0.get(name).cloned();
             return known.unwrap_or_else(|| panic!("there is no variable {name}"));
         }
@@ -33,22 +33,25 @@ impl Variables {
             return "x".repeat(length as usize).into();
         }
         match value {
-            Value::Array(items) => items.iter().map(|it| self.filled(it)).collect(),
-            Value::Object(all) => all.iter().map(|it| (it.0, self.filled(it.1))).collect(),
+            Value::Array(items) => items.iter().map(|item| self.filled(item)).collect(),
+            Value::Object(all) => all
+                .iter()
+                .map(|field| (field.0, self.filled(field.1)))
+                .collect(),
             other => other.clone(),
         }
     }
 
     /// `pattern` has been [filled](Self::filled).
     pub(crate) fn fits(&mut self, pattern: &Value, value: &Value) -> bool {
-        if let Some(name) = pattern.as_str().and_then(|it| it.strip_prefix('?')) {
+        if let Some(name) = pattern.as_str().and_then(|text| text.strip_prefix('?')) {
             self.set(name, value.clone());
             return !value.is_null();
         }
         match (pattern, value) {
             (Value::Array(wanted), Value::Array(items)) => {
                 let mut pairs = wanted.iter().zip(items);
-                wanted.len() == items.len() && pairs.all(|(wanted, it)| self.fits(wanted, it))
+                wanted.len() == items.len() && pairs.all(|(wanted, item)| self.fits(wanted, item))
             }
             (Value::Object(wanted), _) => {
                 let is_as_expected = wanted.contains_key("error") || value["error"].is_null();
@@ -61,23 +64,25 @@ impl Variables {
 
     fn holds(&mut self, name: &str, wanted: &Value, value: &Value) -> bool {
         let items = || wanted.as_array().expect("a list").iter();
-        let number = |it: &Value| it.as_u64().expect("a number");
+        let number = |value: &Value| value.as_u64().expect("a number");
         let sum = || items().map(number).sum::<u64>();
         match name {
             "$has" | "$lacks" => {
                 let part = wanted.as_str().expect("a text");
                 value
                     .as_str()
-                    .is_some_and(|it| it.contains(part) == (name == "$has"))
+                    .is_some_and(|text| text.contains(part) == (name == "$has"))
             }
-            "$one" | "$none" => value
-                .as_array()
-                .is_some_and(|all| all.iter().any(|it| self.fits(wanted, it)) == (name == "$one")),
-            "$any_of" => items().any(|it| it == value),
-            "$at_least" => value.as_u64().is_some_and(|it| it >= sum()),
-            "$at_most" => value.as_u64().is_some_and(|it| it <= sum()),
+            "$one" | "$none" => value.as_array().is_some_and(|all| {
+                all.iter().any(|item| self.fits(wanted, item)) == (name == "$one")
+            }),
+            "$any_of" => items().any(|item| item == value),
+            "$at_least" => value.as_u64().is_some_and(|actual| actual >= sum()),
+            "$at_most" => value.as_u64().is_some_and(|actual| actual <= sum()),
             "$range" => *value == Value::from_iter(number(&wanted[0])..=number(&wanted[1])),
-            _ => value.get(name).is_some_and(|it| self.fits(wanted, it)),
+            _ => value
+                .get(name)
+                .is_some_and(|field| self.fits(wanted, field)),
         }
     }
 }

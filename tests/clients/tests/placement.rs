@@ -1,4 +1,5 @@
-//! Which node gets a call. `placement.py` plays the nodes, drives a runner, and asserts by itself.
+//! Tests which node a library sends each call to. `placement.py` mocks the nodes, drives a runner, and has the
+//! assertions.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! A proxy in front of one node, which meddles with the requests that a case names. It takes one request a connection.
+//! A fault-injecting proxy in front of one node. It handles one request per connection.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -12,32 +12,32 @@ use serde_json::Value;
 /// The pause between the letters of an answer that trickles.
 const TRICKLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What becomes of the requests that have this text.
+/// The fault applied to requests that contain the text `has`.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Rule {
     has: String,
-    /// It holds only for so many.
+    /// The maximum number of requests to affect.
     times: Option<u64>,
-    /// The node gets it all the same, and its response is lost.
+    /// Forwards the request to the node, but drops the response.
     passes: bool,
-    /// The proxy answers by itself, with the body. An object is a problem document.
+    /// The status of the proxy's own response. A body that is an object is sent as a problem document.
     status: u16,
     body: Value,
-    /// The node's response is passed on until this text has come.
+    /// Forwards the node's response only up to this text.
     until: Option<String>,
-    /// Then the connection stays open, and nothing more comes.
+    /// Afterwards keeps the connection open without sending anything.
     hangs: bool,
-    /// Then spaces come for ever.
+    /// Afterwards sends spaces endlessly.
     floods: bool,
-    /// Then letters come for ever, one by one.
+    /// Afterwards sends one letter at a time, endlessly.
     trickles: bool,
 }
 
 #[derive(Default)]
 struct Shared {
     rule: Option<Rule>,
-    /// Requests that it has held for, and those of them that are not over.
+    /// The number of requests that matched the rule, and how many of those are still open.
     met: u64,
     open: u64,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// It lasts as long as the process.
+    /// Starts a proxy that runs until the process exits.
     pub(crate) fn start(node: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let proxy = Self {
@@ -65,7 +65,7 @@ impl Proxy {
         proxy
     }
 
-    /// Has this rule from now on, or none.
+    /// Sets or clears the rule.
     pub(crate) fn follow(&self, rule: Option<Rule>) {
         let mut shared = self.shared.lock().expect("no panic");
         (shared.rule, shared.met) = (rule, 0);
@@ -86,7 +86,8 @@ fn serve(mut client: &TcpStream, node: &str, shared: &Mutex<Shared>) -> io::Resu
     }
     let text = String::from_utf8_lossy(&request);
     let mut state = shared.lock().expect("no panic");
-    let holds = |it: &Rule| text.contains(&it.has) && it.times.is_none_or(|it| state.met < it);
+    let holds =
+        |rule: &Rule| text.contains(&rule.has) && rule.times.is_none_or(|times| state.met < times);
     let rule = state.rule.clone().filter(holds);
     let count = u64::from(rule.is_some());
     (state.met, state.open) = (state.met + count, state.open + count);
@@ -96,7 +97,7 @@ fn serve(mut client: &TcpStream, node: &str, shared: &Mutex<Shared>) -> io::Resu
     served
 }
 
-/// As the node is to get it.
+/// Reads a request and prepares it for forwarding to the node.
 fn request(client: &TcpStream) -> io::Result<Vec<u8>> {
     let (mut client, mut request, mut length) = (BufReader::new(client), Vec::new(), 0);
     loop {

@@ -23,7 +23,7 @@ const JOBS: usize = 100_000;
 const AT_ONCE: usize = 64;
 const PUSHERS: usize = 64;
 
-/// For the jobs of one round.
+/// The timeout for the jobs of one round.
 const PATIENCE: Duration = Duration::from_secs(240);
 
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ enum Fault {
     Restart(u64),
 }
 
-/// Each comes in the middle of its share of the jobs.
+/// The fault of each round, injected halfway through the round's jobs.
 const ROUNDS: [Fault; 10] = [
     Fault::KillLeader,
     Fault::KillWorkers,
@@ -73,7 +73,7 @@ fn kill_workers(workers: [Process; 3]) {
     }
 }
 
-/// The same machine in another file.
+/// Writes an equivalent plugin with a different digest.
 fn next_build(cluster: &Cluster) -> String {
     const CUSTOM_SECTION: &[u8] = b"\x00\x05\x04next";
     let (file, built) = (
@@ -133,7 +133,7 @@ fn workers_in_three_languages_lose_and_double_no_job() {
     if !Language::ALL.into_iter().all(Language::is_here) {
         return;
     }
-    let jobs = std::env::var("CORACLE_JOBS").map_or(JOBS, |it| it.parse().expect("a number"));
+    let jobs = std::env::var("CORACLE_JOBS").map_or(JOBS, |text| text.parse().expect("a number"));
     let mut cluster = Cluster::start(3);
     nodes::select_context(&cluster);
     cluster.create_fsm("jobs", "queue", &[]);
@@ -151,11 +151,14 @@ fn workers_in_three_languages_lose_and_double_no_job() {
         loop {
             let event = watch.next().await.expect("no gap");
             if event.topic == "dead" {
-                // Three workers in a row were killed with this job in their hands.
+                // Three workers in a row were killed while holding this job.
                 let revived = reviver.command::<u64>("revive", ()).await;
                 revived.expect("it is ready again");
             } else {
-                let job = event.data.as_str().and_then(|it| it.parse::<usize>().ok());
+                let job = event
+                    .data
+                    .as_str()
+                    .and_then(|text| text.parse::<usize>().ok());
                 heard.lock().expect("no panic").push(job.expect("a job"));
             }
         }
@@ -170,7 +173,7 @@ fn workers_in_three_languages_lose_and_double_no_job() {
 
     let mut workers = start_workers(&cluster);
     for (round, fault) in ROUNDS.into_iter().enumerate() {
-        let [first, end] = [round, round + 1].map(|it| it * jobs / ROUNDS.len());
+        let [first, end] = [round, round + 1].map(|boundary| boundary * jobs / ROUNDS.len());
         let leader = cluster.wait_for_fsm_leader("jobs");
         let pushed = cluster.runtime().spawn(push(queue.clone(), first..end));
         wait_for(first + (end - first) / 4);
@@ -193,7 +196,7 @@ fn workers_in_three_languages_lose_and_double_no_job() {
     let stats = cluster.run(queue.query::<Value>("stats", (), QueryOptions::default()));
     let empty = json!({"dead": 0, "ready": 0, "taken": 0});
     assert_eq!(stats.expect("stats").value, empty);
-    // Behind the event of one more job, the watcher has heard of all before it.
+    // Once the watcher receives the event of one more job, it has received all earlier events.
     cluster.run(push(queue, jobs..jobs + 1));
     let mut done = eventually("the last job to be done", || {
         let done = done.lock().expect("no panic");

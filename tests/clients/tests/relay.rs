@@ -1,4 +1,4 @@
-//! A firewall in front of one node. It passes bytes on, until it forgets the connections that there are without a word.
+//! Simulates a firewall in front of one node that silently drops established connections.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -13,7 +13,7 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// It lasts as long as the process.
+    /// Starts a relay that runs until the process exits.
     pub(crate) fn start(node: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let relay = Self {

@@ -49,7 +49,7 @@ fn shell(folder: &Path, script: &str) -> Command {
     shell
 }
 
-/// Returns a new folder with the release's `tests/clients`.
+/// Returns a new directory with the release's `tests/clients`.
 fn released_tests(release: &str, name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     if folder.exists() {
@@ -80,7 +80,7 @@ fn released_package(language: Language, release: &str, work: &Path) -> PathBuf {
     folder.join("package.tgz")
 }
 
-/// Runs the program in `tests/releases`, below the folder in which a library is installed.
+/// Runs the program in `tests/releases`, below the directory in which a library is installed.
 fn generated_client_runs(language: Language, release: &str, installed: &Path) {
     let (fsm, plugin, expected) = match release {
         V0_2_0 => ("jobs", "plugins/queue.wasm", QUEUE_OUTPUT),
@@ -153,7 +153,7 @@ fn passes_in_rust(release: &str, library: Library) {
     );
     let project = work.join("rust");
     fs::write(project.join("Cargo.toml"), manifest).expect("the manifest is written");
-    // With one lock file and one target folder, all runners share their compiled dependencies.
+    // With one lock file and one target directory, all runners share their compiled dependencies.
     let lock = repository().join("Cargo.lock");
     fs::copy(lock, project.join("Cargo.lock")).expect("the lock file is copied");
     let target = work.with_file_name("rust-runners");

@@ -30,13 +30,13 @@ use serde_json::Value;
 
 use crate::nodes::Process;
 
-/// For one answer.
+/// The timeout for one response.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Runner {
     process: Process,
     lines: Receiver<String>,
-    /// Answers that nobody has asked for yet.
+    /// Responses that arrived before the test asked for them.
     early: BTreeMap<u64, Value>,
     sent: u64,
 }
@@ -57,7 +57,7 @@ impl Runner {
         }
     }
 
-    /// Begins a step, and answers its id. Ids only grow.
+    /// Begins a step, and returns its id. Ids only grow.
     pub(crate) fn send(&mut self, mut step: Value) -> u64 {
         self.sent += 1;
         step["id"] = self.sent.into();

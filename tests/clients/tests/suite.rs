@@ -34,7 +34,7 @@ use crate::proxy::Proxy;
 use crate::relay::Relay;
 use crate::runner::Runner;
 
-/// Of a client whose case names none: enough for elections on a busy machine.
+/// The default client timeout, long enough for elections on a busy machine.
 const TIMEOUT_MS: u64 = 30_000;
 
 struct Case<'a> {
@@ -66,7 +66,7 @@ impl Case<'_> {
     }
 
     fn read(&self, text: &str) -> Value {
-        let value = serde_json::from_str(text).unwrap_or_else(|it| panic!("{text}: {it}"));
+        let value = serde_json::from_str(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         self.variables.filled(&value)
     }
 
@@ -76,7 +76,7 @@ impl Case<'_> {
             "env" => {
                 let given = self.read(rest);
                 let given = given.as_object().expect("names and values").iter();
-                let given = given.map(|(name, it)| (name, it.as_str().expect("a text")));
+                let given = given.map(|(name, value)| (name, value.as_str().expect("a text")));
                 self.program.envs(given);
             }
             "coracle" => {
@@ -110,11 +110,11 @@ impl Case<'_> {
             }
             "end" => {
                 let id = self.begun.pop_front().expect("a step that has begun");
-                return self.answer(|it| it == id);
+                return self.answer(|received| received == id);
             }
             _ => {
                 let id = self.send(verb, self.read(rest));
-                return self.answer(|it| it == id);
+                return self.answer(|received| received == id);
             }
         }
         json!({})
@@ -151,16 +151,16 @@ impl Case<'_> {
         self.runner.get_or_insert_with(start).send(step)
     }
 
-    /// Beside `events` it has `data`, the list of only that.
+    /// Receives a response. If it has `events`, adds the list of their payloads as `data`.
     fn answer(&mut self, wanted: impl Fn(u64) -> bool) -> Value {
         let mut answer = self.runner.as_mut().expect("a runner").answer(wanted);
         if let Some(events) = answer["events"].as_array() {
-            answer["data"] = events.iter().map(|it| it["data"].clone()).collect();
+            answer["data"] = events.iter().map(|event| event["data"].clone()).collect();
         }
         answer
     }
 
-    /// Answers the sorted `values`, the `errors`, and how many log `entries` and HTTP `requests` it has taken.
+    /// Returns the sorted `values`, the `errors`, and how many log `entries` and HTTP `requests` it has taken.
     fn many(&mut self, given: &Value) -> Value {
         let number = |name: &str| given[name].as_u64().unwrap_or(0);
         let (count, period) = (number("count"), number("count") / (number("kills") + 1));
@@ -180,11 +180,12 @@ impl Case<'_> {
             }
             answers.push(self.answer(|id| id >= ids[0]));
         }
-        let (errors, good): (Vec<_>, Vec<_>) =
-            answers.iter().partition(|it| it["error"].is_string());
-        let mut values: Vec<_> = good.iter().map(|it| it["value"].as_u64()).collect();
+        let (errors, good): (Vec<_>, Vec<_>) = answers
+            .iter()
+            .partition(|answer| answer["error"].is_string());
+        let mut values: Vec<_> = good.iter().map(|answer| answer["value"].as_u64()).collect();
         values.sort_unstable();
-        let entries: BTreeSet<_> = good.iter().map(|it| it["index"].as_u64()).collect();
+        let entries: BTreeSet<_> = good.iter().map(|answer| answer["index"].as_u64()).collect();
         let requests = self.requests().saturating_sub(requests);
         json!({"errors": errors, "entries": entries.len(), "requests": requests, "values": values})
     }
@@ -200,9 +201,9 @@ impl Case<'_> {
 fn requests(cluster: &Cluster, id: u64, route: &str) -> u64 {
     let metrics = cluster.run(cluster.client_of(&[id]).metrics());
     let metrics = metrics.expect("metrics");
-    let lines = metrics.lines().filter(|it| it.contains(route));
-    let lines = lines.filter(|it| it.starts_with("coracle_http_requests_total"));
-    let counts = lines.filter_map(|it| it.rsplit(' ').next()?.parse::<u64>().ok());
+    let lines = metrics.lines().filter(|line| line.contains(route));
+    let lines = lines.filter(|line| line.starts_with("coracle_http_requests_total"));
+    let counts = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
     counts.sum()
 }
 
@@ -224,16 +225,16 @@ fn heal(cluster: &mut Cluster) {
     nodes::restart(cluster);
 }
 
-/// The title and the lines of each.
+/// Reads the title and the lines of each case.
 fn cases(folder: &Path) -> Vec<(String, Vec<String>)> {
     let files = fs::read_dir(folder).expect("the cases");
-    let files: BTreeSet<_> = files.map(|it| it.expect("a file").path()).collect();
+    let files: BTreeSet<_> = files.map(|entry| entry.expect("a file").path()).collect();
     let mut cases: Vec<(String, Vec<String>)> = Vec::new();
     for file in files {
         let text = fs::read_to_string(file).expect("cases");
         for line in text
             .lines()
-            .filter(|it| !it.is_empty() && !it.starts_with('#'))
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
         {
             match line.strip_prefix("== ") {
                 Some(title) => cases.push((title.to_owned(), Vec::new())),
@@ -274,14 +275,14 @@ fn passes(program: impl Fn() -> Command) {
     passes_cases(&folder, program);
 }
 
-/// Takes the runner that `program` starts through the cases in a folder.
+/// Takes the runner that `program` starts through the cases in a directory.
 pub(crate) fn passes_cases(folder: &Path, program: impl Fn() -> Command) {
     let (mut shared, stranger) = (Cluster::start(3), Cluster::init(1));
     let (proxy, relay) = (Proxy::start(shared.http(1)), Relay::start(shared.http(1)));
     let mut failed = Vec::new();
     for (number, (title, lines)) in cases(folder).into_iter().enumerate() {
         let (fsm, mut program) = (format!("case-{number}"), program());
-        let is_alone = lines.iter().any(|it| it == "replace");
+        let is_alone = lines.iter().any(|line| line == "replace");
         let mut own = is_alone.then(|| Cluster::start(1));
         let cluster = own.as_mut().unwrap_or(&mut shared);
         nodes::select_context(cluster);

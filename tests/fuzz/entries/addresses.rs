@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: a file with the addresses of nodes.
+//! Entry points for `tests/fuzz`: a file with the addresses of nodes.
 
 use super::{Config, Entry, StoredAddresses, addresses, book, decode};
 
@@ -18,7 +18,7 @@ pub(in crate::server) fn file() -> Vec<u8> {
     serde_json::to_vec_pretty(&kept).unwrap_or_default()
 }
 
-/// What a start takes from a file, and the file as it would be written again.
+/// Returns the addresses that a node loads from a file, and the re-encoded file.
 pub(in crate::server) fn read(
     bytes: &[u8],
     config: &Config,

@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: the chunks of a transfer.
+//! Entry points for `tests/fuzz`: the chunks of a transfer.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: whatever a server can say to a client.
+//! Fuzzing entry points for the client's handling of server responses.
 
 use std::future::{Future, pending};
 
@@ -14,19 +14,19 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, duplex, sink, split
 use crate::client::{events, send};
 use crate::{AttemptError, Client, ClientError, Endpoint, Event};
 
-/// What a server says, and how much of it the client can be given at a time.
+/// The bytes that a mock server sends, and how they are delivered.
 #[derive(Debug)]
 pub struct Said<'a> {
-    /// One piece after the other.
+    /// The chunks to send, in order.
     pub pieces: &'a [Vec<u8>],
-    /// Bytes on the way.
+    /// The capacity of the pipe in bytes.
     pub pipe: usize,
 }
 
-/// What is read from a reply: its index and its bytes.
+/// Parses a reply into its index and bytes.
 ///
 /// # Errors
-/// As for a caller.
+/// The error that a caller of the client would get.
 pub async fn reply(said: &Said<'_>) -> Result<(Option<u64>, Bytes), ClientError> {
     hear(said, async |endpoint, response| {
         let reply = send::fuzzing::receive(&client(&endpoint)?, &endpoint, response).await?;
@@ -35,10 +35,10 @@ pub async fn reply(said: &Said<'_>) -> Result<(Option<u64>, Bytes), ClientError>
     .await
 }
 
-/// What is read from a reply in JSON.
+/// Parses a JSON reply.
 ///
 /// # Errors
-/// As for a caller.
+/// The error that a caller of the client would get.
 pub async fn json<T: DeserializeOwned>(said: &Said<'_>) -> Result<T, ClientError> {
     hear(said, async |endpoint, response| {
         let reply = send::fuzzing::receive(&client(&endpoint)?, &endpoint, response).await?;
@@ -47,10 +47,10 @@ pub async fn json<T: DeserializeOwned>(said: &Said<'_>) -> Result<T, ClientError
     .await
 }
 
-/// What follows from a stream of events, and whether it was one to its end.
+/// Returns the events of a stream, and whether the stream was valid to its end.
 ///
 /// # Errors
-/// As for a caller, if there was no stream.
+/// If the response is not an event stream.
 pub async fn events(said: &Said<'_>) -> Result<(Vec<Event>, Result<(), ClientError>), ClientError> {
     hear(said, async |endpoint, response| {
         let mut stream = events::opened(&endpoint, response).await?;
@@ -70,7 +70,7 @@ fn client(endpoint: &Endpoint) -> Result<Client, ClientError> {
     Client::builder(vec![endpoint.clone()]).build()
 }
 
-/// Asks a server that says this whatever it is asked, and then closes the connection.
+/// Sends a request to a mock server that returns fixed bytes and then closes the connection.
 async fn hear<T>(
     said: &Said<'_>,
     read: impl AsyncFnOnce(Endpoint, Response<Incoming>) -> Result<T, ClientError>,
@@ -97,7 +97,7 @@ async fn hear<T>(
     }
 }
 
-/// Goes on for ever.
+/// Runs the mock server. Never returns.
 async fn serve(
     said: &Said<'_>,
     server: tokio::io::DuplexStream,
@@ -114,7 +114,7 @@ async fn serve(
         let _ended = to.shutdown().await;
     };
     let serve = async {
-        // What is said before anything was asked is said to nobody.
+        // Wait for the request, because the client would not treat earlier bytes as its response.
         let _asked = from.read(&mut [0]).await;
         let listen = async {
             let _rest = copy(&mut from, &mut sink()).await;

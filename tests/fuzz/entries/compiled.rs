@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: compiled code on the disk.
+//! Entry points for `tests/fuzz`: compiled code on the disk.
 
 use super::{Cache, CacheKey, Compiled as Code, StageError, fs};
 use crate::engine::deterministic_config;
@@ -8,7 +8,7 @@ const DIGEST: [u8; 32] = [7; 32];
 
 const EPOCH: u32 = 1;
 
-/// A folder with one file of compiled code.
+/// A directory with one file of compiled code.
 #[derive(Debug)]
 pub struct Compiled {
     cache: Cache,
@@ -16,10 +16,10 @@ pub struct Compiled {
 }
 
 impl Compiled {
-    /// In this folder, and the file's bytes.
+    /// Writes a file of compiled code into `folder`, and also returns its bytes.
     ///
     /// # Errors
-    /// The engine or the folder fails.
+    /// If compiling or writing fails.
     pub fn new(folder: &std::path::Path) -> Result<(Self, Vec<u8>), StageError> {
         let broken = |error: wasmtime::Error| StageError::Engine(error.to_string());
         let engine = wasmtime::Engine::new(&deterministic_config(&EPOCHS[0])).map_err(broken)?;
@@ -46,10 +46,10 @@ impl Compiled {
         self.cache.folder.join(self.key.file())
     }
 
-    /// Whether what is there now is taken for code of this node.
+    /// Returns whether the current file is accepted as code compiled by this node.
     ///
     /// # Errors
-    /// The folder fails.
+    /// If the directory cannot be read.
     pub fn load(&self) -> Result<bool, StageError> {
         let compiled = self.cache.load(&self.key)?;
         Ok(compiled.is_some())

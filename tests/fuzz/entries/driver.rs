@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: the decoders that no other crate may use.
+//! Entry points for `tests/fuzz`: the decoders that no other crate may use.
 
 use bytes::Bytes;
 use coracle_contract::{Digest, Environment, Limits, MachineSpec};
@@ -57,7 +57,7 @@ impl SnapshotWriter for Memory {
     }
 }
 
-/// A header in which every field says something.
+/// Encodes a snapshot header with every field set.
 pub fn snapshot_header(is_image: bool) -> Vec<u8> {
     let mut chain = Chain::new();
     for index in 1..=600 {
@@ -127,7 +127,7 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
     written(&(table, None), Some(label))
 }
 
-/// Reads such a section; what it would be written as again.
+/// Decodes a sessions section and re-encodes it.
 pub fn read(section: Bytes) -> Option<Vec<u8>> {
     let reader = || Memory {
         bytes: section.clone(),
@@ -146,21 +146,24 @@ fn written((sessions, host_state): &SessionSection, label: Option<Label>) -> Vec
     }
 }
 
-/// Takes the records of a file in, and applies these entries to its links. Answers false if a restore would refuse it.
+/// Takes the records of a file in, and applies these entries to its links. Returns false if a restore would refuse it.
 pub fn run_links(records: &[Vec<u8>], payloads: &[Bytes]) -> bool {
     let mut host_state = HostState::default();
     let records = records
         .iter()
-        .filter_map(|it| postcard::from_bytes(it).ok());
-    records.for_each(|it| host_state.restore(it));
-    let Some(mut links) = host_state.links().filter(|it| it.is_sound()).cloned() else {
+        .filter_map(|bytes| postcard::from_bytes(bytes).ok());
+    records.for_each(|record| host_state.restore(record));
+    let Some(mut links) = host_state.links().filter(|links| links.is_sound()).cloned() else {
         return false;
     };
     for (index, payload) in (1..).zip(payloads) {
-        match decode(payload).map(|it| it.body) {
+        match decode(payload).map(|payload| payload.body) {
             Ok(Body::Link(entry)) => drop(links.apply(LogId { term: 2, index }, &entry)),
             Ok(Body::Commands(batch)) => {
-                if let Some(header) = batch.delivery().filter(|it| links.admit(it).is_ok()) {
+                if let Some(header) = batch
+                    .delivery()
+                    .filter(|header| links.admit(header).is_ok())
+                {
                     links.receive(header, std::iter::repeat(Outcome::Skipped));
                 }
             }
@@ -192,7 +195,7 @@ pub fn pages(image: &dyn coracle_contract::Image) -> Vec<u8> {
     file.written
 }
 
-/// What is made of two states that a guest has written.
+/// Compares two states written by a guest.
 pub fn compare(first: &[u8], second: &[u8]) -> super::Finding {
     super::round_trip::trip::compare(first, second)
 }

@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: packs on the disk, and what a compiler asks of them.
+//! Entry points for `tests/fuzz`: packs on the disk, and what a compiler asks of them.
 
 use std::io;
 use std::path::Path;
@@ -21,17 +21,17 @@ fn function(bytes: u64) -> Function {
     Function { micros: 7, code }
 }
 
-/// Leaves a pack with one function in the folder.
+/// Leaves a pack with one function in the directory.
 ///
 /// # Errors
-/// The folder fails.
+/// If the pack cannot be written.
 pub fn write_pack(folder: &Path) -> io::Result<()> {
     let packs = open(folder, u64::MAX);
     packs.put(&KEY, &function(MIN_PACK_BYTES));
     packs.keep()
 }
 
-/// Reads the function of [`write_pack`], if the folder gives one, and returns true if it is unchanged.
+/// Reads the function of [`write_pack`], if the directory gives one, and returns true if it is unchanged.
 pub fn read_pack(folder: &Path) -> Option<bool> {
     Some(open(folder, 0).get(&KEY)? == function(MIN_PACK_BYTES))
 }
@@ -44,7 +44,7 @@ pub fn requests() -> Vec<u8> {
     requests
 }
 
-/// Returns true if a node with the packs of this folder serves these requests.
+/// Returns true if a node with the packs of this directory serves these requests.
 pub fn is_served(folder: &Path, mut requests: &[u8]) -> bool {
     serve(&open(folder, 0), &mut requests, &mut io::sink()).is_ok()
 }

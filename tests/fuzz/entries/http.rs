@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: whatever a client can put into a request, and on a connection.
+//! Entry points for `tests/fuzz`: whatever a client can put into a request, and on a connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::api::admission::clients::Clients;
 use crate::api::admission::{ConnectionInfo, ConnectionSecurity};
 use crate::metrics::Metrics;
 
-/// Bytes on the way in one direction.
+/// The capacity of the pipe in each direction.
 const PIPE_BYTES: usize = 16 << 10;
 
-/// For a node to answer what it has read.
+/// The number of scheduler turns that a node gets to respond.
 const TURNS: usize = 100;
 
-/// Reads every header that means something here; how many were refused.
+/// Parses every supported header, and returns how many were rejected.
 pub fn read_headers(pairs: &[(Vec<u8>, Vec<u8>)]) -> usize {
     let mut headers = HeaderMap::new();
     for (name, value) in pairs {
@@ -53,7 +53,7 @@ pub fn read_headers(pairs: &[(Vec<u8>, Vec<u8>)]) -> usize {
     refused.iter().filter(|refused| **refused).count()
 }
 
-/// Reads the name of an fsm in a path, and what stands behind the question mark.
+/// Parses the fsm name and the query string of a URI.
 pub async fn read_uri(uri: &str) -> Option<bool> {
     let request = Request::builder().uri(uri).body(()).ok()?;
     let (mut parts, ()) = request.into_parts();
@@ -97,10 +97,10 @@ pub fn read_json<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
     request::json(body).ok()
 }
 
-/// What a client reads that says all this, in these pieces, and nothing more, on a connection served
-/// as those of a node are; until the node closes it, or has said so many bytes.
+/// Sends these chunks to a node's HTTP server, and returns its output until it closes the connection or reaches the
+/// byte limit.
 ///
-/// The routes are made at once: a node does that once, so it is no cost of a connection.
+/// The router is built up front. A node builds it once, so it must not count toward the cost of a connection.
 pub fn converse(
     service: Arc<dyn Service>,
     limits: HttpLimits,
@@ -159,7 +159,7 @@ async fn connect(
     drop(closing);
     match heard {
         Some(said) => said,
-        // The node has hung up; what it said before is still to be read.
+        // The node closed the connection. Read its remaining output.
         None => listen.await,
     }
 }

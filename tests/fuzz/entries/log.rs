@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: the decoders that no other crate may use.
+//! Entry points for `tests/fuzz`: the decoders that no other crate may use.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,8 +46,7 @@ pub fn records(
     states.iter().chain(&others).map(encoded).collect()
 }
 
-/// Reads the record at the beginning; what it would be written as again, and how many bytes it
-/// took.
+/// Decodes the first record. Returns the re-encoded record and the number of bytes consumed.
 pub fn read_record(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
     let (record, taken) = Record::decode(bytes).ok()?;
     let mut out = Vec::new();
@@ -81,12 +80,12 @@ pub fn identity(store: [u8; 16], node: u64) -> Vec<u8> {
     .encode()
 }
 
-/// Reads an identity; what it would be written as again.
+/// Decodes an identity and re-encodes it.
 pub fn read_identity(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(Identity::decode(bytes).ok()?.encode())
 }
 
-/// Opens an anchor; what it names. Then moves it and opens it again: what it names now.
+/// Opens an anchor, advances it and reopens it. Returns its position before and after.
 pub fn move_anchor(disk: &Arc<dyn Disk>, path: &Path) -> Result<(u64, u64), LogError> {
     let mut anchor = Anchor::open(&**disk, path)?;
     let before = anchor.synced().commit;

@@ -1,4 +1,4 @@
-//! A way in for `tests/fuzz`: the decoders of what 461fb13 has stored.
+//! Fuzzing entry points for the decoders of data stored by release 461fb13.
 
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::ClusterMembers;

@@ -1,10 +1,10 @@
-//! Ways in for `tests/fuzz`: what a call makes of a response.
+//! Fuzzing entry points for the client's response parsing.
 
 use super::{
     Client, ClientError, Endpoint, Failed, Incoming, Instant, Reply, Response, RetryState,
 };
 
-/// What a call makes of a response.
+/// Parses a response as a client call does.
 pub(crate) async fn receive(
     client: &Client,
     endpoint: &Endpoint,

@@ -1,5 +1,4 @@
-//! Ways in for `tests/fuzz`: what looks at a plugin's bytes before anything is compiled, and at
-//! compiled code before it is believed.
+//! Fuzzing entry points for the validation of plugins and of compiled code.
 
 use wasmparser::{Validator, WasmFeatures};
 
@@ -15,8 +14,8 @@ use crate::lines::Lines;
 use crate::process;
 use crate::stage::{Caps, StageError};
 
-/// Inspects a component and puts the depth counter into it. What comes out must be a component as
-/// good as the one that went in: the error says that it is not.
+/// Inspects a component and inserts the depth counter. An error means that instrumentation made a valid component
+/// invalid.
 pub fn instrumented(bytes: &[u8]) -> Option<Result<Vec<u8>, String>> {
     let inspection = inspect(bytes, &Caps::default()).ok()?;
     let instrumented =
@@ -29,7 +28,7 @@ pub fn instrumented(bytes: &[u8]) -> Option<Result<Vec<u8>, String>> {
     }))
 }
 
-/// What the process that compiles may answer.
+/// Returns sample responses of the compiler process.
 pub fn compiler_answers() -> [Vec<u8>; 2] {
     let code = Code {
         name: "kv".into(),
@@ -49,7 +48,7 @@ pub fn compiler_answers() -> [Vec<u8>; 2] {
         .map(|answer: Result<Code, _>| postcard::to_stdvec(&answer).unwrap_or_default())
 }
 
-/// Reads such an answer, and gives it as it would be written again.
+/// Decodes a compiler response and re-encodes it.
 pub fn read_compiler_answer(bytes: &[u8]) -> Option<Vec<u8>> {
     postcard::to_stdvec(&process::read_answer(bytes)?).ok()
 }

@@ -1,5 +1,4 @@
-//! Ways in for `tests/fuzz`: what nodes say to each other on behalf of clients. Each reader answers
-//! with what it has read as it would be written again.
+//! Fuzzing entry points for the requests that nodes forward to each other. Each decoder returns its input re-encoded.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +87,7 @@ pub fn read_changed_settings(bytes: &[u8], config: &Config) -> Option<(Vec<u8>, 
     settings::read(bytes, config)
 }
 
-/// Reads the end of an audit trail: the number of its last deed.
+/// Reads the end of an audit trail, and returns the number of its last record.
 pub fn read_audit_trail(bytes: &[u8]) -> Option<u64> {
     super::security::audit::number_at(bytes)
 }
@@ -215,20 +214,20 @@ pub fn joins() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Reads a request to join; whether it would be taken for proven.
+/// Decodes a join request, and also returns whether its proof would be accepted.
 pub fn read_join(bytes: &[u8]) -> Option<(Vec<u8>, bool)> {
     let request = Request::decode(bytes).ok()?;
     let _ = request.fields();
     Some((request.encode(), request.is_proven(&[1; 32], &[2; 32])))
 }
 
-/// Reads the answer to one.
+/// Decodes a join response.
 pub fn read_join_answer(bytes: &[u8]) -> Option<Vec<u8>> {
     let answer = wire::decode_answer(bytes).ok()?;
     Some(wire::encode_answer(&answer))
 }
 
-/// Whether this is a question, an answer, or settings of nodes with one secret.
+/// Returns true if the bytes decode as a bootstrap request, response or settings.
 pub fn is_of_bootstrap(bytes: &[u8]) -> bool {
     use crate::bootstrap::wire::{Answer, Question, decode};
     let settings = crate::bootstrap::Settings::new(&String::from_utf8_lossy(bytes));

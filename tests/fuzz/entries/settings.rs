@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: a file of settings that were changed at run time.
+//! Entry points for `tests/fuzz`: a file of settings that were changed at run time.
 
 use super::file::Contents;
 use super::{BTreeMap, Config, Value, merge};
@@ -13,7 +13,7 @@ pub(in crate::server) fn file() -> Vec<u8> {
     Contents { changes, features }.encode()
 }
 
-/// The file as it would be written again, and what follows from it.
+/// Returns the re-encoded file and the resulting configuration.
 pub(in crate::server) fn read(bytes: &[u8], file: &Config) -> Option<(Vec<u8>, Config)> {
     let contents = Contents::decode(bytes).ok()?;
     let config = merge(file, &contents.changes).ok()?;

@@ -1,4 +1,4 @@
-//! Ways in for `tests/fuzz`: the decoders that no other crate may use.
+//! Entry points for `tests/fuzz`: the decoders that no other crate may use.
 
 use bytes::Bytes;
 use coracle_proto::NodeId;
@@ -25,7 +25,7 @@ pub fn hello(epochs: Vec<u32>) -> Vec<u8> {
     hello.encode().map_or_else(|_| Vec::new(), Into::into)
 }
 
-/// Reads a hello; what it would be written as again.
+/// Decodes a hello and re-encodes it.
 pub fn read_hello(bytes: &[u8]) -> Option<Vec<u8>> {
     Hello::decode(bytes).ok()?.encode().ok().map(Into::into)
 }

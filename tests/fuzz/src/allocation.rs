@@ -1,4 +1,4 @@
-//! How much memory a piece of work takes.
+//! Measures the peak heap usage of a closure.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -6,12 +6,12 @@ use std::panic;
 use std::sync::Once;
 
 thread_local! {
-    /// Bytes of this thread that are in use, and the most there were since the last look.
+    /// The bytes that this thread has allocated, and their peak since the measurement began.
     static IN_USE: Cell<isize> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
-/// The system's allocator, and a count per thread.
+/// Wraps the system allocator to count bytes per thread.
 struct Counting;
 
 fn count(bytes: isize) {
@@ -31,25 +31,25 @@ fn count(bytes: isize) {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc_zeroed`.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         count(-(layout.size() as isize));
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(at, layout) }
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size as isize - layout.size() as isize);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::realloc`.
         unsafe { System.realloc(at, layout, size) }
     }
 }
@@ -57,8 +57,8 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Leaves out what the report of a panic takes. With `RUST_BACKTRACE` it reads the program's debug
-/// information and keeps it, also for a panic that the work catches.
+/// Excludes the panic hook's allocations. With `RUST_BACKTRACE`, the hook loads and retains debug information, even for
+/// a panic that is caught.
 fn overlook_panic_reports() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -72,8 +72,7 @@ fn overlook_panic_reports() {
     });
 }
 
-/// What `work` gives, and how many more bytes than before it had in use at one time on this
-/// thread.
+/// Returns the result of `work` and the peak number of additional bytes that it allocated on this thread.
 pub fn peak_bytes<T>(work: impl FnOnce() -> T) -> (T, usize) {
     overlook_panic_reports();
     let before = IN_USE.get();
@@ -82,11 +81,10 @@ pub fn peak_bytes<T>(work: impl FnOnce() -> T) -> (T, usize) {
     (result, usize::try_from(PEAK.get() - before).unwrap_or(0))
 }
 
-/// Runs `work`, which must not have more than `bytes` in use at one time.
+/// Runs `work` with a limit on its peak heap usage.
 ///
 /// # Panics
-///
-/// If it has.
+/// If the peak exceeds `bytes`.
 pub fn within<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     let (result, peak) = peak_bytes(work);
     assert!(

@@ -1,4 +1,4 @@
-//! Bytes that were good once.
+//! Corrupts valid inputs with random edits.
 
 use crate::Tape;
 
@@ -8,7 +8,7 @@ const MAX_EDITS: usize = 6;
 /// Bytes inserted by one edit, at most.
 const MAX_INSERTED: usize = 32;
 
-/// The input of a decoder that a tape stands for: its rest as it is, or one of `seeds` damaged.
+/// Returns a decoder input chosen by the tape: either the tape's remaining bytes, or a corrupted copy of a seed.
 pub fn input(tape: &mut Tape<'_>, seeds: &[Vec<u8>]) -> Vec<u8> {
     if tape.byte() < 64 || seeds.is_empty() {
         return tape.rest().to_vec();
@@ -17,7 +17,7 @@ pub fn input(tape: &mut Tape<'_>, seeds: &[Vec<u8>]) -> Vec<u8> {
     damaged(tape, seed)
 }
 
-/// `good` after a few edits; sometimes none.
+/// Applies zero or more random edits to `good`.
 pub fn damaged(tape: &mut Tape<'_>, good: Vec<u8>) -> Vec<u8> {
     let mut bytes = good;
     for _ in 0..tape.below(MAX_EDITS + 1) {
@@ -56,7 +56,7 @@ fn edit(tape: &mut Tape<'_>, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Numbers that decoders trip over.
+/// Returns a boundary value that decoders often mishandle.
 fn edge(tape: &mut Tape<'_>) -> u64 {
     const EDGES: &[u64] = &[
         0,

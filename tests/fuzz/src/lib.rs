@@ -1,7 +1,7 @@
-//! Fuzzing: what the targets in `tests/fuzz` share.
+//! Helpers shared by the fuzz targets in `tests/fuzz`.
 //!
-//! Every target takes a tape of bytes. A tape comes from a seed on every `cargo test`, and from an
-//! engine of bolero under `cargo xtask fuzz` and `cargo bolero`. What it means is told in [`Tape`].
+//! Every target reads its random choices from a byte string, the [`Tape`]. `cargo test` generates tapes from a seed.
+//! Under `cargo xtask fuzz` and `cargo bolero`, a bolero engine generates them.
 
 mod allocation;
 mod damage;

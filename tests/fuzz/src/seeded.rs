@@ -1,21 +1,23 @@
-//! Tapes that a seed stands for: the same on every machine, others for every seed.
+//! Generates fuzz inputs from a seed, identically on every machine.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// The variable of the environment that holds the seed.
 const SEED: &str = "CORACLE_FUZZ_SEED";
 
-/// Set where an engine of bolero draws tapes for as long as it is asked to.
+/// Environment variables that are set when a bolero engine generates the inputs.
 const ENGINES: [&str; 2] = ["BOLERO_RANDOM_ITERATIONS", "BOLERO_LIBFUZZER_ARGS"];
 
-/// Gives `target` so many tapes of at most so many bytes; none if bolero draws them.
+/// Calls `target` with `tapes` inputs of at most `most_bytes` each. Does nothing under a bolero engine.
 ///
 /// # Panics
-///
-/// As the target does; the tape is printed first.
+/// If the target panics. The input is printed first.
 #[expect(clippy::print_stdout, reason = "a test's report")]
 pub fn seeded(tapes: u64, most_bytes: usize, target: impl Fn(&[u8])) {
-    if ENGINES.iter().any(|it| std::env::var_os(it).is_some()) {
+    if ENGINES
+        .iter()
+        .any(|variable| std::env::var_os(variable).is_some())
+    {
         return;
     }
     let seed = std::env::var(SEED).map_or(0, |digits| {
@@ -75,7 +77,7 @@ mod tests {
         let same = all(7).iter().filter(|tape| all(8).contains(tape)).count();
         assert!(same <= all(7).iter().filter(|tape| tape.len() < 3).count());
         let lengths = all(7).iter().map(Vec::len).collect::<Vec<_>>();
-        assert!(lengths.iter().max() > Some(&30) && lengths.iter().all(|it| *it <= 40));
+        assert!(lengths.iter().max() > Some(&30) && lengths.iter().all(|length| *length <= 40));
     }
 
     #[test]

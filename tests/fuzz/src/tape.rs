@@ -1,12 +1,12 @@
-//! Bytes read as choices.
+//! Interprets fuzz input bytes as a sequence of random choices.
 
-/// What is left of a tape. One that has ended goes on with zeros, so that every tape is a valid
-/// one and a shorter one is a simpler one.
+/// The unread part of a fuzz input. An exhausted tape yields zeros, so every input is valid and shorter inputs are
+/// simpler.
 #[derive(Debug, Clone)]
 pub struct Tape<'a>(&'a [u8]);
 
 impl<'a> Tape<'a> {
-    /// From the beginning.
+    /// Starts reading at the beginning of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
@@ -16,12 +16,12 @@ impl<'a> Tape<'a> {
         self.0.is_empty()
     }
 
-    /// The rest, as it is.
+    /// Reads all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
 
-    /// The next bytes, at most so many.
+    /// Reads up to `most` bytes.
     pub fn bytes(&mut self, most: usize) -> &'a [u8] {
         let (head, tail) = self.0.split_at(most.min(self.0.len()));
         self.0 = tail;
@@ -33,7 +33,7 @@ impl<'a> Tape<'a> {
         self.bytes(1).first().copied().unwrap_or(0)
     }
 
-    /// Yes or no.
+    /// Reads a boolean.
     pub fn flag(&mut self) -> bool {
         self.byte() >= 128
     }
@@ -46,7 +46,7 @@ impl<'a> Tape<'a> {
         u64::from_le_bytes(all)
     }
 
-    /// One of `0..bound`.
+    /// Reads a number in `0..bound`.
     pub fn below(&mut self, bound: usize) -> usize {
         let bound = bound.max(1) as u64;
         let choice = match bound {
@@ -57,11 +57,10 @@ impl<'a> Tape<'a> {
         (choice % bound) as usize
     }
 
-    /// One of these.
+    /// Picks an element.
     ///
     /// # Panics
-    ///
-    /// If there is none.
+    /// If `from` is empty.
     pub fn pick<'b, T>(&mut self, from: &'b [T]) -> &'b T {
         let at = self.below(from.len());
         &from[at]

@@ -3,10 +3,10 @@
 use crate::Expected::{Answered, Fails};
 use crate::{Case, machine, with};
 
-/// What nothing says that was announced to be too large.
+/// The expected error text for a component that exceeds a size limit.
 const TOO_LARGE: &str = "too large";
 
-/// All of them.
+/// Returns the cases that stress parsing and compilation.
 pub fn builds() -> Vec<Case> {
     let refused = Case::refused;
     let answered = |tries, text| Case::new(tries, text).step("fsm create h $plugin", Answered);
@@ -104,17 +104,17 @@ fn in_component(parts: &str) -> String {
 
 fn nested_types(depth: usize) -> String {
     let types: String = (1..depth)
-        .map(|it| format!("(type $t{it} (list $t{}))\n", it - 1))
+        .map(|level| format!("(type $t{level} (list $t{}))\n", level - 1))
         .collect();
     in_component(&format!("(type $t0 (list u8))\n{types}"))
 }
 
 fn doubling(depth: usize, innermost: &str) -> String {
     let levels: String = (1..depth)
-        .map(|it| {
-            let below = it - 1;
+        .map(|level| {
+            let below = level - 1;
             format!(
-                "(component $c{it} (alias outer 1 $c{below} (component $it))
+                "(component $c{level} (alias outer 1 $c{below} (component $it))
                    (instance (instantiate $it)) (instance (instantiate $it)))\n"
             )
         })
@@ -140,7 +140,7 @@ fn started(times: usize) -> String {
 
 fn many_imports(functions: usize) -> String {
     let functions: String = (0..functions)
-        .map(|it| format!("(export \"f{it}\" (func))\n"))
+        .map(|index| format!("(export \"f{index}\" (func))\n"))
         .collect();
     machine(
         "(component\n",
@@ -150,7 +150,7 @@ fn many_imports(functions: usize) -> String {
 
 fn many_exports(functions: usize) -> String {
     let exports: String = (0..functions)
-        .map(|it| format!("(export \"a-name-of-some-length-{it}\" (func $nothing))\n"))
+        .map(|index| format!("(export \"a-name-of-some-length-{index}\" (func $nothing))\n"))
         .collect();
     with(&format!("(func $nothing)\n{exports}"), "")
 }
@@ -167,7 +167,7 @@ fn wide_function(locals: usize) -> String {
 
 fn meetings(values: usize, times: usize) -> String {
     let sets: String = (0..values)
-        .map(|it| format!("(local.set {it} (i32.const {it}))"))
+        .map(|index| format!("(local.set {index} (i32.const {index}))"))
         .collect();
     let body = format!("(if (local.get 0) (then {sets}))").repeat(times);
     format!("(func (local {}) {body})", "i32 ".repeat(values))

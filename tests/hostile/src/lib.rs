@@ -1,7 +1,6 @@
-//! Plugins and clients that try to harm their neighbours. Each is a [`Case`] of a few lines: a component as
-//! WebAssembly text or from a generator, what is done with it on the command line, and what must come of that.
-//! `tests/hostile` runs them beside a healthy fsm on three real nodes; its README.md says how to add one, and
-//! docs/concepts/isolation.md what is promised.
+//! Plugins and clients that try to disrupt other fsms. Each [`Case`] has a handwritten or generated component in
+//! WebAssembly text, CLI steps, and their expected results. `tests/hostile` runs the cases next to a healthy fsm on
+//! three real nodes. Its README.md explains how to add a case, and docs/concepts/isolation.md lists the guarantees.
 
 mod build; // what is hard to read or to compile
 mod limits; // limits that somebody else has chosen
@@ -31,32 +30,31 @@ pub use unseen::unseen;
 
 use Expected::{Fails, Works};
 
-/// A sound machine, written by hand: a counter.
+/// The base plugin that cases modify: a well-behaved, handwritten counter.
 const MACHINE: &str = include_str!("../../../host/crates/runtime/tests/runtime/machine.wat");
 
-/// A plugin, what is done with it, and what must come of that.
+/// A plugin, the CLI steps that exercise it, and their expected results.
 #[derive(Debug, Clone)]
 pub struct Case {
-    /// What it tries.
+    /// A description of the misbehaviour.
     pub tries: &'static str,
     /// The component as text: `$plugin` in the steps.
     pub text: String,
-    /// Another one, to upgrade to: `$next` in the steps.
+    /// The component to upgrade to: `$next` in the steps.
     pub next: Option<String>,
-    /// Lines for the shell, without the word `coracle`. Besides, there are `kill 2`, `start 2` and `stop 2` for a
-    /// node. A line that ends with `&` runs beside the next ones, and one that begins with `8 times` runs so often at
-    /// the same time.
+    /// CLI arguments with their expected results. The steps `kill 2`, `start 2` and `stop 2` control a node. A trailing
+    /// `&` runs a step in the background, and the prefix `8 times` runs eight copies concurrently.
     pub steps: Vec<(String, Expected)>,
 }
 
-/// What must come of a step.
+/// The expected result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expected {
-    /// It succeeds.
+    /// The step succeeds.
     Works,
-    /// It fails with this code, and the message has these words.
+    /// The step fails with this code and a message that contains this text.
     Fails(&'static str, &'static str),
-    /// It succeeds or fails, as the node can afford; either way somebody is told soon and why.
+    /// The step may succeed or fail, depending on the node's resources, but gets a prompt response with a reason.
     Answered,
 }
 
@@ -68,7 +66,7 @@ pub const TRAP: Expected = Fails("trap", "trapped");
 pub const BAD_RESULT: Expected = Fails("bad-result", "malformed or too large");
 
 impl Case {
-    /// A plugin of which no fsm is made yet.
+    /// Creates a case without steps.
     pub fn new(tries: &'static str, text: impl Into<String>) -> Self {
         Self {
             tries,
@@ -78,19 +76,19 @@ impl Case {
         }
     }
 
-    /// No fsm can be created from it, for a reason with these words.
+    /// Creates a case in which creating the fsm fails with a message that contains `words`.
     pub fn refused(tries: &'static str, text: impl Into<String>, words: &'static str) -> Self {
         Self::new(tries, text).step("fsm create h $plugin", Fails("invalid-plugin", words))
     }
 
-    /// Its command `r` fails in this way, and the next one works.
+    /// Creates a case in which the command `r` fails as given, and the next command succeeds.
     pub fn fails(tries: &'static str, text: impl Into<String>, how: Expected) -> Self {
         Self::created(tries, text)
             .step("apply h r", how)
             .step("apply h a", Works)
     }
 
-    /// Everything works that one does with an fsm.
+    /// Creates a case in which the usual fsm operations all succeed.
     pub fn works(tries: &'static str, text: impl Into<String>) -> Self {
         Self::created(tries, text)
             .step("apply h r", Works)
@@ -99,19 +97,19 @@ impl Case {
             .step("apply h a", Works)
     }
 
-    /// The fsm `h` runs it.
+    /// Creates a case whose first step creates the fsm `h` from the plugin.
     pub fn created(tries: &'static str, text: impl Into<String>) -> Self {
         Self::new(tries, text).step("fsm create h $plugin", Works)
     }
 
-    /// One more thing that is done.
+    /// Appends a step.
     #[must_use]
     pub fn step(mut self, line: &str, expected: Expected) -> Self {
         self.steps.push((line.to_owned(), expected));
         self
     }
 
-    /// No image can be taken of its plugin, so that every checkpoint calls `snapshot` and `restore`.
+    /// Makes the plugin unsuitable for memory images, so that every checkpoint calls `snapshot` and `restore`.
     #[must_use]
     pub fn logical(mut self) -> Self {
         const HEAP: &str = "(core module $Heap";
@@ -120,7 +118,7 @@ impl Case {
         self
     }
 
-    /// The plugin of an upgrade.
+    /// Sets the plugin to upgrade to.
     #[must_use]
     pub fn next(mut self, text: impl Into<String>) -> Self {
         self.next = Some(text.into());
@@ -128,15 +126,15 @@ impl Case {
     }
 }
 
-/// The bytes of a component.
+/// Assembles a component from WebAssembly text.
 ///
 /// # Panics
-/// If the text is none of WebAssembly: a mistake in the case.
+/// If the text is invalid, which is a bug in the case.
 pub fn component(text: &str) -> Vec<u8> {
     wat::parse_str(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Where functions of the sound machine begin.
+/// The text that begins each function of the base plugin.
 const DESCRIBE: &str = "(func (export \"describe\") (result i32)";
 const INIT: &str = "(func (export \"init\") (result i32)\n      (local $mode i32)";
 const QUERY: &str = "(func (export \"query\") (param $request i32) (param $len i32) (result i32)\n      (local $op i32)";
@@ -144,12 +142,12 @@ const SNAPSHOT: &str =
     "(func (export \"snapshot\") (param $sink i32) (result i32)\n      (local $mode i32)";
 const RESTORE: &str = "(func (export \"restore\") (param $source i32) (result i32)";
 
-/// The sound machine.
+/// Returns the unmodified base plugin.
 fn counter() -> String {
     MACHINE.to_owned()
 }
 
-/// The sound machine with one place in its text replaced.
+/// Returns the base plugin with `place` replaced by `by`.
 fn machine(place: &str, by: &str) -> String {
     replaced(MACHINE, place, by)
 }
@@ -159,13 +157,12 @@ fn replaced(text: &str, place: &str, by: &str) -> String {
     text.replacen(place, by, 1)
 }
 
-/// The sound machine, which does this first in one of its functions.
+/// Returns the base plugin with `instructions` inserted at the start of `function`.
 fn at(function: &str, instructions: &str) -> String {
     machine(function, &format!("{function} {instructions}"))
 }
 
-/// The sound machine with more functions in its main module, and these instructions where its command `r`
-/// recurses.
+/// Returns the base plugin with `functions` added to its main module, and `instructions` as its command `r`.
 pub fn with(functions: &str, instructions: &str) -> String {
     const COMMAND: &str = "(then (drop (call $bare (i32.const 0)))))";
     const FIRST: &str = "(func $mode (result i32)";

@@ -1,9 +1,9 @@
-//! Limits that whoever creates an fsm has chosen, to harm others or by mistake.
+//! Fsm limits that are set to harmful values, deliberately or by mistake.
 
 use crate::Expected::{Answered, Fails, Works};
 use crate::{BAD_RESULT, Case, FUEL, INIT, MEMORY, at, counter, with};
 
-/// All of them.
+/// Returns the cases with harmful limits.
 pub fn limits() -> Vec<Case> {
     const NONSENSE: &str = "invalid value";
     let limited = |tries, limit: &str, expected| {
@@ -174,7 +174,7 @@ pub fn limits() -> Vec<Case> {
     ]
 }
 
-/// Its command `r` takes nearly 40 million of the 50 million units that the nodes of these cases give a command.
+/// Returns a plugin whose command `r` uses nearly 40 million of the 50 million fuel units that test nodes allow.
 fn nearly_all() -> String {
     with(
         "",

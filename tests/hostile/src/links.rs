@@ -1,9 +1,9 @@
-//! Machines that call more than a sound one does: other functions of the host, or another component.
+//! Builds plugins that import additional host functions or another component.
 
 use crate::{MACHINE, with};
 
-/// The sound machine with `definitions` in its component, whose main module imports these core functions of them
-/// (each a name and its type) and executes these instructions where its command `r` recurses.
+/// Returns the base plugin with `definitions` added to the component. The main module imports `functions`, given as
+/// names and types, and runs `instructions` as its command `r`.
 pub fn linked(definitions: &str, functions: &[(&str, &str)], instructions: &str) -> String {
     let imports: String = functions
         .iter()

@@ -1,15 +1,15 @@
-//! Memory that a node might not count: what is in no limit of the fsm, or is there only for a moment.
+//! Memory that a node might fail to account for, because no fsm limit covers it or it is short-lived.
 
 use crate::Expected::{Answered, Fails, Works};
 use crate::{BAD_RESULT, Case, Expected, SNAPSHOT, STACK, TRAP, at, counter, machine, with};
 
-/// A machine that is sound, with a memory of so many pages of 64 KiB from the beginning.
+/// Returns the base plugin with an initial memory of `pages` pages of 64 KiB.
 pub fn with_memory(pages: u32) -> String {
     let memory = format!("(memory (export \"memory\") {pages})");
     machine("(memory (export \"memory\") 2)", &memory)
 }
 
-/// All of them.
+/// Returns the memory cases.
 pub fn memories() -> Vec<Case> {
     let refused = Case::refused;
     vec![
@@ -79,7 +79,7 @@ fn several(tries: &'static str, text: String, how: Expected) -> Case {
     })
 }
 
-/// A module with these parts, started so many times.
+/// Returns a plugin that instantiates a module made of `parts` the given number of times.
 fn instances(times: usize, parts: &str) -> String {
     let started = "(core instance (instantiate $m))\n".repeat(times);
     machine(
@@ -88,9 +88,9 @@ fn instances(times: usize, parts: &str) -> String {
     )
 }
 
-/// Functions that all have an address, all of which is made when the module starts.
+/// Returns a plugin whose functions all have references, which are allocated at instantiation.
 fn every_function(functions: usize) -> String {
-    let names: String = (0..functions).map(|it| format!(" {it}")).collect();
+    let names: String = (0..functions).map(|index| format!(" {index}")).collect();
     format!(
         "{} (table {functions} funcref) (elem (i32.const 0) func {names})",
         "(func)".repeat(functions)
@@ -102,7 +102,7 @@ fn data(mib: usize) -> String {
     piece.repeat(mib)
 }
 
-/// Its command `r` writes to so much memory and keeps it.
+/// Returns a plugin whose command `r` writes to `mib` MiB of memory and keeps them.
 fn in_use(mib: usize) -> String {
     let pages = mib * 16;
     with(
@@ -120,7 +120,7 @@ fn large_pieces() -> String {
     at(SNAPSHOT, write)
 }
 
-/// Its command `r` is answered by nearly a megabyte, if it is alone.
+/// Returns a plugin whose command `r` replies with nearly a megabyte when it is alone in its batch.
 fn large_reply() -> String {
     with(
         "",

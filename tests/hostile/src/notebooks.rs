@@ -2,7 +2,7 @@
 
 use crate::{RESTORE, SNAPSHOT, counter, replaced};
 
-/// Its length is at 1020 and its text behind that; `{}` at first.
+/// The state: a length at address 1020, followed by the text, which is initially `{}`.
 const STATE: &str = r#"(data (i32.const 1020) "\02\00\00\00{}")"#;
 
 const NOTE: &str = "(memory.copy (i32.const 1020) (local.get $frame) (i32.add (i32.load (local.get $frame)) (i32.const 4)))";
@@ -27,12 +27,13 @@ const READ: &str = "
       (br_if $next (i32.lt_u (local.get $at) (i32.load (i32.const 1020)))))
     (return (call $ok))";
 
-/// It cannot write a text that begins with `#`, nor restore one that begins with `!`, and restores each 7 as an 8.
+/// Returns a plugin that cannot save a text starting with `#`, cannot restore one starting with `!`, and restores each
+/// 7 as an 8.
 pub fn notebook() -> String {
     restoring(READ)
 }
 
-/// Another build of it, which restores everything as `{}`.
+/// Returns a variant of `notebook` that restores every state as `{}`.
 pub fn forgetful_notebook() -> String {
     restoring("(call $drop_source (local.get $source)) (return (call $ok))")
 }

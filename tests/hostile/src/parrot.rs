@@ -1,4 +1,4 @@
-//! A machine with methods that gives back whatever it is given, also what no SDK in Rust could write.
+//! A plugin with methods that echoes its arguments, including values that the Rust SDK cannot produce.
 
 use crate::{DESCRIBE, linked, replaced};
 
@@ -6,7 +6,7 @@ const METHODS: &str = r#"
   (import "coracle:fsm/methods@0.1.0" (instance $methods (export "declare" (func (param "schema" (list u8))))))
   (core func $declare (canon lower (func $methods "declare") (memory $memory)))"#;
 
-/// `$add` appends the arguments of a call and their length to the output, and answers its new end.
+/// `$add` appends the arguments of a call and their length to the output, and returns its new end.
 const CALLS: &str = r#"
     (func $add (param $end i32) (param $call i32) (param $len i32) (result i32)
       (local.set $len (i32.sub (local.get $len) (i32.const 4)))
@@ -37,7 +37,7 @@ pub fn parrot(schema: &str) -> String {
     let text = linked(METHODS, &[("declare", "(param i32 i32)")], "");
     let text = replaced(&text, "(func (export \"apply\")", "(func");
     let text = replaced(&text, "(func (export \"query\")", "(func");
-    let bytes: Vec<_> = schema.bytes().map(|it| format!("\\{it:02x}")).collect();
+    let bytes: Vec<_> = schema.bytes().map(|byte| format!("\\{byte:02x}")).collect();
     let (data, len) = (bytes.concat(), bytes.len());
     let declaring = format!(
         "{CALLS} (data (i32.const 32768) \"{data}\") {DESCRIBE} (call $declare (i32.const 32768) (i32.const {len}))"

@@ -1,4 +1,4 @@
-//! Fsms whose calls take long, and nodes that end in the middle of them. The neighbour is to notice nothing.
+//! Long-running calls, and nodes that exit during them. The neighbouring fsm must be unaffected.
 
 use crate::Expected::{Answered, Fails, Works};
 use crate::{Case, DESCRIBE, FUEL, INIT, QUERY, RESTORE, SNAPSHOT, at, counter, replaced, with};
@@ -41,7 +41,7 @@ pub fn slow_calls() -> Vec<Case> {
     const LITTLE_FUEL: &str = "fsm create h $plugin --limit state_fuel_per_mib=200000000";
     let spinning = || with("", SPIN);
     vec![
-        // To compare: so many programs that start at once take a processor from the neighbour, too.
+        // A baseline: starting this many processes at once also takes CPU time from the neighbour.
         Case::created("a hundred clients that mean no harm", counter())
             .step("100 times apply h a", Works),
         Case::new("eight commands that take as long as they may", spinning())
@@ -141,7 +141,7 @@ pub fn slow_calls() -> Vec<Case> {
     ]
 }
 
-/// With 64 MiB of memory, which give it much fuel.
+/// Returns a plugin that makes empty writes. Its 64 MiB of memory entitle it to a large fuel budget.
 fn empty_writes() -> String {
     let text = at(
         SNAPSHOT,

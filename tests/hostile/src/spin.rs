@@ -1,12 +1,12 @@
-//! Instructions that might take longer than their fuel says, in a loop without end.
+//! Infinite loops over instructions that may take longer than their fuel cost suggests.
 
 use crate::Expected::Works;
 use crate::{Case, FUEL, with};
 
-/// How often a sequence stands in the loop, so that the loop itself does not count.
+/// The unroll factor, which makes the loop overhead negligible.
 const UNROLLED: usize = 16;
 
-/// Name and instructions. `$i` and `$size` are at their disposal, and 128 MiB of memory.
+/// Named instruction sequences. They may use `$i`, `$size` and 128 MiB of memory.
 pub const SEQUENCES: &[(&str, &str)] = &[
     ("nothing", ""),
     ("jump", "(block (br 0))"),
@@ -42,7 +42,7 @@ pub const SEQUENCES: &[(&str, &str)] = &[
         "round",
         "(local.set $i (i32.trunc_sat_f64_u (f64.nearest (f64.convert_i32_u (local.get $i)))))",
     ),
-    // Processors from Intel take a hundred times as long for what is too small for its exponent.
+    // Intel processors are about a hundred times slower on subnormal numbers.
     (
         "multiply floats that are nearly nothing",
         "(global.set $tiny (f32.mul (global.get $tiny) (global.get $one)))",
@@ -138,7 +138,7 @@ pub const SEQUENCES: &[(&str, &str)] = &[
     ),
 ];
 
-/// What the sequences use.
+/// The definitions that the sequences refer to.
 const PARTS: &str = r#"(type $nothing (func))
     (func $nothing (type $nothing))
     (global $tiny (mut f32) (f32.const 0x1p-130))
@@ -149,7 +149,7 @@ const PARTS: &str = r#"(type $nothing (func))
     (elem $dropped func $nothing)
     (data $bytes "12345678") (data $gone "1")"#;
 
-/// A machine whose command `r` does this without end.
+/// Returns a plugin whose command `r` repeats `sequence` forever.
 pub fn spinning(sequence: &str) -> String {
     let body = sequence.repeat(UNROLLED);
     with(
@@ -158,9 +158,9 @@ pub fn spinning(sequence: &str) -> String {
     )
 }
 
-/// All of them.
+/// Returns the infinite loop cases.
 pub fn spins() -> Vec<Case> {
-    // A debug build takes long to answer a guest.
+    // Host calls are slow in a debug build.
     const CREATE: &str = "fsm create h $plugin --limit command_fuel=5000000";
     let case = |(tries, sequence): &(&'static str, &str)| {
         Case::new(tries, spinning(sequence))

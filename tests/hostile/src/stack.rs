@@ -1,5 +1,5 @@
-//! Recursion without end, in every function that the host calls and in every way that the depth counter
-//! might not see; and other ways to make a call end as nobody expects, which would halt the fsm.
+//! Infinite recursion in every exported function, in forms that the depth counter might miss. Also covers other
+//! unexpected ways to end a call, which could halt the fsm.
 
 use crate::Expected::{Fails, Works};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     machine, with,
 };
 
-/// Those that recurse in the command `r`.
+/// Returns the cases that recurse in the command `r`.
 pub fn recursions() -> Vec<Case> {
     let fails = |tries, text| Case::fails(tries, text, STACK);
     vec![
@@ -15,7 +15,7 @@ pub fn recursions() -> Vec<Case> {
             "recursion without a frame",
             with("", "(drop (call $bare (i32.const 0)))"),
         ),
-        // Its frames are as small as they seem, so its fuel ends first.
+        // The stack frames are as small as estimated, so the fuel runs out first.
         Case::fails(
             "values that only the optimiser remembers",
             forgetful(),
@@ -28,7 +28,7 @@ pub fn recursions() -> Vec<Case> {
     ]
 }
 
-/// All of them.
+/// Returns all stack cases.
 pub fn stacks() -> Vec<Case> {
     const RECURSE: &str = "(drop (call $bare (i32.const 0)))";
     const AGAIN: &str = "(func $again (result i32) (i32.add (i32.const 1) (call $again)))";
@@ -92,7 +92,7 @@ fn forgetful() -> String {
                (i64.mul (local.get $n) (i64.const {by}))))"
         )
     };
-    let products: String = (0..1500).map(|it| product(2 * it + 1001)).collect();
+    let products: String = (0..1500).map(|index| product(2 * index + 1001)).collect();
     let function = format!(
         "(func $forgetful (param $n i64) (result i64) (local $sum i64)
            {products}
@@ -115,9 +115,9 @@ fn through_a_table() -> String {
 }
 
 fn ring(functions: usize) -> String {
-    let function = |it: usize| {
-        let next = (it + 1) % functions;
-        format!("(func $f{it} (result i32) (i32.add (i32.const 1) (call $f{next})))\n")
+    let function = |index: usize| {
+        let next = (index + 1) % functions;
+        format!("(func $f{index} (result i32) (i32.add (i32.const 1) (call $f{next})))\n")
     };
     let all: String = (0..functions).map(function).collect();
     with(&all, "(drop (call $f0))")
@@ -125,7 +125,7 @@ fn ring(functions: usize) -> String {
 
 fn wide(parameters: usize) -> String {
     let own: String = (0..parameters)
-        .map(|it| format!("(local.get {it})"))
+        .map(|index| format!("(local.get {index})"))
         .collect();
     let zeros = "(i64.const 0)".repeat(parameters);
     let function = format!(
@@ -136,9 +136,11 @@ fn wide(parameters: usize) -> String {
 }
 
 fn relays(instances: usize) -> String {
-    let relay = |it: usize| {
-        let next = it + 1;
-        format!("(core instance $r{it} (instantiate $Relay (with \"next\" (instance $r{next}))))\n")
+    let relay = |index: usize| {
+        let next = index + 1;
+        format!(
+            "(core instance $r{index} (instantiate $Relay (with \"next\" (instance $r{next}))))\n"
+        )
     };
     let relays: String = (0..instances).rev().map(relay).collect();
     let parts = format!(
@@ -166,7 +168,7 @@ fn relays(instances: usize) -> String {
     )
 }
 
-/// A resource of its own, with functions that make and end one.
+/// A resource type defined by the plugin, with functions that create and drop a handle.
 const RESOURCE: &str =
     "(core func $new (canon resource.new $r)) (core func $drop (canon resource.drop $r))";
 const MAKE_AND_END: &[(&str, &str)] =
@@ -207,7 +209,7 @@ fn many_resources() -> String {
     linked(&parts, MAKE_AND_END, forever)
 }
 
-/// Calls a function of WASI that no state machine has, with something that its type does not have.
+/// Returns a plugin that calls an unsupported WASI function with a value that is invalid for its type.
 fn odd_value(of: &str, types: &str, values: &str) -> String {
     let function = format!(
         "(import \"wasi:sockets/udp@0.2.0\" (instance $udp

@@ -1,4 +1,4 @@
-//! Text of plugins that people read, and what might fill disks and logs.
+//! Plugin-controlled text that is shown to users, or that could fill disks and logs.
 
 use crate::Expected::{Answered, Fails, Works};
 use crate::{Case, FUEL, INIT, QUERY, SNAPSHOT, at, counter, machine, with};
@@ -6,7 +6,7 @@ use crate::{Case, FUEL, INIT, QUERY, SNAPSHOT, at, counter, machine, with};
 /// Clears the screen and begins a line of its own.
 const ORDERS: &str = "\\1b[2J\\0ano";
 
-/// All of them.
+/// Returns the text cases.
 pub fn texts() -> Vec<Case> {
     const SPEAK: &str =
         "(loop $more (call $write_log (i32.const 4) (i32.const 200) (i32.const 1024)) (br $more))";
@@ -115,7 +115,7 @@ fn long_name() -> String {
     )
 }
 
-/// What it says when it refuses something.
+/// Returns a plugin whose refusal text contains terminal control sequences.
 fn refusal() -> String {
     machine("moderefused\"", &format!("mode{ORDERS}\""))
 }

@@ -6,7 +6,7 @@ use crate::{Case, TRAP, beside, linked, machine, replaced, with};
 /// What toolchains import of WASI, whether it is used or not.
 const WASI: &str = include_str!("../../../host/crates/runtime/tests/runtime/wasi.wat");
 
-/// Sockets share resources with the rest of it.
+/// The socket imports, which share resource types with the other WASI imports.
 const SOCKETS: &str = r#"
   (import "wasi:sockets/network@0.2.6" (instance $network
     (export "network" (type (sub resource)))
@@ -34,7 +34,7 @@ const SOCKETS: &str = r#"
       (result (result (own $socket) (error $code)))))))
 "#;
 
-/// All of them.
+/// Returns the toolchain cases.
 pub fn tools() -> Vec<Case> {
     let works = Case::works;
     let calls = |tries, interface, function, ty, instructions: &str| {
@@ -101,7 +101,7 @@ fn with_http() -> String {
     )
 }
 
-/// Its command `r` calls this function of WASI as `$f`.
+/// Returns a plugin whose command `r` calls this WASI function as `$f`.
 fn calling(interface: &str, function: &str, ty: &str, instructions: &str) -> String {
     let lowered = format!(
         "(core func $f (canon lower (func $interface \"{function}\") (memory $memory) (realloc (core func $realloc))))"
@@ -115,8 +115,9 @@ fn calling(interface: &str, function: &str, ty: &str, instructions: &str) -> Str
 }
 
 fn modules(number: usize, parts: &str) -> String {
-    let module =
-        |it| format!("(core module $m{it} {parts}) (core instance (instantiate $m{it}))\n");
+    let module = |index| {
+        format!("(core module $m{index} {parts}) (core instance (instantiate $m{index}))\n")
+    };
     let all: String = (0..number).map(module).collect();
     replaced(
         &plain(),
@@ -162,12 +163,12 @@ const NEWER: &str = "(drop (drop (call $two))) (drop (i32.extend8_s (i32.const 2
 
 /// 12,000 functions and 4 MiB of data, as an interpreter and its library have them.
 fn interpreter() -> String {
-    let function = |it: usize| {
+    let function = |index: usize| {
         format!(
-            "(func $p{it} (param i32) (result i32) (local i32)
-               (loop $l (local.set 1 (i32.add (i32.load (local.get 0)) (i32.const {it})))
+            "(func $p{index} (param i32) (result i32) (local i32)
+               (loop $l (local.set 1 (i32.add (i32.load (local.get 0)) (i32.const {index})))
                  (br_if $l (i32.lt_s (local.get 1) (i32.const 0))))
-               (i32.mul (local.get 1) (i32.const {it})))\n"
+               (i32.mul (local.get 1) (i32.const {index})))\n"
         )
     };
     let functions: String = (0..12_000).map(function).collect();

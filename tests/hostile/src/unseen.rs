@@ -1,5 +1,5 @@
-//! What the other files had not thought of: functions of the host that are dear for their fuel, a guest that misbehaves
-//! where the host asks it for memory, and operations that come at the wrong time.
+//! Miscellaneous cases: host functions that are slow for their fuel cost, misbehaving guest allocators, and badly timed
+//! operations.
 
 use crate::Expected::{Answered, Fails, Works};
 use crate::tools::with_wasi;
@@ -7,13 +7,13 @@ use crate::{
     BAD_RESULT, Case, FUEL, SNAPSHOT, STACK, TRAP, counter, linked, machine, replaced, with,
 };
 
-/// Where the host asks for memory, with the number of bytes that it wants in `$new`.
+/// The start of the guest's allocator, where `$new` is the requested size.
 const REALLOC: &str = "(result i32)\n      (local $at i32)";
 
-/// So many letters are more than anything else that the host hands over.
+/// A value longer than anything else that the host passes to the guest.
 const LONG: &str = "a=6000*x";
 
-/// All of them.
+/// Returns the miscellaneous cases.
 pub fn unseen() -> Vec<Case> {
     let asked = |tries, answer: &str, how| {
         let text = machine(
@@ -127,7 +127,7 @@ pub fn unseen() -> Vec<Case> {
     ]
 }
 
-/// Its command `r` waits for so many things, which are all there already.
+/// Returns a plugin whose command `r` polls `number` items that are all ready.
 fn waits(number: u32) -> String {
     const FROM: u32 = 1 << 20;
     let to = FROM + 4 * number;
@@ -156,7 +156,7 @@ fn waits(number: u32) -> String {
     replaced(&text, clock, &format!("{clock} $clock"))
 }
 
-/// A processor takes a hundred times as long for numbers that are too small for their exponent.
+/// Returns a plugin that multiplies subnormal numbers, which can be a hundred times slower.
 fn tiny_products() -> String {
     let product = "(local.set $x (f32.mul (local.get $x) (local.get $one)))".repeat(64);
     let function = format!(
@@ -169,7 +169,7 @@ fn tiny_products() -> String {
     with(&function, "(call $tiny)")
 }
 
-/// Its snapshot hands so many bytes to a function that no state machine has.
+/// Returns a plugin whose snapshot function passes `number` bytes to an unsupported host function.
 fn odd_bytes(number: u32) -> String {
     let function = "(import \"wasi:sockets/udp@0.2.0\" (instance $udp (export \"f\" (func (param \"x\" (list u8))))))
         (core func $odd (canon lower (func $udp \"f\") (memory $memory)))";
@@ -180,7 +180,7 @@ fn odd_bytes(number: u32) -> String {
     replaced(&text, SNAPSHOT, &format!("{SNAPSHOT} {call}"))
 }
 
-/// Each flag that is set is a text for the engine.
+/// Returns a plugin that passes many flags. The engine converts each set flag to a string.
 fn many_flags() -> String {
     let names: String = (0..32).map(|number| format!("\"f{number}\" ")).collect();
     let function = format!(

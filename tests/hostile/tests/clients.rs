@@ -1,4 +1,4 @@
-//! Clients that misbehave, thousands at once, beside one that does not.
+//! Tests that a well-behaved client is served next to thousands of misbehaving clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,14 +13,14 @@ use tokio::runtime::Runtime;
 /// More connections than a node takes.
 const MANY: usize = 2100;
 
-/// They are known, or they would not come far.
+/// The authorization header, without which requests would be rejected early.
 const KNOWN: &str =
     "Host: 127.0.0.1\r\nAuthorization: Bearer cra100112233445566778899aabbccddeeff\r\n";
 
 /// Bytes of the value that is asked for and of the largest command.
 const LARGE: usize = 15 << 20;
 
-/// How often the one that behaves is served while the others are there.
+/// The number of rounds in which the well-behaved client must be served.
 const ROUNDS: usize = 8;
 
 /// Time for a probe, as supervisors give it.
@@ -29,13 +29,13 @@ const PROBE: Duration = Duration::from_secs(10);
 /// How much more memory a node may take because of its clients, whatever they do.
 const MOST_BYTES: u64 = 1 << 30;
 
-/// How much more it may keep when they have gone.
+/// The additional memory that a node may retain after the clients disconnect.
 const LEFT_BYTES: u64 = 256 << 20;
 
-/// What an idea does once it has said everything.
+/// What a misbehaving client does after sending its bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Then {
-    /// Stays, and neither says nor reads anything.
+    /// Keeps the connection open without reading or writing.
     Stays,
     /// Reads what comes, and begins again when nothing more does.
     Reads,
@@ -43,7 +43,7 @@ enum Then {
     Leaves,
 }
 
-/// What is tried, on how many connections, and what is said on each.
+/// A description, the number of connections, the bytes sent on each, and the follow-up behaviour.
 type Idea = (&'static str, usize, Vec<u8>, Then);
 
 fn ideas() -> Vec<Idea> {
@@ -52,7 +52,7 @@ fn ideas() -> Vec<Idea> {
         let head = format!("GET {path} HTTP/1.1\r\n{KNOWN}Connection: close\r\n\r\n");
         head.into_bytes()
     };
-    // All of a body but so many bytes.
+    // Builds a request whose body lacks its last `missing` bytes.
     let send = |line: &str, body: &[u8], length: usize, missing: usize| {
         let head = format!("{line} HTTP/1.1\r\n{KNOWN}Content-Length: {length}\r\n\r\n");
         let mut said = head.into_bytes();
@@ -151,7 +151,7 @@ fn ideas() -> Vec<Idea> {
     ]
 }
 
-/// Many connections on which the same is said.
+/// Many connections that all send the same bytes.
 struct Crowd {
     runtime: Runtime,
     /// How often one of them has connected.
@@ -203,8 +203,8 @@ async fn talk(mut stream: TcpStream, says: &[u8], then: Then) {
     }
 }
 
-/// Asks until a connection is made. A crowd fills the kernel's queue of new connections now and then, which drops
-/// anybody's; the kernel tries again after a second, and a client gives up after two.
+/// Retries until a connection succeeds. The flood sometimes fills the kernel's accept queue, which drops any new
+/// connection. The kernel retries after one second, and a client gives up after two.
 fn reach<T>(
     cluster: &Cluster,
     ask: impl AsyncFn() -> Result<T, ClientError>,
@@ -218,7 +218,7 @@ fn reach<T>(
     }
 }
 
-/// One that behaves, on connections of its own.
+/// Checks that a well-behaved client is served on new connections.
 fn is_served(cluster: &Cluster, round: usize) -> Result<(), String> {
     let client = cluster.client();
     let value = format!("{round}");

@@ -1,4 +1,4 @@
-//! A cluster of real processes on loopback, in a temporary folder.
+//! A cluster of real processes on loopback, in a temporary directory.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,13 +12,13 @@ use tokio::runtime::Runtime;
 use crate::ports::{MAX_PORTS, Ports};
 use crate::wait::eventually;
 
-/// What the command line knows of the cluster, in its folder.
+/// The name of the CLI's contexts file in the cluster's temporary directory.
 const CONTEXTS: &str = "contexts.toml";
 
 /// The access token of every cluster's admin.
 pub const TOKEN: &str = "cra100112233445566778899aabbccddeeff";
 
-/// A running (or partly running) cluster; its processes end with it.
+/// A test cluster. Dropping the cluster kills its processes.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -34,10 +34,10 @@ pub(crate) struct Node {
     pub(crate) process: Option<Child>,
 }
 
-/// The component `name`, as `cargo xtask plugins` leaves it.
+/// Returns the path of the plugin `name`, as built by `cargo xtask plugins`.
 ///
 /// # Panics
-/// If it is not there.
+/// If the file does not exist.
 pub fn plugin(name: &str) -> PathBuf {
     let folder = std::env::var_os("CORACLE_PLUGINS")
         .map_or_else(|| target_folder().join("plugins"), PathBuf::from);
@@ -50,7 +50,7 @@ pub fn plugin(name: &str) -> PathBuf {
     path
 }
 
-/// Cargo's target folder: this test runs in `<target>/<profile>/deps`.
+/// Returns Cargo's target directory, given that tests run from `<target>/<profile>/deps`.
 fn target_folder() -> PathBuf {
     profile_folder()
         .parent()
@@ -66,10 +66,10 @@ fn profile_folder() -> PathBuf {
         .to_path_buf()
 }
 
-/// The `coracle` binary, built beside this test; or the one that `CORACLE_BINARY` names.
+/// Returns the path in `CORACLE_BINARY`, or else that of the `coracle` binary built with this test.
 ///
 /// # Panics
-/// If it is not there.
+/// If the file does not exist.
 pub fn binary() -> PathBuf {
     let path = std::env::var_os("CORACLE_BINARY")
         .map_or_else(|| profile_folder().join("coracle"), PathBuf::from);
@@ -81,10 +81,10 @@ pub fn binary() -> PathBuf {
     path
 }
 
-/// The binary with failpoints and the other hooks for tests, built beside this test.
+/// Returns the path of the binary that has failpoints and other test hooks.
 ///
 /// # Panics
-/// If it is not there.
+/// If the file does not exist.
 pub fn failpoints_binary() -> PathBuf {
     let path = profile_folder().join("coracle-failpoints");
     assert!(
@@ -128,7 +128,7 @@ impl Cluster {
         cluster
     }
 
-    /// Like `start`, for plugins that never end: its fsms have little fuel, so that a test need not wait for long.
+    /// Like `start`, but with a low fuel limit, so that plugins with infinite loops fail quickly.
     pub fn start_frugal(count: u64) -> Self {
         let fuel = "command_fuel = 50_000_000\nquery_fuel = 500_000_000\nstate_fuel_per_mib = 2_000_000_000";
         Self::start_with(count, &format!("\n[fsm]\n{fuel}\n"))
@@ -150,7 +150,7 @@ impl Cluster {
         cluster
     }
 
-    /// Certificates and configuration of `count` nodes; none is started.
+    /// Creates certificates and configuration files for `count` nodes, without starting them.
     pub fn init(count: u64) -> Self {
         Self::init_with(count, &[])
     }
@@ -171,8 +171,8 @@ impl Cluster {
         .0
     }
 
-    /// Starts a new cluster from a backup, and waits until it is healthy. Also answers what `coracle restore` has printed.
-    /// Here its nodes are numbered from 1, whatever their ids.
+    /// Starts a new cluster from a backup and waits until it is healthy. Also returns the output of `coracle restore`.
+    /// The harness numbers the nodes from 1, regardless of their actual ids.
     pub fn restore(arguments: &[&str]) -> (Self, serde_json::Value) {
         let (mut cluster, told) = Self::restore_stopped(arguments);
         for id in cluster.ids() {
@@ -188,14 +188,14 @@ impl Cluster {
         Self::lay_out(&binary(), &line, Some("--new-cluster"))
     }
 
-    /// `flag`: what stands before the folder.
+    /// Runs a command that creates a cluster's files. `flag` precedes the directory in the arguments.
     fn lay_out(
         program: &Path,
         arguments: &[&str],
         flag: Option<&str>,
     ) -> (Self, serde_json::Value) {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        // Room for nodes that join later.
+        // Reserve ports for nodes that join later.
         let ports = Ports::take(MAX_PORTS);
         let output = Command::new(program)
             .args(arguments)
@@ -237,17 +237,17 @@ impl Cluster {
         (cluster, json)
     }
 
-    /// Where `coracle init` has written what the command line knows of this cluster.
+    /// Returns the path of the contexts file that `coracle init` wrote.
     fn contexts(&self) -> PathBuf {
         self.folder.path().join(CONTEXTS)
     }
 
-    /// The folder of the whole cluster.
+    /// Returns the temporary directory that contains all files of the cluster.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Where a node keeps its data.
+    /// Returns a node's data directory.
     pub fn data(&self, id: u64) -> PathBuf {
         self.node(id)
             .config
@@ -256,7 +256,7 @@ impl Cluster {
             .join("data")
     }
 
-    /// Where all nodes keep what they have compiled.
+    /// Returns the directory of compiled plugins, which all nodes share.
     pub fn compiled(&self) -> PathBuf {
         self.data(1).join("../../compiled")
     }
@@ -307,7 +307,7 @@ impl Cluster {
         node.process = Some(process);
     }
 
-    /// Ends a node as a crash does: SIGKILL.
+    /// Crashes a node with SIGKILL.
     pub fn kill(&mut self, id: u64) {
         if let Some(mut process) = self.node_mut(id).process.take() {
             process.kill().expect("a child can be killed");
@@ -315,14 +315,14 @@ impl Cluster {
         }
     }
 
-    /// Asks a node to end: SIGTERM. Answers how it ended.
+    /// Shuts a node down with SIGTERM and returns its exit status.
     pub fn stop(&mut self, id: u64) -> ExitStatus {
         let mut process = self.node_mut(id).process.take().expect("the node runs");
         signal("TERM", process.id());
         process.wait().expect("a child ends")
     }
 
-    /// Stops a node's clock: SIGSTOP.
+    /// Suspends a node with SIGSTOP.
     pub fn pause(&self, id: u64) {
         signal(
             "STOP",
@@ -330,12 +330,12 @@ impl Cluster {
         );
     }
 
-    /// Has a node read its configuration again: SIGHUP.
+    /// Sends SIGHUP, which makes a node reload its configuration.
     pub fn hang_up(&self, id: u64) {
         signal("HUP", self.process_id(id).expect("the node runs"));
     }
 
-    /// Lets a paused node go on: SIGCONT.
+    /// Resumes a suspended node with SIGCONT.
     pub fn resume(&self, id: u64) {
         signal(
             "CONT",
@@ -343,7 +343,7 @@ impl Cluster {
         );
     }
 
-    /// Waits until a node that should end by itself has ended.
+    /// Waits for a node to exit by itself.
     pub fn wait_for_exit(&mut self, id: u64) -> ExitStatus {
         let mut process = self.node_mut(id).process.take().expect("the node runs");
         eventually("the node to end", || match process.try_wait() {
@@ -353,24 +353,24 @@ impl Cluster {
         })
     }
 
-    /// Whether a node's process is there.
+    /// Returns true if the node has a process.
     pub fn is_running(&self, id: u64) -> bool {
         self.node(id).process.is_some()
     }
 
-    /// The ids of the nodes whose processes are there.
+    /// Returns the ids of the nodes that have a process.
     pub fn running(&self) -> Vec<u64> {
         let mut ids = self.ids();
         ids.retain(|id| self.is_running(*id));
         ids
     }
 
-    /// The process of a node that runs.
+    /// Returns the process id of a running node.
     pub fn process_id(&self, id: u64) -> Option<u32> {
         self.node(id).process.as_ref().map(Child::id)
     }
 
-    /// What a node wrote to stderr, over all its lives.
+    /// Returns a node's stderr output, across all restarts.
     pub fn log(&self, id: u64) -> String {
         std::fs::read_to_string(self.log_path(id)).unwrap_or_default()
     }
@@ -404,7 +404,7 @@ impl Cluster {
             .expect("a client")
     }
 
-    /// A client of all nodes that there are or may be, up to `last`.
+    /// Returns a client for nodes 1 to `last`, including nodes that have not joined yet.
     pub fn client_up_to(&self, last: u64) -> Client {
         let endpoints = (1..=last).map(|id| {
             let (_, http) = self.addresses(id);
@@ -419,7 +419,7 @@ impl Cluster {
             .expect("a client")
     }
 
-    /// Where node `id` is, or will be: QUIC and HTTP.
+    /// Returns the QUIC and HTTP addresses reserved for node `id`.
     pub fn addresses(&self, id: u64) -> (String, String) {
         let port = self.ports.base + u16::try_from(2 * (id - 1)).expect("few nodes");
         (
@@ -428,17 +428,17 @@ impl Cluster {
         )
     }
 
-    /// Notes a node that a test has started itself; it must have the next id.
+    /// Registers a node that a test started itself. The node must have the next id.
     pub(crate) fn add(&mut self, node: Node) {
         self.nodes.push(node);
     }
 
-    /// Runs a future to its end.
+    /// Runs a future to completion.
     pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }
 
-    /// The runtime, to run a load beside the test.
+    /// Returns the runtime, for spawning background work.
     pub fn runtime(&self) -> &Runtime {
         &self.runtime
     }
@@ -449,7 +449,7 @@ impl Cluster {
         output.expect("coracle runs")
     }
 
-    /// The command line with this cluster's endpoints, to be run beside other things.
+    /// Builds a CLI command with this cluster's endpoints, without running it.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let endpoints: Vec<&str> = self.nodes.iter().map(|node| node.http.as_str()).collect();
         let mut command = Command::new(binary());
@@ -462,7 +462,7 @@ impl Cluster {
         command
     }
 
-    /// Like `coracle`, and it must succeed; answers stdout.
+    /// Runs the CLI, asserts that it succeeds, and returns its stdout.
     pub fn coracle_ok(&self, arguments: &[&str]) -> String {
         let output = self.coracle(arguments);
         assert!(
@@ -485,13 +485,13 @@ impl Cluster {
         self.coracle_ok(&arguments);
     }
 
-    /// What a node says of itself.
+    /// Requests a node's status.
     pub fn status(&self, id: u64) -> Result<Status, String> {
         self.run(self.client_of(&[id]).status())
             .map_err(|error| error.to_string())
     }
 
-    /// What a node says of one fsm.
+    /// Requests the status of an fsm's replica on a node.
     pub fn fsm_status(&self, id: u64, fsm: &str) -> Result<FsmStatus, String> {
         let status = self.status(id)?;
         status
@@ -509,7 +509,7 @@ impl Cluster {
         });
     }
 
-    /// Waits until a running node knows the leader of group 0; answers it.
+    /// Waits until a running node knows the leader of group 0, and returns the leader's id.
     pub fn wait_for_leader(&self) -> u64 {
         let running = self.running();
         eventually("a leader of group 0", || {
@@ -523,7 +523,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until a running node leads the group of an fsm; answers it.
+    /// Waits until a running node leads an fsm, and returns that node's id.
     pub fn wait_for_fsm_leader(&self, fsm: &str) -> u64 {
         let running = self.running();
         eventually("a leader of the fsm", || {
@@ -538,8 +538,8 @@ impl Cluster {
         })
     }
 
-    /// Waits until all running nodes have applied the same index of an fsm, and answers its
-    /// chain's head after checking that it is the same everywhere.
+    /// Waits until all running nodes have applied the same index of an fsm, and asserts that their outcome chains
+    /// agree. Returns the index and the chain head.
     pub fn converged_chain(&self, fsm: &str) -> (u64, String) {
         let running = self.running();
         let statuses = eventually("all nodes to apply the same index", || {

@@ -1,4 +1,4 @@
-//! A server for hooks on loopback, which remembers its requests and responds as a test says.
+//! A webhook server on loopback that records requests and sends the responses that a test chooses.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -6,17 +6,17 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// The secret with which the hooks of tests sign.
+/// The signing secret of the webhooks in tests.
 pub const HOOK_SECRET: &str = "whsec_UXg3WmsyV3Y5SnE0WHpCNW5SOHRMbTNZ";
 
-/// A server for hooks, which ends when it is dropped.
+/// A webhook server that stops when dropped.
 #[derive(Debug)]
 pub struct HookServer {
     address: SocketAddr,
     requests: Arc<Mutex<Vec<HookRequest>>>,
 }
 
-/// A request that has arrived whole.
+/// A completely received request.
 #[derive(Debug, Clone, Default)]
 pub struct HookRequest {
     /// The first line, such as `POST /charge HTTP/1.1`.
@@ -53,13 +53,15 @@ impl HookServer {
                     return;
                 }
                 let (shared, respond) = (shared.clone(), Arc::clone(&respond));
-                // A node that stands still must not keep the next leader's request from being read.
+                // A suspended node must not block the next leader's request.
                 thread::spawn(move || {
                     let mut request = HookRequest::read(&stream).ok()?;
                     let requests = shared.upgrade()?;
                     let mut requests = requests.lock().ok()?;
-                    request.earlier_tries =
-                        requests.iter().filter(|it| it.id() == request.id()).count();
+                    request.earlier_tries = requests
+                        .iter()
+                        .filter(|earlier| earlier.id() == request.id())
+                        .count();
                     let response = respond(&request);
                     requests.push(request);
                     drop(requests);
@@ -70,7 +72,7 @@ impl HookServer {
         Self { address, requests }
     }
 
-    /// Returns where it listens, for `coracle tenant hooks --allow` and for a URL.
+    /// Returns the listen address, for `coracle tenant hooks --allow` and for URLs.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -87,7 +89,7 @@ impl HookServer {
 impl Drop for HookServer {
     fn drop(&mut self) {
         self.requests = Arc::default();
-        // It wakes the listener, which then finds the requests gone.
+        // Wake the listener, which exits when it finds the request list dropped.
         let _closed = TcpStream::connect(self.address);
     }
 }
@@ -111,7 +113,7 @@ impl HookRequest {
         let length = request
             .headers
             .get("content-length")
-            .and_then(|it| it.parse().ok());
+            .and_then(|value| value.parse().ok());
         let mut body = vec![0; length.unwrap_or(0)];
         reader.read_exact(&mut body)?;
         request.body = String::from_utf8(body).map_err(io::Error::other)?;

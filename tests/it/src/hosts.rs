@@ -1,4 +1,4 @@
-//! Machines in network namespaces, which know each other by a hosts file of their own.
+//! Simulated hosts in network namespaces, which resolve each other's names through a private hosts file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -9,16 +9,16 @@ use tempfile::TempDir;
 
 use crate::{TOKEN, binary, eventually, skip};
 
-/// Tells a test that it runs in a network of its own.
+/// The environment variable that tells a test that it is already inside its network namespace.
 const INSIDE: &str = "CORACLE_TEST_INSIDE";
 
-/// A switch, at which the test itself has the address 192.0.2.254; and no name server.
+/// The script that creates a bridge, on which the test has the address 192.0.2.254, and disables DNS.
 const SWITCH: &str = "ip link set lo up && ip link add name switch type bridge && ip link set switch up \
     && ip addr add 192.0.2.254/24 dev switch && mount -t tmpfs run /run \
     && touch /run/hosts && mount --bind /run/hosts /etc/hosts \
     && echo 'hosts: files' >/run/nsswitch && mount --bind /run/nsswitch /etc/nsswitch.conf";
 
-/// A network of machines. Their processes end with it.
+/// A network of simulated hosts. Dropping the network kills their processes.
 #[derive(Debug)]
 pub struct Hosts {
     folder: TempDir,
@@ -28,7 +28,7 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// A network that nobody else is in. Outside of it the test is run again inside, and there is none.
+    /// Returns the private network. Outside the namespace, reruns the test inside a new one and returns `None`.
     pub fn enter() -> Option<Self> {
         if std::env::var_os(INSIDE).is_some() {
             let hosts = Self {
@@ -67,12 +67,12 @@ impl Hosts {
         None
     }
 
-    /// Where commands run, and where the folders of nodes are.
+    /// Returns the working directory of commands, which contains the nodes' directories.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Plugs in a machine with the address 192.0.2.`last`. Its name does not resolve yet.
+    /// Adds a host with the address 192.0.2.`last`. Its name does not resolve yet.
     pub fn add(&self, host: &str, last: u8) {
         self.shell(&format!(
             "ip netns add {host} && ip link add name {host} type veth peer name eth0 netns {host} \
@@ -82,7 +82,7 @@ impl Hosts {
         self.set_address(host, last);
     }
 
-    /// Gives a machine another address, whatever runs on it.
+    /// Changes a host's address, even while a node runs there.
     pub fn set_address(&self, host: &str, last: u8) {
         self.shell(&format!(
             "nsenter --net=/run/netns/{host} sh -c 'ip addr flush dev eth0 && ip addr add 192.0.2.{last}/24 dev eth0' \
@@ -90,7 +90,7 @@ impl Hosts {
         ));
     }
 
-    /// Has a name resolve to 192.0.2.`last` from now on.
+    /// Makes a name resolve to 192.0.2.`last`.
     pub fn name(&mut self, name: &str, last: u8) {
         self.names.insert(name.to_owned(), last);
         self.publish();
@@ -113,7 +113,7 @@ impl Hosts {
         assert!(output.status.success(), "{script}: {said}");
     }
 
-    /// Runs the command line beside the machines, with no more than its context; answers stdout, or else stderr.
+    /// Runs the CLI outside the hosts, configured only by its context. Returns stdout, or stderr on failure.
     pub fn coracle(&self, line: &str) -> Result<String, String> {
         let output = self.prepared(binary()).args(line.split(' ')).output();
         let output = output.expect("coracle runs");
@@ -124,7 +124,7 @@ impl Hosts {
         }
     }
 
-    /// The same until it succeeds.
+    /// Retries a CLI command until it succeeds, and returns its stdout.
     pub fn until(&self, line: &str) -> String {
         eventually(line, || self.coracle(line))
     }
@@ -134,7 +134,7 @@ impl Hosts {
         self.start_after(host, "true", arguments);
     }
 
-    /// The same after a script, whose mounts and variables only this node has.
+    /// Like `start`, but first runs a script whose mounts and variables apply only to this node.
     pub fn start_after(&mut self, host: &str, script: &str, arguments: &str) {
         let log = File::options()
             .create(true)
@@ -161,14 +161,14 @@ impl Hosts {
         assert!(before.is_none(), "{host} runs a node already");
     }
 
-    /// Ends the node of a machine as a crash does.
+    /// Crashes the node on a host.
     pub fn kill(&mut self, host: &str) {
         let mut node = self.nodes.remove(host).expect("it was started");
         node.kill().expect("a child can be killed");
         node.wait().expect("a killed child ends");
     }
 
-    /// Waits until the node of a machine has said this.
+    /// Waits until the log of the node on a host contains `words`.
     pub fn wait_for_log(&self, host: &str, words: &str) {
         eventually(&format!("{host} to say {words:?}"), || {
             let log = self.log(host);

@@ -21,7 +21,7 @@ impl Cluster {
     /// A lock ends with its holder, so a test that dies leaves no node hanging.
     pub fn start_node_with_sync_gate(&mut self, id: u64) -> File {
         let [source, library, gate] =
-            ["hung_disk.c", "hung_disk.so", "gate"].map(|it| self.folder().join(it));
+            ["hung_disk.c", "hung_disk.so", "gate"].map(|name| self.folder().join(name));
         fs::write(&source, include_str!("hung_disk.c")).expect("the folder takes a file");
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-o"]);

@@ -1,4 +1,4 @@
-//! Nodes that come with a ticket.
+//! Adds nodes to a test cluster with join tickets, and removes nodes.
 
 use std::fs::File;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::wait::eventually;
 use crate::{Cluster, binary};
 
 impl Cluster {
-    /// A ticket that is good once, for an hour.
+    /// Creates a single-use ticket that is valid for an hour.
     pub fn ticket(&self, role: MemberRole) -> String {
         let token = CreateTicket {
             role,
@@ -25,7 +25,7 @@ impl Cluster {
         made.ticket
     }
 
-    /// Starts a new node with a ticket, under the next id; answers the id at once.
+    /// Starts a new node with a ticket and returns its id, without waiting for the join.
     pub fn start_joining(&mut self, ticket: &str) -> u64 {
         self.start_joining_from(&binary(), ticket)
     }
@@ -51,12 +51,12 @@ impl Cluster {
         id
     }
 
-    /// Lets a node join, and waits until it is what its ticket makes of it in every group.
+    /// Joins a new node and waits until it has `role` in every group.
     pub fn join(&mut self, role: MemberRole) -> u64 {
         let ticket = self.ticket(role);
         let id = self.start_joining(&ticket);
         self.wait_for_role(id, role);
-        // A learner has its role before it has written its folder.
+        // A learner gets its role before it has initialized its directory.
         eventually("the new node to write its folder", || {
             let has_joined = self.config(id).exists();
             has_joined.then_some(()).ok_or_else(|| self.log(id))
@@ -64,7 +64,7 @@ impl Cluster {
         id
     }
 
-    /// Tries to join as node `id`, which must fail; answers how.
+    /// Attempts a join as node `id` that must fail, and returns the process output.
     pub fn join_fails(&self, ticket: &str, id: u64) -> Output {
         let output = self
             .join_command(&binary(), ticket, id)
@@ -84,7 +84,7 @@ impl Cluster {
         command
     }
 
-    /// Waits until a node has this role and every group has followed.
+    /// Waits until a node has `role` in the cluster and in every group.
     pub fn wait_for_role(&self, id: u64, role: MemberRole) {
         eventually("a node to have its role in every group", || {
             let list = self.members()?;

@@ -1,4 +1,4 @@
-//! Writers that keep going while the test breaks things, and remember what was acknowledged.
+//! Background writers that run during faults and record which writes were acknowledged.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,10 +10,10 @@ use tokio::task::JoinHandle;
 use crate::Cluster;
 use crate::wait::eventually;
 
-/// Writers of one load.
+/// The number of concurrent writers.
 const WRITERS: u64 = 4;
 
-/// Between two looks of a writer that stands still.
+/// The polling interval of a paused writer.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Writers that put distinct keys into the fsm `kv`, each waiting for its answer.
@@ -26,11 +26,11 @@ pub struct Load {
 #[derive(Debug)]
 struct Shared {
     fsm: String,
-    /// Between two writes of a writer.
+    /// The delay between a writer's writes.
     rest: Duration,
     stop: AtomicBool,
     paused: AtomicBool,
-    /// Writers that stand still because of that.
+    /// The number of writers that have paused.
     idle: AtomicU64,
     acknowledged: Mutex<Vec<String>>,
     count: AtomicU64,
@@ -39,22 +39,22 @@ struct Shared {
 }
 
 impl Load {
-    /// Starts them on all nodes of a cluster.
+    /// Starts writers that use all nodes of a cluster.
     pub fn start(cluster: &Cluster, fsm: &str) -> Self {
         Self::start_with(cluster, fsm, Duration::ZERO, || cluster.client())
     }
 
-    /// Starts them with a rest after each write, so that they take little of the machine.
+    /// Starts writers that sleep for `rest` after each write, to limit their CPU use.
     pub fn start_calm(cluster: &Cluster, fsm: &str, rest: Duration) -> Self {
         Self::start_with(cluster, fsm, rest, || cluster.client())
     }
 
-    /// Starts them on all nodes that a cluster has or may come to have, up to `last`.
+    /// Starts writers that use nodes 1 to `last`, including nodes that join later.
     pub fn start_up_to(cluster: &Cluster, fsm: &str, last: u64) -> Self {
         Self::start_with(cluster, fsm, Duration::ZERO, || cluster.client_up_to(last))
     }
 
-    /// Like `start_up_to`, with a rest after each write.
+    /// Like `start_up_to`, but sleeps for `rest` after each write.
     pub fn start_calm_up_to(cluster: &Cluster, fsm: &str, rest: Duration, last: u64) -> Self {
         Self::start_with(cluster, fsm, rest, || cluster.client_up_to(last))
     }
@@ -91,7 +91,7 @@ impl Load {
         self.shared.count.load(Ordering::SeqCst)
     }
 
-    /// How long the writes took that were acknowledged since this was last asked.
+    /// Returns the latencies of the writes acknowledged since the previous call.
     pub fn latencies(&self) -> Vec<Duration> {
         let latencies = self.shared.latencies.lock();
         std::mem::take(&mut *latencies.expect("no writer panicked"))
@@ -119,7 +119,7 @@ impl Load {
         });
     }
 
-    /// Makes the writers stand still; when this returns, none waits for an answer.
+    /// Pauses the writers and waits until no write is in flight.
     pub fn pause(&self) {
         self.shared.paused.store(true, Ordering::SeqCst);
         eventually("the writers to stand still", || {
@@ -130,7 +130,7 @@ impl Load {
         });
     }
 
-    /// Lets them go on.
+    /// Resumes the writers.
     pub fn resume(&self) {
         self.shared.paused.store(false, Ordering::SeqCst);
     }

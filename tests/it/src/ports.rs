@@ -1,23 +1,22 @@
-//! Ports that are free right now, and stay ours.
+//! Reserves blocks of free ports, so that concurrent tests do not collide.
 
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Below the range from which the kernel picks for outgoing connections.
+/// The lowest port used. The blocks lie below the kernel's ephemeral port range.
 const FIRST: u16 = 12_000;
 
-/// Ports in one block; the last one guards the others.
+/// The number of ports in a block. The last port is bound as a lock on the block.
 const BLOCK: u16 = 32;
 
-/// Ports of a block that are for nodes.
+/// The number of ports in a block that nodes can use.
 pub(crate) const MAX_PORTS: u16 = BLOCK - 2;
 
 const BLOCKS: u16 = 500;
 
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
-/// Consecutive ports for one cluster. Other test processes look for the same blocks, and a block
-/// whose guard is bound is taken.
+/// A block of consecutive ports for one cluster. Other test processes skip a block whose last port is bound.
 #[derive(Debug)]
 pub struct Ports {
     pub base: u16,

@@ -10,10 +10,10 @@ pub const V0_2_0: &str = "bb35cae";
 /// The commit of release 0.3.0.
 pub const V0_3_0: &str = "642a4fd";
 
-/// Writes the contents that the repository's folder `path` had at `commit` into `target`. An empty path is the root.
+/// Writes the contents that the repository's directory `path` had at `commit` into `target`. An empty path is the root.
 ///
 /// # Panics
-/// If the clone lacks the commit, or the commit lacks the folder.
+/// If the clone lacks the commit, or the commit lacks the directory.
 pub fn export(commit: &str, path: &str, target: &Path) {
     let archive = tempfile::NamedTempFile::new().expect("a temporary file");
     let output = Command::new("git")

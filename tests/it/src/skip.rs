@@ -1,8 +1,8 @@
-//! Tests whose tool is missing.
+//! Skips tests that need a tool which is not installed.
 
 use std::io::Write as _;
 
-/// Says that this test leaves something out, and why.
+/// Reports that the current test skips a check, with the reason.
 ///
 /// # Panics
 /// In CI, which has to have every tool.

@@ -2,17 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-/// How long a test waits for something that should happen within a second or two: machines are
-/// slow and noisy.
+/// The default timeout. Most conditions hold within seconds, but test machines can be slow or overloaded.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// Waits until `look` gives a value.
+/// Polls `look` until it returns `Ok`.
 ///
 /// # Panics
-/// After a minute, with `what` and the last reason it gave.
+/// After a minute, with `what` and the last error.
 pub fn eventually<T>(what: &str, look: impl FnMut() -> Result<T, String>) -> T {
     eventually_for(TIMEOUT, what, look)
 }

@@ -1,4 +1,4 @@
-//! `coracle dev`, as somebody at its prompt sees it.
+//! Drives the interactive prompt of `coracle dev`.
 
 use std::fs;
 use std::io::Write as _;
@@ -10,24 +10,24 @@ use tempfile::TempDir;
 
 use crate::{Project, command};
 
-/// The first build on a machine compiles the language's own library, too.
+/// The timeout for expected output. The first build on a machine also compiles the language's standard library.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// The file with all that it has printed.
+/// The file that captures the output.
 const SCREEN: &str = "screen";
 
-/// A running `coracle dev`; its process ends with it.
+/// A running `coracle dev`, which is killed when dropped.
 #[derive(Debug)]
 pub struct Dev {
     process: Child,
     folder: TempDir,
-    /// Bytes of the screen that were read already.
+    /// The number of output bytes already consumed.
     seen: usize,
     banner: String,
 }
 
 impl Dev {
-    /// Starts it, and waits for its prompt.
+    /// Starts `coracle dev` and waits for its prompt.
     pub fn start(project: &Project) -> Self {
         Self::start_with(project, &[])
     }
@@ -43,7 +43,11 @@ impl Dev {
         let line = format!("exec nice -n 10 '{}' dev", binary().display());
         let mut script = Command::new("script");
         script.args(["--quiet", "--command", &line, "/dev/null"]);
-        script.envs(plain.get_envs().filter_map(|(name, it)| Some((name, it?))));
+        script.envs(
+            plain
+                .get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
         script.current_dir(project.folder());
         Self::run(script)
     }
@@ -79,10 +83,10 @@ impl Dev {
         self.wait_for(expected)
     }
 
-    /// Waits for a text, and answers what was printed between the last one and it.
+    /// Waits for `text`, and returns the output since the previous match.
     ///
     /// # Panics
-    /// If it does not come.
+    /// On timeout.
     pub fn wait_for(&mut self, text: &str) -> String {
         eventually_for(PATIENCE, text, || {
             let screen = fs::read(self.folder.path().join(SCREEN)).expect("the file");

@@ -24,7 +24,7 @@ pub const LANGUAGES: [&str; 8] = [
     "python",
 ];
 
-/// A project in a temporary folder.
+/// A plugin project in a temporary directory.
 #[derive(Debug)]
 pub struct Project {
     home: TempDir,
@@ -32,8 +32,8 @@ pub struct Project {
 }
 
 impl Project {
-    /// Begins one from a template. None, with a word about it, if the tools of the language cannot be had. Projects in Rust
-    /// share cargo's folder, so each needs a name of its own.
+    /// Creates a project from a template. Reports a skip and returns `None` if the language's tools are unavailable.
+    /// Rust projects share a target directory, so each needs a unique name.
     ///
     /// # Panics
     /// If `coracle new` fails.
@@ -53,18 +53,18 @@ impl Project {
         Some(project)
     }
 
-    /// Its folder.
+    /// Returns the project directory.
     pub fn folder(&self) -> PathBuf {
         self.home.path().join(&self.name)
     }
 
-    /// Runs the command line in the folder.
+    /// Runs the CLI in the project directory.
     pub fn coracle(&self, arguments: &[&str]) -> Output {
         let output = command(&self.folder(), arguments).output();
         output.expect("coracle runs")
     }
 
-    /// Replaces a text wherever it stands in one of its files.
+    /// Replaces every occurrence of `old` in a project file.
     ///
     /// # Panics
     /// If the text is not there.
@@ -84,7 +84,7 @@ impl Project {
         std::fs::copy(self.component(), self.folder().join("old.wasm")).expect("it was built");
     }
 
-    /// Whether its component names this interface of the contract.
+    /// Returns true if the built component imports this contract interface.
     ///
     /// # Panics
     /// If it is not built.
@@ -93,7 +93,7 @@ impl Project {
         String::from_utf8_lossy(&component).contains(&format!("coracle:fsm/{interface}@"))
     }
 
-    /// Where its component is once it is built.
+    /// Returns the path of the built component.
     pub fn component(&self) -> PathBuf {
         self.folder().join(format!("{}.wasm", self.name))
     }
@@ -117,7 +117,7 @@ fn has_packages(project: &Path) -> bool {
 }
 
 fn command(folder: &Path, arguments: &[&str]) -> Command {
-    // Nodes compile at this priority. Builds of another test must not keep them from it until their time is over.
+    // Build at the priority at which nodes compile, so that builds cannot starve another test's nodes into a timeout.
     let mut command = Command::new("nice");
     command.args(["-n", "10"]).arg(binary());
     command.current_dir(folder).args(arguments);
@@ -126,17 +126,17 @@ fn command(folder: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// Where projects keep the dependencies that they have in common.
+/// Returns the directory in which projects share their built dependencies.
 ///
 /// # Panics
-/// If the program is not in cargo's target folder.
+/// If the program is not in cargo's target directory.
 pub fn shared_target() -> PathBuf {
     let programs = binary();
     let target = programs.ancestors().nth(2).expect("target/debug/coracle");
     target.join("languages")
 }
 
-/// What a command prints that must succeed.
+/// Returns the output of a command that must have succeeded.
 ///
 /// # Panics
 /// If it fails.

@@ -13,7 +13,7 @@ use crate::{Project, shared_target, succeed};
 const VITEST: &str = "vitest@4.1.12";
 
 impl Project {
-    /// Runs `pytest`, `npm test`, `go test` or `cargo test`. None, with a word about it, if that is missing.
+    /// Runs `pytest`, `npm test`, `go test` or `cargo test`. Reports a skip and returns `None` if the tool is missing.
     ///
     /// # Panics
     /// If vitest cannot be installed.
@@ -32,11 +32,13 @@ impl Project {
         let mut runner = Command::new(program);
         runner.args(arguments).current_dir(self.folder());
         let output = runner.env("CARGO_TARGET_DIR", shared_target()).output();
-        output.map_err(|it| skip(&format!("{program}: {it}"))).ok()
+        output
+            .map_err(|error| skip(&format!("{program}: {error}")))
+            .ok()
     }
 }
 
-/// Packages that have vitest. They are installed once, since that takes longer than all the tests.
+/// Returns a shared installation of vitest. Installing takes longer than all the tests, so it happens once.
 fn vitest() -> &'static PathBuf {
     static PACKAGES: OnceLock<PathBuf> = OnceLock::new();
     PACKAGES.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! An fsm without a node, for tests that give millions of commands.
+//! Runs an fsm without a node, for tests that apply millions of commands.
 
 use std::collections::HashSet;
 use std::fs;
@@ -12,7 +12,7 @@ use coracle_languages::{Project, succeed};
 use coracle_node::config::new_fsm_limits;
 use coracle_runtime::{Engine, Instance, Plugin};
 
-/// What a node counts for a timer beside its command.
+/// The bytes that a node charges per timer in addition to its command.
 const TIMER_OVERHEAD: u64 = 128;
 
 /// Builds and compiles a project.
@@ -43,7 +43,7 @@ impl<'p> Bare<'p> {
             epoch: engine.newest(),
         };
         let mut unread = state.map(Unread);
-        let source = unread.as_mut().map(|it| it as &mut dyn Source);
+        let source = unread.as_mut().map(|source| source as &mut dyn Source);
         let started = plugin.start(&spec, &entry(0), source, false);
         Self {
             plugin,
@@ -64,8 +64,8 @@ impl<'p> Bare<'p> {
         self.instance.memory_bytes() * 100 / self.spec.limits.memory_bytes
     }
 
-    /// The results of commands that come in one entry. Together they may use only the fuel of one, because a pause that
-    /// needs a batch would stop an fsm whose commands come alone.
+    /// Applies commands as one entry and returns their results. The batch gets the fuel of a single command, because a
+    /// pause that needs a whole batch's fuel would stop an fsm that receives commands one at a time.
     pub(crate) fn apply(&mut self, commands: &[String]) -> Vec<String> {
         self.index += 1;
         let mut frame = Vec::new();
@@ -77,7 +77,10 @@ impl<'p> Bare<'p> {
             None => {
                 let replies = self.instance.apply(&entry(self.index), &frame);
                 let replies = replies.unwrap_or_else(|fault| panic!("{place}: {fault}"));
-                replies.into_iter().map(|it| result(it, &place)).collect()
+                replies
+                    .into_iter()
+                    .map(|reply| result(reply, &place))
+                    .collect()
             }
         };
         let (fuel, limits) = (self.instance.fuel_used() - before, &self.spec.limits);

@@ -1,4 +1,4 @@
-//! What a language has works in a plugin, or says why not.
+//! Tests that a language's built-in features work in a plugin, or fail with a clear error.
 
 use std::fs;
 use std::path::Path;
@@ -50,7 +50,7 @@ fn typescript_has_clones_urls_encoders_and_dates_in_schemas() {
     let result = &schema
         .methods
         .iter()
-        .find(|it| it.name == "visit")
+        .find(|method| method.name == "visit")
         .expect("a method")
         .result;
     assert_eq!(

@@ -20,7 +20,7 @@ const BATCH: usize = 250;
 /// The objects that each command of the depot adds.
 const OBJECTS_PER_COMMAND: usize = 20;
 
-/// The garbage of so many commands is more than half of the memory.
+/// Enough commands for their garbage to exceed half of the memory.
 const GARBAGE_COMMANDS: usize = 60_000;
 
 /// Follows the number in a key. Shorter ones would only make the test longer.
@@ -30,7 +30,7 @@ const PADDING: &str = "-of-a-customer-with-a-name-of-usual-length";
 struct Template {
     name: &'static str,
     add: fn(usize) -> String,
-    /// A query about an item, and a part of its answer if there are so many.
+    /// Returns a query for an item, and part of the expected reply given the total number of items.
     ask: fn(usize, usize) -> (String, String),
     /// Removes these items, and gets the results with which they were added.
     remove: fn(&mut Bare<'_>, Range<usize>, &[String]),
@@ -53,7 +53,7 @@ const QUEUE: Template = Template {
         apply_each(fsm, items.clone(), |n| {
             let fields =
                 taken[n - items.start].strip_prefix(&format!(r#"{{"job":"{n}{PADDING}","#));
-            let ticket = fields.and_then(|it| it.split(',').next());
+            let ticket = fields.and_then(|fields| fields.split(',').next());
             format!("done {{{}}}", ticket.expect("the jobs come in their order"))
         });
     },
@@ -91,7 +91,7 @@ const CONFIG: Template = Template {
         let found = apply_each(fsm, items, |n| {
             format!(r#"remove {{"key":"{n}{PADDING}"}}"#)
         });
-        assert!(found.iter().all(|it| it == "true"), "{found:?}");
+        assert!(found.iter().all(|reply| reply == "true"), "{found:?}");
     },
 };
 
@@ -111,7 +111,7 @@ const LOCK: Template = Template {
     },
 };
 
-/// Adds items until the fsm has so many percent of its memory, and appends their results.
+/// Adds items until the fsm uses `percent` of its memory, and appends their results.
 fn fill(fsm: &mut Bare<'_>, percent: u64, add: fn(usize) -> String, results: &mut Vec<String>) {
     while fsm.percent() < percent {
         results.extend(apply_each(fsm, results.len()..results.len() + BATCH, add));
@@ -197,7 +197,7 @@ fn template_works(language: &str, template: &Template) {
     });
 }
 
-/// `main`: where the machine stands in a project. `capacity/` has a depot under that name.
+/// `main` is the path of the state machine's source in a project. `capacity/` has a depot with the same file name.
 fn queue_works_and_becomes_a_depot(language: &str, main: &str) {
     with_template(language, &QUEUE, |engine, queue| {
         let (state, jobs) = is_filled_upgraded_and_drained(engine, queue, &QUEUE);

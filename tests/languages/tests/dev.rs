@@ -1,4 +1,4 @@
-//! An author saves a file while `coracle dev` runs.
+//! Tests reloading in `coracle dev` when a source file is saved.
 
 use std::net::TcpListener;
 

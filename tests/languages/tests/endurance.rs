@@ -59,7 +59,9 @@ fn keeps_its_memory_flat(language: &str) {
         let replies = machine
             .apply(&at(index + 1), &frame)
             .expect("no command fails");
-        let refused = replies.iter().filter(|it| matches!(it, Reply::Refused(_)));
+        let refused = replies
+            .iter()
+            .filter(|reply| matches!(reply, Reply::Refused(_)));
         assert_eq!(refused.count() as u64, GROUP / 5, "{replies:?}");
         memory.push(machine.memory_bytes());
     }

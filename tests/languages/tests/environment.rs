@@ -1,4 +1,4 @@
-//! What a machine may know of the world. The template `lock` shows the time.
+//! Tests the environment that a state machine can observe. The `lock` template covers the time.
 
 use std::fs;
 use std::path::Path;

@@ -20,7 +20,7 @@ fn project_of(page: &str, language: &str, files: &[&str]) -> Option<Project> {
     assert!(page.contains(&new), "{new}");
     let project = Project::new("locks", language, "lock")?;
     let (head, _) = page.split_once("## Its client").expect("a heading");
-    let listings = Vec::from_iter(blocks(head).filter(|it| it.kind != "console"));
+    let listings = Vec::from_iter(blocks(head).filter(|block| block.kind != "console"));
     assert_eq!(listings.len(), files.len());
     for (Block { text, .. }, file) in listings.into_iter().zip(files) {
         let made = fs::read_to_string(project.folder().join(file)).expect(file);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use coracle_languages::{Project, succeed};
 
-/// Each with its language and the rules that may be named for it.
+/// Each flawed plugin, with its language and the rules that may be reported for it.
 const FLAWED: &[(&str, &str, &[&str])] = &[
     ("alarm", "c", &["timer-gone"]),
     ("average", "c", &["lost-state"]),

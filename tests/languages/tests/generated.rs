@@ -24,8 +24,8 @@ const DESCRIBE: &str =
 /// The first block of a language in a section of the manual's page.
 fn example(section: &str, fence: &str) -> String {
     let page = read("docs/authors/generated-clients.md");
-    let section = page.split("\n## ").find(|it| it.starts_with(section));
-    let block = blocks(section.expect("a section")).find(|it| it.kind == fence);
+    let section = page.split("\n## ").find(|text| text.starts_with(section));
+    let block = blocks(section.expect("a section")).find(|block| block.kind == fence);
     block.expect("an example").text.to_owned()
 }
 
@@ -102,7 +102,9 @@ fn works(language: &str, ending: &str, client: &'static str, file: fn(&str) -> S
 
 #[test]
 fn in_python() {
-    works("python", "py", "python3 client.py", |it| format!("{it}.py"));
+    works("python", "py", "python3 client.py", |name| {
+        format!("{name}.py")
+    });
 }
 
 #[test]
@@ -111,11 +113,11 @@ fn in_typescript() {
         "typescript",
         "ts",
         "TZ=Asia/Tokyo node target/client.js",
-        |it| format!("{it}.ts"),
+        |name| format!("{name}.ts"),
     );
 }
 
 #[test]
 fn in_go() {
-    works("go", "go", "./client", |it| format!("{it}/{it}.go"));
+    works("go", "go", "./client", |name| format!("{name}/{name}.go"));
 }

@@ -1,4 +1,4 @@
-//! The transfer in every language, and what `coracle test` and `coracle dev` make of messages.
+//! Tests the transfer example in every language, and messages in `coracle test` and `coracle dev`.
 
 use std::fs;
 
@@ -43,7 +43,7 @@ fn bank(language: &str, main: &str) -> Option<Project> {
     Some(project)
 }
 
-/// Whether the script passes, and all that is said of it.
+/// Runs a script, and returns whether it passed and the full output.
 fn play(project: &Project, script: &str, options: &[&str]) -> (bool, String) {
     fs::write(project.folder().join("script.txt"), script).expect("a file");
     let tested = project.coracle(&[&["test"], options].concat());
@@ -67,7 +67,7 @@ fn passes(project: &Project, script: &str, options: &[&str]) {
 fn fails(project: &Project, script: &str, options: &[&str], words: &[&str]) {
     let (has_passed, report) = play(project, script, options);
     assert!(
-        !has_passed && words.iter().all(|it| report.contains(it)),
+        !has_passed && words.iter().all(|word| report.contains(word)),
         "{report}"
     );
 }
@@ -77,7 +77,7 @@ macro_rules! transfers {
         #[test]
         fn $language() {
             let page = read("docs/authors/messages-tools.md");
-            let script = String::from_iter(blocks(&page).map(|it| it.text)) + MORE;
+            let script = String::from_iter(blocks(&page).map(|block| block.text)) + MORE;
             if let Some(project) = bank(stringify!($language), $main) {
                 passes(&project, &script, &[]);
             }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use coracle_languages::{Project, succeed};
 
-/// Makes a project of the machine and the script in a folder of sources.
+/// Makes a project of the machine and the script in a directory of sources.
 pub(crate) fn scripted(name: &str, language: &str, sources: &str) -> Option<Project> {
     let project = Project::new(name, language, "counter")?;
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(sources);
@@ -60,7 +60,7 @@ fn a_machine_with_one_apply_does_not_import_methods() {
             continue;
         };
         succeed(project.coracle(&["build"]));
-        let imported = ["state", "methods", "caller"].map(|it| project.imports(it));
+        let imported = ["state", "methods", "caller"].map(|interface| project.imports(interface));
         assert_eq!(imported, [true, false, false], "{language}");
     }
 }

@@ -1,4 +1,4 @@
-//! What `docs/authors` shows is what `coracle new` makes, and its commands work.
+//! Tests that the listings in `docs/authors` match the output of `coracle new`, and that their commands work.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,7 +18,7 @@ fn page(language: &str) -> String {
     read(&format!("docs/authors/{name}.md"))
 }
 
-/// The texts of all files in a folder, at any depth.
+/// The texts of all files in a directory, at any depth.
 fn texts(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).into_iter().flatten();
     let paths = entries.map(|entry| entry.expect("an entry").path());
@@ -34,7 +34,7 @@ fn templates() -> BTreeSet<String> {
     let sdks = fs::read_dir(root().join("guest-sdk")).expect("the SDKs");
     let folders = sdks.map(|sdk| sdk.expect("an entry").path().join("templates"));
     let folders =
-        folders.chain(["state", "methods"].map(|it| root().join("tests/languages").join(it)));
+        folders.chain(["state", "methods"].map(|name| root().join("tests/languages").join(name)));
     let texts = folders.flat_map(|folder| texts(&folder));
     texts.map(|text| text.trim().to_owned()).collect()
 }
@@ -44,8 +44,8 @@ fn listings_are_the_templates() {
     let templates = templates();
     for language in LANGUAGES {
         let page = page(language);
-        let listings = blocks(&page).filter(|it| it.kind != "console");
-        for listing in listings.map(|it| it.text) {
+        let listings = blocks(&page).filter(|block| block.kind != "console");
+        for listing in listings.map(|block| block.text) {
             assert!(templates.contains(listing.trim()), "{language}: {listing}");
         }
     }
@@ -55,7 +55,7 @@ fn listings_are_the_templates() {
 fn the_smallest_machines_have_at_most_fifteen_lines_of_code() {
     for language in ["rust", "python", "javascript", "go"] {
         let page = page(language);
-        let counter = blocks(&page).find(|it| it.text.contains("Counter"));
+        let counter = blocks(&page).find(|block| block.text.contains("Counter"));
         let lines = counter.expect("a listing").text.lines();
         let code = lines.filter(|line| !line.is_empty() && !line.starts_with('/'));
         assert!(code.count() <= 15, "{language}");
@@ -66,7 +66,7 @@ fn the_smallest_machines_have_at_most_fifteen_lines_of_code() {
 fn a_page_opens_with_methods_timers_and_events() {
     for language in ["rust", "python", "javascript", "go"] {
         let page = page(language);
-        let first = blocks(&page).find(|it| it.kind != "console");
+        let first = blocks(&page).find(|block| block.kind != "console");
         let listing = first.expect("a listing").text.to_lowercase();
         let has = |call| listing.contains(call);
         assert!(
@@ -98,8 +98,8 @@ fn commands_lead_from_nothing_to_a_machine_that_answers() {
         };
         println!("{language}");
         let page = page(language) + &shared;
-        let consoles = blocks(&page).filter(|it| it.kind == "console");
-        let lines: Vec<&str> = consoles.flat_map(|it| it.text.lines()).collect();
+        let consoles = blocks(&page).filter(|block| block.kind == "console");
+        let lines: Vec<&str> = consoles.flat_map(|block| block.text.lines()).collect();
         let mut asked = 0;
         // `Project::new` has done the first lines, and `coracle dev` has tests of its own.
         for (at, line) in lines.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What `componentize-qjs` makes of the contract, without our SDK, becomes a plugin.
+//! Tests a plugin built with `componentize-qjs` from the contract alone, without the SDK.
 
 use std::fs;
 use std::path::Path;

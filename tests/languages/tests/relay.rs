@@ -1,4 +1,4 @@
-//! The state of one running fsm goes through all languages.
+//! Upgrades one running fsm through plugins in all languages.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn all_sdks_conform_and_carry_one_state_under_load() {
         let listed = cluster.run(cluster.client_of(&[3]).snapshots("kv"));
         let newest = listed.expect("a list").snapshots.pop();
         assert!(
-            newest.is_some_and(|it| it.image_only),
+            newest.is_some_and(|snapshot| snapshot.image_only),
             "{language} is not imaged"
         );
         let carried = cluster.coracle_ok(&["query", "kv", "get", "before"]);

@@ -43,8 +43,8 @@ pub(crate) fn blocks(page: &str) -> impl Iterator<Item = Block<'_>> {
 /// The commands of a console, each with the lines below it.
 pub(crate) fn commands(console: &str) -> impl Iterator<Item = (&str, Vec<&str>)> {
     let console = console.strip_prefix("$ ").expect("a command");
-    console.split("\n$ ").map(|it| {
-        let mut lines = it.lines();
+    console.split("\n$ ").map(|step| {
+        let mut lines = step.lines();
         (lines.next().expect("a command"), lines.collect())
     })
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::bare::{Bare, compiled};
 
-/// The text files below a folder, by relative path, with Unix line endings.
+/// The text files below a directory, by relative path, with Unix line endings.
 fn contents(folder: &Path) -> BTreeMap<PathBuf, String> {
     let (mut files, mut pending) = (BTreeMap::new(), vec![folder.to_owned()]);
     while let Some(path) = pending.pop() {

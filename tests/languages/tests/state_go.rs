@@ -1,4 +1,4 @@
-//! The state of a machine in Go comes back as it was saved.
+//! Tests that Go states survive saving and restoring unchanged.
 
 use std::fs;
 use std::path::Path;
@@ -76,7 +76,8 @@ fn a_field_is_renamed_dropped_and_retyped() {
     let (Some(before), Some(after)) = (built("shop_before"), built("shop_after")) else {
         return;
     };
-    let [before, after] = [&before, &after].map(|it| it.component().display().to_string());
+    let [before, after] =
+        [&before, &after].map(|project| project.component().display().to_string());
     let cluster = Cluster::start(1);
     cluster.coracle_ok(&["fsm", "create", "shop", &before]);
     cluster.coracle_ok(&["apply", "shop", "oar"]);

@@ -1,4 +1,4 @@
-//! The state of a machine in JavaScript or TypeScript comes back as it was saved.
+//! Tests that JavaScript and TypeScript states survive saving and restoring unchanged.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,12 @@ use coracle_languages::{Project, succeed};
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let entries = fs::read_dir(folder).expect("the sources");
-    entries.map(|it| it.expect("an entry").path()).collect()
+    entries
+        .map(|entry| entry.expect("an entry").path())
+        .collect()
 }
 
-/// Gives a project the files of a folder of `state/javascript`, and the packages that they import.
+/// Gives a project the files of a directory of `state/javascript`, and the packages that they import.
 fn fill(project: &Project, folder: &str, packages: &[&str]) {
     for file in files(&format!("state/javascript/{folder}")) {
         let name = file.file_name().expect("a name");

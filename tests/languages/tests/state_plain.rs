@@ -1,4 +1,4 @@
-//! C, C++ and Zig, which have only plain states: what they save comes back equal, or is refused by its field.
+//! Tests the plain states of C, C++ and Zig: a state restores unchanged, or saving fails and names the field.
 
 use std::fs;
 use std::path::Path;

@@ -10,7 +10,7 @@ use coracle_languages::{Project, succeed};
 /// Where `pip` puts a package in a project's virtual environment.
 const PACKAGES: &str = ".venv/lib/python3.11/site-packages";
 
-/// Copies the files of a folder of `state/python`.
+/// Copies the files of a directory of `state/python`.
 fn copy(folder: &str, to: &Path) {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("state/python");
     fs::create_dir_all(to).expect("a folder");
@@ -96,15 +96,15 @@ fn what_python_has_works_or_says_why_not(cluster: &Cluster) {
 }
 
 fn no_garbage_stops_it(cluster: &Cluster) {
-    // Together these too are larger than the memory, and each is part of what stays for a while.
+    // These values also exceed the memory in total, and each stays reachable for a while.
     let lines = cluster.folder().join("hoard.txt").display().to_string();
     fs::write(&lines, "{\"trial\":\"hoard\"}\n".repeat(400)).expect("a file");
     cluster.coracle_ok(&["apply", "rich", "--lines", &lines, "--concurrency", "1"]);
 
-    // This fuel pays for no walk through the heap.
+    // This fuel limit is too low for a full heap traversal.
     cluster.coracle_ok(&["fsm", "limits", "rich", "command_fuel=50000000"]);
     let grown = (0..150).map(|_| cluster.coracle(&["apply", "rich", r#"{"links":500}"#]));
-    let failed = grown.filter(|it| !it.status.success()).count();
+    let failed = grown.filter(|output| !output.status.success()).count();
     assert!(failed < 30, "{failed} of 150 commands have failed");
 
     cluster.coracle_ok(&["fsm", "limits", "rich", "command_fuel=5000000000"]);

@@ -1,5 +1,5 @@
-//! What `coracle client` writes passes the type checker of its language, and the clients of the templates and the queue of
-//! the README work on top of it.
+//! Tests that the code from `coracle client` passes each language's type checker, and that the template clients and the
+//! README's queue work with it.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -13,15 +13,15 @@ use tempfile::NamedTempFile;
 
 use crate::repository::{blocks, read, root};
 
-/// A folder in which programs find the cluster, `coracle` and the library for Python.
+/// A directory in which programs find the cluster, `coracle` and the library for Python.
 pub(crate) struct Place<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) folder: PathBuf,
-    /// The words that run the client.
+    /// The command line that runs the client.
     pub(crate) client: &'static str,
 }
 
-/// A program that goes on until it is dropped, with all that it has started.
+/// A background program. Dropping it kills the program and its children.
 struct Running {
     child: Child,
     output: NamedTempFile,
@@ -47,7 +47,9 @@ impl Drop for Running {
 impl Place<'_> {
     fn shell(&self, line: &str) -> Command {
         let ours = self.cluster.command(&[]);
-        let variables = ours.get_envs().filter_map(|(name, it)| Some((name, it?)));
+        let variables = ours
+            .get_envs()
+            .filter_map(|(name, value)| Some((name, value?)));
         let (program, library) = (binary(), root().join("clients/python"));
         let programs = program.parent().expect("a folder").display();
         let path = std::env::var("PATH").expect("a path");
@@ -157,7 +159,7 @@ fn lock(place: &Place<'_>) {
             let printed = fs::read_to_string(holder.output.path()).expect("its output");
             let token = printed
                 .lines()
-                .find_map(|it| it.strip_prefix("token ")?.parse::<u64>().ok());
+                .find_map(|line| line.strip_prefix("token ")?.parse::<u64>().ok());
             token.ok_or(printed)
         })
     };
@@ -184,7 +186,7 @@ fn config(place: &Place<'_>) {
         _ => "boat/hull is removed",
     });
     let printed = fs::read_to_string(follower.output.path()).expect("its output");
-    let times = ["willow", "ignored", "hide"].map(|it| printed.matches(it).count());
+    let times = ["willow", "ignored", "hide"].map(|word| printed.matches(word).count());
     assert_eq!(times, [1, 0, 1], "{printed}");
 }
 
@@ -200,7 +202,7 @@ fn clients_work(language: &str, client: &'static str) {
             client,
         };
         let page = fs::read_to_string(place.folder.join("README.md")).expect("its page");
-        // Rust's is the same machine, and a node takes a minute to compile one in Python.
+        // Use the equivalent Rust plugin, because a node takes a minute to compile a Python plugin.
         let is_borrowed = ["rust", "python"].contains(&language);
         if is_borrowed {
             fs::copy(plugin(template), project.component()).expect("a copy");
@@ -248,8 +250,8 @@ fn the_queue_of_the_readme_gives_its_worker_each_job() {
     let readme = read("README.md");
     let section = readme
         .split("\n## ")
-        .find(|it| it.starts_with("A job queue"));
-    let texts = blocks(section.expect("its section")).map(|it| it.text);
+        .find(|section| section.starts_with("A job queue"));
+    let texts = blocks(section.expect("its section")).map(|block| block.text);
     let [machine, console, worker] = texts.collect::<Vec<_>>()[..] else {
         panic!("want a machine, commands and a worker");
     };

@@ -1,4 +1,4 @@
-//! Tables in every language, and what `coracle test` and `coracle dev` make of them.
+//! Tests tables in every language, and in `coracle test` and `coracle dev`.
 
 mod conversions;
 
@@ -29,7 +29,7 @@ fn passes(project: &Project, arguments: &[&str]) -> String {
 fn fails(project: &Project, arguments: &[&str], words: &[&str]) {
     let tested = project.coracle(arguments);
     let report = String::from_utf8_lossy(&tested.stdout);
-    let is_named = words.iter().all(|it| report.contains(it));
+    let is_named = words.iter().all(|word| report.contains(word));
     assert!(!tested.status.success() && is_named, "{tested:?}");
 }
 

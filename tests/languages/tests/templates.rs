@@ -1,5 +1,5 @@
-//! What `coracle new` makes answers its script, byte for byte, in every language. The tests of the pages have `counter`, the
-//! relay has `kv`, and those of tables have `shop`.
+//! Tests that each template passes its script byte for byte in every language. `pages` covers `counter`, `relay` covers
+//! `kv`, and `tables` covers `shop`.
 
 use std::path::Path;
 use std::process::Command;

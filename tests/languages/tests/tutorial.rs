@@ -18,7 +18,7 @@ const PAGE: &str = include_str!("../../../docs/getting-started/tutorial.md");
 /// The time that the page shows, which stands for any.
 const TIME: &str = "19:45";
 
-/// A reader types more slowly than the web server starts, and obeys its "send it again".
+/// Makes curl retry, as a reader would while the web server starts or asks for a retry.
 const CURL: &str =
     "silent\nshow-error\nnoproxy = *\nretry = 60\nretry-delay = 1\nretry-connrefused\n";
 
@@ -26,8 +26,8 @@ const CURL: &str =
 fn patched(text: &str, diff: &str) -> String {
     diff.split("@@\n").fold(text.to_owned(), |text, hunk| {
         let lines = || hunk.split_inclusive('\n');
-        let old: String = lines().filter_map(|it| it.strip_prefix(' ')).collect();
-        let new: String = lines().map(|it| &it[1..]).collect();
+        let old: String = lines().filter_map(|line| line.strip_prefix(' ')).collect();
+        let new: String = lines().map(|line| &line[1..]).collect();
         assert_eq!(text.matches(&old).count(), 1, "{old}");
         text.replace(&old, &new)
     })
@@ -48,7 +48,7 @@ fn fits(shown: &str, printed: &str) -> bool {
 fn script() -> (String, Vec<(&'static str, Vec<&'static str>)>) {
     let mut script = String::from("set -e\nip link set lo up\n");
     let (mut files, mut all) = (BTreeMap::<String, String>::new(), Vec::new());
-    for block in blocks(PAGE).filter(|it| it.kind != "sh") {
+    for block in blocks(PAGE).filter(|block| block.kind != "sh") {
         if block.kind == "console" {
             for (line, shown) in commands(block.text) {
                 script += &format!("{{ {line}\n}} > \"$OUTPUTS/{}\" 2>&1\n", all.len());
@@ -67,7 +67,7 @@ fn script() -> (String, Vec<(&'static str, Vec<&'static str>)>) {
     (script, all)
 }
 
-/// Begins a command in a network of its own. All that it starts ends with it.
+/// Builds a command that runs in a private network namespace. Its child processes exit with it.
 fn isolated() -> Command {
     let mut unshare = Command::new("unshare");
     unshare.args(["--map-root-user", "--net", "--pid"]);
@@ -78,7 +78,7 @@ fn isolated() -> Command {
 fn has_tools() -> bool {
     let mut probe = isolated();
     probe.args(["sh", "-c", "ip link && curl --version && pytest --version"]);
-    if !probe.output().is_ok_and(|it| it.status.success()) {
+    if !probe.output().is_ok_and(|output| output.status.success()) {
         skip("it takes `curl`, `pytest`, `ip`, `unshare`, and the right to make namespaces");
         return false;
     }
@@ -108,7 +108,7 @@ fn play(script: &str, folder: &Path) -> Output {
 fn it_installs_as_the_readme_does() {
     let install = "pip install ./coracle_cli-*_x86_64.whl clients/*.whl";
     assert!(include_str!("../../../README.md").contains(install));
-    let unrun = Vec::from_iter(blocks(PAGE).filter(|it| it.kind == "sh"));
+    let unrun = Vec::from_iter(blocks(PAGE).filter(|block| block.kind == "sh"));
     assert!(matches!(unrun[..], [only] if only.text.contains(install)));
 }
 
@@ -122,7 +122,7 @@ fn its_commands_print_what_it_shows() {
     let (script, commands) = script();
     let output = play(&script, folder.path());
 
-    // A run takes minutes, so one failure tells of all that differs.
+    // A run takes minutes, so report all differences together.
     let (mut transcript, mut missing) = (String::new(), Vec::new());
     for (number, (line, shown)) in commands.into_iter().enumerate() {
         let Ok(printed) = fs::read_to_string(folder.path().join(number.to_string())) else {
@@ -131,8 +131,9 @@ fn its_commands_print_what_it_shows() {
         transcript += &format!("$ {line}\n{printed}");
         let mut lines = printed.lines();
         let mut shown = shown.into_iter();
-        let lost = shown.find(|it| !lines.any(|line| fits(&it.replace(TIME, "..."), line)));
-        missing.extend(lost.map(|it| format!("`{line}` has not printed `{it}`")));
+        let lost =
+            shown.find(|expected| !lines.any(|line| fits(&expected.replace(TIME, "..."), line)));
+        missing.extend(lost.map(|expected| format!("`{line}` has not printed `{expected}`")));
     }
     let web = fs::read_to_string(folder.path().join("web.log")).unwrap_or_default();
     assert!(

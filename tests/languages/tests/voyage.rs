@@ -1,4 +1,5 @@
-//! One state with the shared forms goes through the four SDKs that know them, and each judges it in its own types.
+//! Passes one state through the four SDKs that support the shared encodings. Each SDK checks the state in its native
+//! types.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Who may do what: commands about access, by a story and at random.
+//! Tests access control with a scripted sequence of commands and with random commands.
 
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{
@@ -21,7 +21,7 @@ const FIRST: u8 = 1;
 /// Memory of each fsm.
 const MEMORY: u64 = 100;
 
-/// A directory, and its judge.
+/// A cluster directory with its invariant checker.
 struct Judged {
     state: DirectoryState,
     judge: Access,
@@ -43,7 +43,7 @@ impl Judged {
         judged
     }
 
-    /// Applies a command, and has the judge look at what it has done.
+    /// Applies a command and checks its effects.
     fn apply(&mut self, command: C) -> Outcome {
         self.index += 10;
         let before = self.state.clone();
@@ -120,7 +120,7 @@ fn trust(name: &str, signers: &[u8]) -> C {
     }
 }
 
-/// Two tenants and their tokens, and everything that they should not get.
+/// Creates two tenants with tokens, and attempts everything that they must be denied.
 pub(crate) fn story() -> Outcome {
     let mut judged = Judged::new();
     let shop = || Scope::Tenant("shop".into());
@@ -216,12 +216,12 @@ impl Random {
         of[self.below(of.len() as u64) as usize].clone()
     }
 
-    /// One of few, so that commands meet each other.
+    /// Returns a number from a small range, so that commands often refer to the same objects.
     fn number(&mut self) -> u8 {
         self.below(12) as u8 + FIRST
     }
 
-    /// That of an fsm, if there is one.
+    /// Picks the group of an existing fsm, if there is one.
     fn group(&mut self, state: &DirectoryState) -> GroupId {
         let groups: Vec<GroupId> = state.fsms.values().map(|fsm| fsm.group).collect();
         match groups.is_empty() {

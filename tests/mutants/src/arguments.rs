@@ -1,8 +1,8 @@
-//! What `coracle-mutants` is asked to do.
+//! Parses the arguments of `coracle-mutants`.
 
 use crate::Mutant;
 
-/// How it is called.
+/// The help text.
 pub const USAGE: &str = "usage: coracle-mutants [--quarter] [--seeds N] [--jobs N] [-o json]
        coracle-mutants --mutant NAME ... [--seeds N] [--jobs N] [-o json]
        coracle-mutants --mutant NAME --seed X [-o json]
@@ -27,23 +27,23 @@ examples:
   coracle-mutants --mutant vote-twice --seeds 10
   coracle-mutants --mutant vote-twice --seed 3";
 
-/// Seeds of the random search, unless others are wanted.
+/// The default number of seeds for the random search.
 const SEEDS: u64 = 40;
 
-/// Processes at a time, unless others are wanted.
+/// The default number of concurrent processes.
 const JOBS: usize = 2;
 
-/// `--quarter` takes one mutant in so many.
+/// The sampling interval of `--quarter`.
 const QUARTER: usize = 4;
 
-/// What is to be done.
+/// The requested action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Say how it is called.
+    /// Print the help text.
     Help,
-    /// Name the mutants.
+    /// List the mutants.
     List {
-        /// For programs.
+        /// Whether to print JSON.
         json: bool,
     },
     /// Run one seed with one mutant.
@@ -52,65 +52,65 @@ pub enum Command {
         mutant: Mutant,
         /// The seed.
         seed: u64,
-        /// For programs.
+        /// Whether to print JSON.
         json: bool,
     },
-    /// Judge one mutant, for the process that started this one.
+    /// Test one mutant on behalf of the parent process.
     Child {
         /// The mutant.
         mutant: Mutant,
         /// Seeds of the search.
         seeds: u64,
     },
-    /// Judge mutants, then the sound code.
+    /// Test the mutants, then the unmodified code.
     Judge(Judge),
 }
 
-/// The mutants to judge.
+/// The options for testing mutants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judge {
-    /// Those that are wanted.
+    /// The selected mutants.
     pub mutants: Vec<Mutant>,
-    /// Seeds of the search for each.
+    /// The number of search seeds per mutant.
     pub seeds: u64,
-    /// Processes at a time.
+    /// The number of concurrent processes.
     pub jobs: usize,
-    /// For programs.
+    /// Whether to print JSON.
     pub json: bool,
 }
 
-/// Why that cannot be done.
+/// An invalid command line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UsageError {
-    /// Nobody knows this word.
+    /// The argument is not recognized.
     #[error("unknown argument `{0}`")]
     Unknown(String),
-    /// One of the two would be passed over.
+    /// The option was given twice.
     #[error("{0} is given twice: leave one of them out")]
     Repeated(String),
-    /// The word stands alone.
+    /// The option requires a value.
     #[error("{0} needs a value")]
     NoValue(String),
     /// There is no such mutant.
     #[error("no mutant `{0}`; --list names them")]
     NoMutant(String),
-    /// Not a number, or too small a one.
+    /// The value is not a number, or is below the minimum.
     #[error("{word} needs a number from {low}, not `{value}`")]
     NoNumber {
-        /// What it was said of.
+        /// The option.
         word: &'static str,
-        /// The smallest.
+        /// The minimum.
         low: u64,
-        /// What was said.
+        /// The given value.
         value: String,
     },
-    /// There is only one other format.
+    /// The output format is not supported.
     #[error("-o takes json, not `{0}`; without it the report is a text")]
     Format(String),
-    /// One of the two would be passed over.
+    /// The two options conflict.
     #[error("{0} and {1} cannot stand together: leave one of them out")]
     Contradiction(&'static str, &'static str),
-    /// A seed is another run with every mutant.
+    /// `--seed` requires exactly one mutant, because a seed means a different run for each.
     #[error(
         "--seed is one run of one mutant: name it with one --mutant, or take --seeds for more runs \
          (--mutant is given {0} times)"
@@ -118,7 +118,7 @@ pub enum UsageError {
     WhoseSeed(usize),
 }
 
-/// Words that cannot stand together.
+/// Pairs of mutually exclusive options.
 const APART: [(&str, &str); 10] = [
     ("--mutant", "--quarter"),
     ("--seed", "--quarter"),
@@ -132,7 +132,7 @@ const APART: [(&str, &str); 10] = [
     ("--list", "--child"),
 ];
 
-/// What the words say.
+/// The options as given, before validation.
 #[derive(Debug, Default)]
 struct Given {
     words: Vec<String>,
@@ -142,7 +142,7 @@ struct Given {
     jobs: Option<u64>,
 }
 
-/// What the words say.
+/// Parses command-line arguments.
 #[expect(clippy::missing_errors_doc, reason = "the error says why")]
 pub fn parse(words: impl Iterator<Item = String>) -> Result<Command, UsageError> {
     let given = Given::read(words)?;
@@ -211,7 +211,7 @@ impl Given {
         self.words.iter().any(|given| given == word)
     }
 
-    /// Those that are named, or all or a quarter in the order of their list.
+    /// Returns the named mutants, or else all or a quarter of them, in list order.
     fn wanted(self) -> Vec<Mutant> {
         if !self.mutants.is_empty() {
             return self.mutants;

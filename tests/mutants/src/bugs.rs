@@ -1,4 +1,4 @@
-//! The bugs of other implementations that tests/mutants/README.md lists have the mutants and tests that it names.
+//! Checks that the mutants and tests exist which tests/mutants/README.md names for bugs of other implementations.
 
 use std::path::{Path, PathBuf};
 
@@ -11,14 +11,14 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// All sources below this folder.
+/// Concatenates all Rust sources under a directory.
 fn sources(folder: &Path) -> String {
     let mut text = String::new();
     for entry in std::fs::read_dir(folder).expect("a folder of the core") {
         let path = entry.expect("an entry of it").path();
         if path.is_dir() {
             text += &sources(&path);
-        } else if path.extension().is_some_and(|it| it == "rs") {
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
             text += &std::fs::read_to_string(&path).expect("a source");
         }
     }

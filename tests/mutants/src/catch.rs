@@ -1,9 +1,9 @@
-//! A broken rule, whether it is reported or panicked about.
+//! Converts panics into reported invariant violations.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What `work` says, or the panic it ends in: an assertion in the product is a test as well.
+/// Returns the result of `work`, or its panic as an error. An assertion in the product also catches a mutant.
 pub(crate) fn caught(work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(outcome) => outcome,

@@ -1,4 +1,4 @@
-//! A process per mutant: one that hangs or dies takes no other with it.
+//! Runs each mutant in its own process, so that a hang or crash does not affect the others.
 
 use std::io::Read;
 use std::process::{Child, Command, Stdio};
@@ -13,7 +13,7 @@ use coracle_mutants::{Mutant, SWITCH};
 /// How long a mutant may take, all of its seeds together.
 const DEADLINE: Duration = Duration::from_secs(300);
 
-/// How often a child is looked at.
+/// The polling interval for a child process.
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// The verdicts of the mutants, in their order.
@@ -42,7 +42,9 @@ pub(crate) fn run(wanted: &Judge) -> Result<Vec<Verdict>, String> {
     });
     let verdicts = verdicts.into_inner().map_err(|error| error.to_string())?;
     let missing = || Err("a mutant was passed over".to_owned());
-    let verdicts = verdicts.into_iter().map(|it| it.unwrap_or_else(missing));
+    let verdicts = verdicts
+        .into_iter()
+        .map(|verdict| verdict.unwrap_or_else(missing));
     verdicts.collect()
 }
 
@@ -62,7 +64,7 @@ fn judge(mutant: Mutant, seeds: u64) -> Result<Verdict, String> {
     let Listed { mutant, area, what } = Listed::of(mutant);
     match serde_json::from_str(&text) {
         Ok(verdict) => Ok(verdict),
-        // It took the whole process with it, or never came to an end.
+        // The mutant crashed the process or timed out.
         Err(_) => Ok(Verdict {
             mutant,
             area,
@@ -88,7 +90,7 @@ fn start(mutant: Mutant, seeds: u64) -> Result<Child, String> {
     child.map_err(|error| error.to_string())
 }
 
-/// Runs this program as it was called, with the mutant on. Returns whether all was well.
+/// Reruns this program with the same arguments and the mutant enabled. Returns whether it succeeded.
 pub(crate) fn again(mutant: Mutant) -> Result<bool, String> {
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new(program);
@@ -99,7 +101,7 @@ pub(crate) fn again(mutant: Mutant) -> Result<bool, String> {
     Ok(status.success())
 }
 
-/// How it ended.
+/// Waits for a child and describes how it exited.
 fn wait(child: &mut Child) -> Result<String, String> {
     let end = Instant::now() + DEADLINE;
     loop {

@@ -1,8 +1,8 @@
-//! A few real cores and their disks, stepped by hand: what a directed scenario plays on.
+//! A manually stepped cluster of real Raft cores with simulated disks, for directed scenarios.
 //!
-//! Nothing happens by itself. Messages travel and disks write in [`settle`](Cluster::settle);
-//! links can be cut or held up, disks can hang, processes can crash. The [rules] look at
-//! everything that is said and done, so that most stories need no ending of their own.
+//! Messages are delivered and writes complete only in [`settle`](Cluster::settle). Links can be cut or delayed, disks
+//! can hang, and processes can crash. The [rules] check every message and action, so most scenarios need no assertions
+//! of their own.
 
 mod member;
 mod rules;
@@ -23,7 +23,7 @@ use rules::Rules;
 /// The only group there is.
 const GROUP: GroupId = GroupId(7);
 
-/// Steps of one `settle`, beyond which nothing settles any more.
+/// The maximum number of steps in one `settle`, after which the cluster counts as livelocked.
 const MAX_STEPS: usize = 20_000;
 
 /// Election timeout of every replica.
@@ -92,7 +92,7 @@ impl Cluster {
         for id in cluster.configuration.members() {
             cluster.host(id);
         }
-        // No replica remembers a promise that it cannot have given.
+        // Let the startup period pass in which replicas refuse votes to honour a possible earlier lease.
         cluster.pass(2 * ELECTION);
         cluster
     }
@@ -105,7 +105,7 @@ impl Cluster {
         self.members.insert(id.node.0, member);
     }
 
-    /// What was broken first, if anything was.
+    /// Returns the first violation, if any.
     pub(crate) fn verdict(self) -> Result<(), String> {
         self.rules.verdict()
     }
@@ -114,14 +114,14 @@ impl Cluster {
         self.members[&node].raft.status()
     }
 
-    /// A rule of the scenario itself.
+    /// Records a violation of a scenario-specific rule unless `holds` is true.
     pub(crate) fn expect(&mut self, holds: bool, rule: &str) {
         if !holds {
             self.rules.broken(rule.to_owned());
         }
     }
 
-    /// Time passes; no timer fires by itself.
+    /// Advances the clock without firing timers.
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now = self.now + time;
     }
@@ -141,12 +141,12 @@ impl Cluster {
         }
     }
 
-    /// Campaigns; what comes of it shows once messages travel.
+    /// Starts an election without delivering messages.
     pub(crate) fn campaign(&mut self, node: u64) {
         self.step(node, Input::Campaign { jitter: 0 });
     }
 
-    /// Campaigns, and settles: the node leads unless something is in its way.
+    /// Starts an election and settles. The node becomes leader unless the scenario prevents it.
     pub(crate) fn elect(&mut self, node: u64) {
         self.pass(2 * ELECTION);
         self.campaign(node);
@@ -194,7 +194,7 @@ impl Cluster {
         self.step(node, Input::Transfer { id, to });
     }
 
-    /// A message that nobody of the cluster sent, or not now.
+    /// Injects a forged or delayed message.
     pub(crate) fn tell(&mut self, from: ReplicaId, to: ReplicaId, term: Term, message: Message) {
         let envelope = Envelope {
             group: GROUP,
@@ -206,7 +206,7 @@ impl Cluster {
         self.step(to.node.0, Input::Received(envelope));
     }
 
-    /// Nothing gets from one to the other any more, and what was on its way is lost.
+    /// Cuts a link in both directions and drops its messages in flight.
     pub(crate) fn cut(&mut self, one: u64, other: u64) {
         self.cut_one_way(one, other);
         self.cut_one_way(other, one);
@@ -215,7 +215,7 @@ impl Cluster {
     /// Nothing gets from `from` to `to`; the other way is open.
     pub(crate) fn cut_one_way(&mut self, from: u64, to: u64) {
         self.cut.insert((from, to));
-        let lost = |it: &Envelope| (it.from.node.0, it.to.node.0) == (from, to);
+        let lost = |envelope: &Envelope| (envelope.from.node.0, envelope.to.node.0) == (from, to);
         self.wire.retain(|envelope| !lost(envelope));
     }
 
@@ -231,41 +231,41 @@ impl Cluster {
         self.cut.clear();
     }
 
-    /// What goes from one to the other is kept until it is [released](Self::release).
+    /// Delays messages from `from` to `to` until they are [released](Self::release).
     pub(crate) fn hold_up(&mut self, from: u64, to: u64) {
         self.held_up.insert((from, to));
     }
 
-    /// What was held up goes its way.
+    /// Releases the delayed messages.
     pub(crate) fn release(&mut self) {
         self.held_up.clear();
         self.wire.extend(self.held.drain(..));
     }
 
-    /// Whether such a message is on its way.
+    /// Returns true if a matching message is in flight.
     pub(crate) fn carries(&self, wanted: impl Fn(&Message) -> bool) -> bool {
         self.wire.iter().any(|envelope| wanted(&envelope.message))
     }
 
-    /// The disk takes its time, from now on or no more.
+    /// Stalls or resumes a node's disk.
     pub(crate) fn hang(&mut self, node: u64, hangs: bool) {
         self.member(node).hangs = hangs;
     }
 
-    /// The process dies with everything that its disk had not finished, and starts again.
+    /// Restarts a node, discarding its unfinished writes.
     pub(crate) fn crash(&mut self, node: u64) {
         let now = self.now;
         self.member(node).crash(now);
     }
 
-    /// The log up to `index` gives way to a snapshot.
+    /// Replaces the log up to `index` with a snapshot.
     pub(crate) fn compact(&mut self, node: u64, index: Index) {
         if let Some(input) = self.member(node).compact(index) {
             self.step(node, input);
         }
     }
 
-    /// Messages travel and disks write until there is nothing more to do.
+    /// Delivers messages and completes writes until none remain.
     pub(crate) fn settle(&mut self) {
         for _ in 0..MAX_STEPS {
             if !self.write_one() && !self.deliver_one() {
@@ -275,7 +275,7 @@ impl Cluster {
         self.rules.broken("settles: messages never end".into());
     }
 
-    /// The same, but only until this is so.
+    /// Like `settle`, but stops once the condition holds.
     pub(crate) fn settle_until(&mut self, is_so: impl Fn(&Self) -> bool) {
         for _ in 0..MAX_STEPS {
             if is_so(self) || !self.write_one() && !self.deliver_one() {

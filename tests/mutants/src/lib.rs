@@ -1,13 +1,10 @@
-//! Deliberate bugs, and the proof that the tests catch each of them.
+//! Mutation tests: deliberate bugs that show that the tests can fail.
 //!
-//! A test that cannot fail proves nothing. So there is a list of bugs ([`Mutant`]): each says what
-//! it changes in the sources. `cargo xtask mutants` builds a copy of them that holds all of these
-//! bugs, and switches one after the other on. Each has to be caught twice: by a directed
-//! [scenario], a story of a few steps that leads straight to it, and by a random [search] within a
-//! budget of seeds. The same scenarios and seeds pass without a mutant.
+//! Each [`Mutant`] describes a change to the sources. `cargo xtask mutants` builds a copy of the sources that contains
+//! all mutants, and enables one at a time. Each mutant faces a short directed [scenario] and a random [search] with a
+//! budget of seeds. The same scenarios and seeds must pass without a mutant.
 //!
-//! In an ordinary build there are no bugs to switch on, and what is left are the scenarios, as
-//! tests of the sound code.
+//! An ordinary build contains no mutants, and runs the scenarios as tests of the unmodified code.
 
 mod access;
 pub mod arguments;

@@ -25,7 +25,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // A panic is a verdict here; it is told with the mutant that it was caused by.
+    // A panic means that a mutant was caught, and is reported with that mutant.
     std::panic::set_hook(Box::new(|_| {}));
     match perform(&command) {
         Ok(true) => ExitCode::SUCCESS,
@@ -37,10 +37,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether all is well.
+/// Runs a command and returns whether it passed.
 fn perform(command: &Command) -> Result<bool, String> {
     let needs_mutants = !matches!(command, Command::Help | Command::List { .. });
-    // The copy of the sources that holds them has a version of its own.
+    // The copy of the sources that contains the mutants has a distinct version.
     if needs_mutants && !env!("CARGO_PKG_VERSION").contains("mutants") {
         return Err("there are no mutants in this build; run `cargo xtask mutants`".into());
     }
@@ -51,7 +51,7 @@ fn perform(command: &Command) -> Result<bool, String> {
             Some(_) => replay(*mutant, *seed, *json)?,
             None => return children::again(*mutant),
         },
-        // Everything about one mutant, for the process that started this one.
+        // Report one mutant's results to the parent process.
         Command::Child { mutant, seeds } => {
             let verdict = run::mutant(*mutant, *seeds);
             let text = serde_json::to_string(&verdict).map_err(|error| error.to_string())?;
@@ -87,7 +87,7 @@ fn replay(mutant: Mutant, seed: u64, json: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// Every mutant that is asked for, then the sound code under all that they were put to.
+/// Tests the selected mutants, then runs the same scenarios and seeds on the unmodified code.
 fn judged(judge: &Judge) -> Result<bool, String> {
     let mutants = &judge.mutants;
     let verdicts = children::run(judge)?;

@@ -1,24 +1,24 @@
-//! What came of the mutants, for people and for programs.
+//! Reports mutation test results as text or JSON.
 
 use std::fmt;
 
 use crate::Mutant;
 use serde::{Deserialize, Serialize};
 
-/// Of a hundred mutants that are searched, random search must find at least so many. Which ones it
-/// finds changes with every change of the code, since the same seeds are other runs then.
+/// The minimum percentage of mutants that random search must find. Which ones it finds varies, because any code change
+/// alters the run that a seed produces.
 const FLOOR_PERCENT: u64 = 66;
 
-/// With fewer mutants the share says nothing.
+/// The minimum number of mutants for the percentage to be enforced.
 const FLOOR_MUTANTS: u64 = 8;
 
-/// With fewer seeds for each the search has had no chance.
+/// The minimum number of seeds per mutant for the percentage to be enforced.
 const FLOOR_SEEDS: u64 = 10;
 
-/// Letters of a broken rule's description that fit the table.
+/// The maximum number of characters of a violation shown in the table.
 const SHOWN_LETTERS: usize = 60;
 
-/// One way of looking for a mutant.
+/// The result of a directed scenario or of a random search.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Finding {
     /// The rule that was broken, and how; nothing if the mutant was missed.
@@ -30,68 +30,68 @@ pub struct Finding {
 /// The random search for a mutant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Searched {
-    /// What was searched.
+    /// The kind of search.
     pub search: String,
-    /// What came of it.
+    /// The result of the search.
     #[serde(flatten)]
     pub finding: Finding,
     /// The seeds that were run; the last is the one that caught it, if any did.
     pub seeds: Vec<u64>,
-    /// How many there might have been.
+    /// The maximum number of seeds allowed.
     pub budget: u64,
     /// The command that runs the last seed again.
     pub replay: String,
 }
 
-/// One mutant.
+/// The results for one mutant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// Its name.
+    /// The mutant's name.
     pub mutant: String,
-    /// Where it is.
+    /// The area of the code that the mutant changes.
     pub area: String,
-    /// What is wrong with it.
+    /// A description of the bug.
     pub what: String,
-    /// What the directed scenario said.
+    /// The result of the directed scenario.
     pub directed: Finding,
-    /// What the random search said; nothing if it was not wanted.
+    /// The result of the random search, if requested.
     pub random: Option<Searched>,
 }
 
-/// The sound code, under everything that the mutants were put to.
+/// The results of the same scenarios and seeds on the unmodified code.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Sound {
     /// Scenarios that were played.
     pub scenarios: u64,
     /// Seeds that were run.
     pub seeds: u64,
-    /// What failed: with a mutant it would be no proof of anything.
+    /// Failures without a mutant, which invalidate the corresponding results.
     pub failures: Vec<String>,
     /// How long it took, in milliseconds.
     pub millis: u64,
 }
 
-/// What random search found in all.
+/// Totals of the random search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Share {
-    /// Mutants that it looked for.
+    /// The number of mutants searched for.
     pub mutants: u64,
-    /// Seeds that it had for each.
+    /// The number of seeds per mutant.
     pub seeds: u64,
-    /// Mutants that it found.
+    /// The number of mutants found.
     pub found: u64,
-    /// How many it must find; nothing if there were too few mutants or seeds to judge it by.
+    /// The number that must be found, or `None` if there were too few mutants or seeds.
     pub floor: Option<u64>,
 }
 
-/// Everything.
+/// The complete results of a mutation test run.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Report {
     /// The mutants, in the order of their list.
     pub mutants: Vec<Verdict>,
-    /// What random search found of them.
+    /// Totals of the random search.
     pub random: Share,
-    /// The sound code.
+    /// The results for the unmodified code.
     pub sound: Sound,
     /// Why the run fails; nothing if all is well.
     pub reasons: Vec<String>,
@@ -100,11 +100,11 @@ pub struct Report {
 /// A mutant, as a list names it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
-    /// Its name.
+    /// The mutant's name.
     pub mutant: String,
-    /// Where it is.
+    /// The area of the code that the mutant changes.
     pub area: String,
-    /// What is wrong with it.
+    /// A description of the bug.
     pub what: String,
 }
 
@@ -120,7 +120,7 @@ pub struct Replayed {
 }
 
 impl Listed {
-    /// This mutant.
+    /// Describes a mutant.
     pub fn of(mutant: Mutant) -> Self {
         Self {
             mutant: mutant.name().into(),
@@ -144,19 +144,19 @@ impl Verdict {
 }
 
 impl Share {
-    /// What came of so many seeds for each of these.
+    /// Sums up the results of searches with `seeds` seeds each.
     fn of(verdicts: &[Verdict], seeds: u64) -> Self {
         let mutants = verdicts.len() as u64;
         let judged = mutants >= FLOOR_MUTANTS && seeds >= FLOOR_SEEDS;
         Self {
             mutants,
             seeds,
-            found: verdicts.iter().filter(|it| it.is_found()).count() as u64,
+            found: verdicts.iter().filter(|verdict| verdict.is_found()).count() as u64,
             floor: judged.then_some(mutants * FLOOR_PERCENT / 100),
         }
     }
 
-    /// Why it is too little.
+    /// Returns an error message if too few mutants were found.
     fn reason(&self) -> Option<String> {
         let Self {
             mutants,
@@ -174,11 +174,14 @@ impl Share {
 }
 
 impl Report {
-    /// What came of the mutants with so many seeds for each, and of the sound code.
+    /// Combines the results for the mutants and for the unmodified code.
     pub fn new(mutants: Vec<Verdict>, seeds: u64, sound: Sound) -> Self {
         let random = Share::of(&mutants, seeds);
-        let missed = mutants.iter().filter(|it| it.directed.caught_by.is_none());
-        let missed = missed.map(|it| format!("the scenario of {} does not catch it", it.mutant));
+        let missed = mutants
+            .iter()
+            .filter(|verdict| verdict.directed.caught_by.is_none());
+        let missed =
+            missed.map(|verdict| format!("the scenario of {} does not catch it", verdict.mutant));
         let failed = sound.failures.iter();
         let failed = failed.map(|failure| format!("without a mutant: {failure}"));
         Self {
@@ -297,7 +300,7 @@ mod tests {
         }
     }
 
-    /// A mutant that its scenario catches, and random search with this budget does or does not.
+    /// Returns the result for a mutant that its scenario catches. `found` says whether random search did too.
     fn verdict(found: bool, budget: u64) -> Verdict {
         let Listed { mutant, area, what } = Listed::of(Mutant::VoteTwice);
         let random = Searched {
@@ -316,7 +319,7 @@ mod tests {
         }
     }
 
-    /// So many mutants, of which random search finds so many.
+    /// Returns a report in which random search found `found` of `mutants` mutants.
     fn report(mutants: usize, found: usize, seeds: u64) -> Report {
         let verdicts = (0..mutants).map(|at| verdict(at < found, seeds)).collect();
         Report::new(verdicts, seeds, Sound::default())
@@ -341,7 +344,10 @@ mod tests {
     #[test]
     fn a_search_that_ended_with_its_process_found_nothing() {
         let mut verdicts = vec![verdict(true, 10); 16];
-        verdicts.iter_mut().take(7).for_each(|it| it.random = None);
+        verdicts
+            .iter_mut()
+            .take(7)
+            .for_each(|verdict| verdict.random = None);
         assert!(!Report::new(verdicts, 10, Sound::default()).is_good());
     }
 

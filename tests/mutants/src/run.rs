@@ -1,4 +1,4 @@
-//! Looking for one mutant, and for faults of the sound code.
+//! Runs scenarios and searches, for one mutant or for the unmodified code.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -51,8 +51,7 @@ pub fn replay(mutant: Mutant, seed: u64) -> Result<(), String> {
     caught(|| Search::of(mutant).run(seed))
 }
 
-/// Puts the sound code to the same: all scenarios of these mutants, and these seeds, on so many
-/// threads.
+/// Runs these mutants' scenarios and these seeds on the unmodified code, using `threads` threads.
 pub fn sound(mutants: &[Mutant], seeds: &BTreeSet<(Search, u64)>, threads: usize) -> Sound {
     let begun = Instant::now();
     let mut work: Vec<Work> = mutants
@@ -90,7 +89,7 @@ pub fn sound(mutants: &[Mutant], seeds: &BTreeSet<(Search, u64)>, threads: usize
     }
 }
 
-/// Something that the sound code must pass.
+/// A scenario or seed that the unmodified code must pass.
 #[derive(Debug, Clone, Copy)]
 enum Work {
     Scenario(Mutant),

@@ -1,4 +1,4 @@
-//! The random search: seeds in which a mutant may show itself.
+//! Random search for seeds that expose a mutant.
 
 mod shape;
 
@@ -18,20 +18,20 @@ const MAX_UNSUITABLE: u64 = 1000;
 /// Runs of rollbacks that count as one seed, because they take far less time than a cluster.
 const ROLLBACK_RUNS: u64 = 50;
 
-/// What a mutant is looked for with.
+/// The kind of randomized test used to find a mutant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Search {
     /// Whole clusters in the simulator.
     Simulator(Shape),
-    /// The same, on those of its seeds that have the production log.
+    /// The simulator, restricted to seeds that use the production log.
     Redb,
     /// A log on a faulty disk, against a model.
     Storage,
-    /// Random commands of the directory, and a judge.
+    /// Random cluster directory commands with an invariant checker.
     Access,
-    /// Random tenants on a node that is now busy and now idle, and a judge.
+    /// Random tenants on a node with varying load, with an invariant checker.
     Shares,
-    /// Upgrades and their ways back in the simulator.
+    /// Upgrades and rollbacks in the simulator.
     Rollbacks,
     /// A bank over linked fsms in the simulator.
     Links,
@@ -44,7 +44,7 @@ pub enum Search {
 }
 
 impl Search {
-    /// What this mutant is looked for with.
+    /// Returns the search that suits a mutant.
     pub fn of(mutant: Mutant) -> Self {
         use Mutant as M;
         let shape = match mutant {
@@ -54,7 +54,7 @@ impl Search {
             | M::LeaseOfPausedClock
             | M::PromiseBroken
             | M::TimeoutNowOfOldTerm => Shape::Leases,
-            // Whoever joins has nothing that matches, and may be a witness.
+            // A joining node has no matching entries, and may be a witness.
             M::NextAtMatch | M::SnapshotForMembersOnly | M::WitnessFirst => Shape::Members,
             M::CheckQuorumNever | M::ReadStaleEcho | M::ReadWithoutRound => Shape::Deposed,
             M::SnapshotKeepsConfiguration | M::SnapshotNotVerified => Shape::Snapshots,
@@ -113,12 +113,12 @@ impl Search {
                     .try_for_each(|run| {
                         rollbacks::run(seed.wrapping_mul(ROLLBACK_RUNS).wrapping_add(run), false)
                     })
-                    .map_err(|it| it.to_string());
+                    .map_err(|error| error.to_string());
             }
             Self::Links => {
                 return links::run(seed, false)
                     .map(drop)
-                    .map_err(|it| it.to_string());
+                    .map_err(|error| error.to_string());
             }
             Self::SchemaChanges => {
                 return schema_changes::run(seed, false)

@@ -14,41 +14,41 @@ use crate::scenario::Outcome;
 const TICK: Duration = Duration::from_millis(5);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Ticks of one run, and of a phase in which the load and the tenants' moods stay as they are.
+/// The ticks in a run, and in a phase during which the load and the tenants' behaviour are constant.
 const TICKS: u32 = 12_000;
 const PHASE_TICKS: u32 = 600;
 
-/// For so long work may wait for its share.
+/// The maximum time that work may wait for its share.
 const CLAIM_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// What a busy node does in a tick.
+/// The fuel that a busy node consumes per tick.
 const FUEL_PER_TICK: u64 = 5_000_000;
 const BYTES_PER_TICK: u64 = 500_000;
 
-/// No tenant gets more than so many times its share of a busy node.
+/// The maximum ratio between a tenant's usage of a busy node and its fair share.
 const MAX_UNFAIRNESS: f64 = 1.25;
 
 /// What a tenant may use, and what it sends.
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     weight: u64,
-    /// Commands by the second.
+    /// Commands per second.
     rate: u64,
-    /// Commands that it sends together.
+    /// Commands per batch.
     batch: u64,
-    /// Ticks that they keep the node busy.
+    /// The ticks for which a batch keeps the node busy.
     cost: u64,
 }
 
-/// A tenant, and what the judge knows of it.
+/// A tenant and the checker's model of it.
 struct Tenant {
     plan: Plan,
     group: GroupId,
-    /// Tokens that its bucket lacks at least, and at most: work that waits long is counted once more when it is done.
+    /// Bounds on the tokens missing from the tenant's bucket. Work that waits long is charged again on completion.
     lacks: (f64, f64),
     began: Instant,
     waiting: Vec<(Claim, Work, Instant)>,
-    /// When each batch is done that has begun.
+    /// The completion time of each running batch.
     running: VecDeque<Instant>,
 }
 
@@ -231,12 +231,12 @@ fn saturation(plans: &[Plan], of_log: bool, random: &mut Random) -> Outcome {
             Instant(0) + TICK * ticks as u32,
             random.below(plans.len() as u64) as usize,
         );
-        let mut order = (0..plans.len()).map(|it| (first + it) % plans.len());
-        let next = order.find(|&it| {
+        let mut order = (0..plans.len()).map(|offset| (first + offset) % plans.len());
+        let next = order.find(|&candidate| {
             let work = Work {
-                group: groups[it],
+                group: groups[candidate],
                 count: 1,
-                log_bytes: of_log.then_some((plans[it].cost * BYTES_PER_TICK) as usize),
+                log_bytes: of_log.then_some((plans[candidate].cost * BYTES_PER_TICK) as usize),
             };
             let claim = shares.claim(now, &directory, work, CLAIM_TIMEOUT);
             claim.is_ok_and(|claim| shares.poll(now, &directory, &claim, load) == Verdict::Begin)

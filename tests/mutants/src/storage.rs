@@ -1,9 +1,8 @@
-//! The durable log on a disk that goes wrong, against a model: the random search for bugs of the
-//! log.
+//! Randomized tests of the durable log on a faulty disk, checked against a model.
 //!
-//! A seed is a life of two groups. Between starts it appends, overwrites, votes, compacts, removes;
-//! then the process is killed, the power goes, a bit turns, or an old copy of the file comes back.
-//! A start finds exactly what was acknowledged, or says in an error that it does not.
+//! Each seed appends, overwrites, votes, compacts and removes in two groups. It then kills the process, cuts the power,
+//! flips a bit or restores an old copy of the file. Recovery must find exactly the acknowledged writes, or report an
+//! error.
 
 mod model;
 mod random;
@@ -26,7 +25,7 @@ const FILE: &str = "log/log.redb";
 /// Times that a seed's process starts.
 const LIVES: u64 = 4;
 
-/// Commits of one life, at most.
+/// The maximum number of commits between restarts.
 const MAX_COMMITS: u64 = 60;
 
 /// What may happen to a disk between two starts.
@@ -34,11 +33,11 @@ const MAX_COMMITS: u64 = 60;
 enum Accident {
     /// The process is killed; what was written stays.
     Kill,
-    /// The power goes; what was not synced is lost or torn.
+    /// Power fails. Unsynced writes are lost or torn.
     Power,
-    /// A bit turns: only an error may come of it, or no harm.
+    /// A bit flips, which must be harmless or cause an error.
     Bit,
-    /// Somebody restores an older copy of the file: only an error may come of it.
+    /// An older copy of the file is restored, which must cause an error.
     OldCopy,
 }
 
@@ -108,7 +107,7 @@ impl Rig {
         Store::open(Arc::new(self.disk.clone()), options)
     }
 
-    /// One commit; acknowledged, it is in the model, and readable.
+    /// Commits writes, adds them to the model, and checks that they are readable.
     pub(crate) fn commit(&mut self, writes: &[Write]) -> Result<(), String> {
         let (store, reader) = self.running.as_mut().ok_or("it does not run")?;
         let committed = store.commit(writes);
@@ -126,7 +125,7 @@ impl Rig {
         }
     }
 
-    /// The process ends in order: redb has no reason to look its file over.
+    /// Closes the log cleanly, so that redb will not check the file on opening.
     pub(crate) fn close(&mut self) -> Result<(), String> {
         let running = self.running.take();
         let closed = running.map_or(Ok(()), |(mut store, _)| store.close());
@@ -134,18 +133,17 @@ impl Rig {
         closed.map_err(|error| format!("no failure without a fault: {error}"))
     }
 
-    /// The file as it is.
+    /// Returns the current contents of the file.
     pub(crate) fn copy(&self) -> Vec<u8> {
         self.disk.contents(Path::new(FILE)).unwrap_or_default()
     }
 
-    /// Puts an older copy of the file in its place. What was acknowledged since is gone, which has
-    /// to be noticed.
+    /// Replaces the file with an older copy. Recovery must detect the loss of acknowledged writes.
     pub(crate) fn restore(&mut self, copy: &[u8]) -> Result<(), String> {
         self.running = None;
         self.disk.restart();
         self.disk.restore(Path::new(FILE), copy);
-        // It would make up for the last commits.
+        // Clear the journal, which would otherwise recover the last commits.
         self.disk.restore(Path::new("log/journal"), &[]);
         match self.open() {
             Err(_) => Ok(()),
@@ -153,7 +151,7 @@ impl Rig {
         }
     }
 
-    /// Turns one bit of the file. What is read is the truth or an error.
+    /// Flips one bit of the file. Reads must return correct data or an error.
     pub(crate) fn turn(&mut self, bit: u64) -> Result<(), String> {
         self.disk.flip_bit(Path::new(FILE), bit);
         match self.open() {
@@ -162,7 +160,7 @@ impl Rig {
         }
     }
 
-    /// True if life goes on.
+    /// Injects a fault, and returns true if the run can continue.
     fn suffer(&mut self, accident: Accident, copy: &[u8]) -> Result<bool, String> {
         match accident {
             Accident::Kill => self.die(false),

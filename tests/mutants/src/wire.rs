@@ -20,7 +20,7 @@ const PACKED: u8 = 0x80;
 /// Envelopes of a drawn frame, at most.
 const MAX_ENVELOPES: u64 = 6;
 
-/// One seed in so many also opens connections.
+/// The interval between seeds that also test real connections.
 const LOOPBACK_EVERY: u64 = 4;
 
 /// Runs one seed.
@@ -78,7 +78,7 @@ fn message(random: &mut Random) -> Message {
     }
 }
 
-/// What was encoded comes out again.
+/// Checks that a batch decodes to what was encoded.
 pub(crate) fn round_trip(batch: &[Envelope]) -> Result<(), String> {
     for frame in [encode(batch), encode_packed(batch)] {
         match decode(frame) {
@@ -89,7 +89,7 @@ pub(crate) fn round_trip(batch: &[Envelope]) -> Result<(), String> {
     Ok(())
 }
 
-/// A frame with bytes behind its end is none.
+/// Checks that a frame with trailing bytes is rejected.
 pub(crate) fn trailing(batch: &[Envelope], bytes: usize) -> Result<(), String> {
     let mut frame = BytesMut::from(&encode(batch)[..]);
     frame.extend(std::iter::repeat_n(0, bytes));
@@ -99,7 +99,7 @@ pub(crate) fn trailing(batch: &[Envelope], bytes: usize) -> Result<(), String> {
     }
 }
 
-/// No room is made for a compressed frame that claims more than a frame may have.
+/// Checks that nothing is allocated for a compressed frame whose claimed size exceeds the limit.
 pub(crate) fn claim(claimed: u64) -> Result<(), String> {
     let mut frame = BytesMut::new();
     frame.put_u8(1 | PACKED);

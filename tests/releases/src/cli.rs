@@ -1,4 +1,4 @@
-//! Runs command lines against a test cluster. A line is split at spaces, and runs in the cluster's folder.
+//! Runs command lines against a test cluster. A line is split at spaces, and runs in the cluster's temporary directory.
 
 use std::process::Output;
 
@@ -7,7 +7,7 @@ use coracle_it::{Cluster, eventually};
 /// An fsm answers nothing while its plugin compiles, which takes minutes for Python on a busy machine.
 const TIMEOUT: &str = "10m";
 
-/// Runs a line, which may fail.
+/// Runs a CLI command, which may fail.
 ///
 /// # Panics
 /// If the program cannot be started.
@@ -18,7 +18,7 @@ pub fn run(cluster: &Cluster, line: &str) -> Output {
     output.expect("coracle runs")
 }
 
-/// Runs a line and returns its trimmed output.
+/// Runs a CLI command and returns its trimmed output.
 ///
 /// # Panics
 /// If the command fails.
@@ -29,7 +29,7 @@ pub fn ok(cluster: &Cluster, line: &str) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-/// Repeats a line until its output contains `expected`.
+/// Repeats a CLI command until its output contains `expected`.
 ///
 /// # Panics
 /// If that does not happen within a minute.

@@ -1,4 +1,4 @@
-//! Opens the data folders that a release has left, with new certificates and on free ports.
+//! Opens data directories written by earlier releases, with new certificates and on free ports.
 
 use std::fs;
 use std::path::Path;
@@ -8,11 +8,10 @@ use coracle_client::DigestHex;
 use coracle_it::Cluster;
 use sha2::{Digest as _, Sha256};
 
-/// A cluster of that name whose nodes find the folders `n1/data`, `n2/data` and so on of a `.tar.gz` as their own. None
-/// is started.
+/// Creates a stopped cluster from a `.tar.gz` that contains `n1/data`, `n2/data` and so on.
 ///
-/// Certificates and configurations are made anew: kept ones would expire, and name ports that may be taken. To the cluster
-/// it is as if all nodes had moved.
+/// Certificates and configuration files are regenerated, because stored ones would expire and name ports that may be in
+/// use. The cluster sees this as a change of every node's address.
 ///
 /// # Panics
 /// If the archive cannot be unpacked, or lacks a node.
@@ -57,7 +56,7 @@ pub fn unpack_release(release: &str) -> Cluster {
     cluster
 }
 
-/// Unpacks an archive of any compression into a folder.
+/// Unpacks an archive of any compression into a directory.
 ///
 /// # Panics
 /// If it cannot be unpacked.
@@ -68,15 +67,15 @@ pub fn extract(archive: &Path, folder: &Path) {
     assert!(status.success(), "tar ended with {status}");
 }
 
-/// Asks the command line what a release was asked, by lines of `ARGUMENTS => FIRST LINE OF THE ANSWER`.
+/// Repeats the commands recorded from a release, given as lines of `ARGUMENTS => FIRST LINE OF THE ANSWER`.
 ///
 /// # Panics
-/// If an answer is another one.
+/// If the output differs.
 pub fn check_answers(cluster: &Cluster, answers: &Path) {
     let answers = fs::read_to_string(answers).expect("the answers are kept");
     for line in answers.lines() {
         let (words, wanted) = line.split_once(" => ").expect("a question and its answer");
-        // An fsm stands still while its plugin is compiled.
+        // An fsm does not respond while its plugin compiles.
         let words: Vec<&str> = words.split(' ').chain(["--timeout", "120s"]).collect();
         let output = cluster.coracle(&words);
         let said = [output.stdout, output.stderr].concat();

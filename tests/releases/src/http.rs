@@ -1,4 +1,4 @@
-//! Requests as a program without our client writes them.
+//! Raw HTTP requests, as sent by programs that use no client library.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use coracle_it::TOKEN;
 use serde_json::Value;
 
-/// What a node has answered.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     /// The status of HTTP.
@@ -28,22 +28,22 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     ///
     /// # Panics
-    /// If it is none.
+    /// If the body is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("no JSON: {}", self.text()))
     }
 }
 
-/// Asks with the admin's token. `line` is the method and the path.
+/// Sends a request with the admin token. `line` is the method and the path.
 pub fn ask(node: &str, line: &str, headers: &[&str], body: &[u8]) -> Answer {
     let token = format!("Authorization: Bearer {TOKEN}");
     ask_bare(node, line, &[headers, &[&token]].concat(), body)
 }
 
-/// Asks with these headers only.
+/// Sends a request with only the given headers.
 ///
 /// # Panics
 /// If no answer comes.
@@ -63,10 +63,10 @@ pub fn ask_bare(node: &str, line: &str, headers: &[&str], body: &[u8]) -> Answer
     stream.write_all(&request).expect("the request is sent");
     let mut head = Vec::new();
     stream.read_to_end(&mut head).expect("the node responds");
-    let end = head.windows(4).position(|it| it == b"\r\n\r\n");
+    let end = head.windows(4).position(|window| window == b"\r\n\r\n");
     let body = head.split_off(end.expect("an answer") + 4);
     let head = String::from_utf8_lossy(&head).into_owned();
-    let status = head.split(' ').nth(1).and_then(|it| it.parse().ok());
+    let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     Answer {
         status: status.expect("a status"),
         head,

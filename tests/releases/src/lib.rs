@@ -1,4 +1,4 @@
-//! What is kept of each release, for the tests of the two promises (docs/operators/upgrading.md).
+//! Access to the fixtures of each release, for testing the compatibility guarantees (docs/operators/upgrading.md).
 
 pub mod cli;
 pub mod folder;
@@ -6,7 +6,7 @@ pub mod http;
 
 use std::path::{Path, PathBuf};
 
-/// The folder with what is kept of a release, which is named by its commit.
+/// Returns the fixture directory of a release, identified by its commit.
 pub fn kept(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(release)
 }

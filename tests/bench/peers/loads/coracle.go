@@ -14,7 +14,7 @@ import (
 
 const (
 	patience = time.Minute
-	// One command has neither the fuel nor the reply for many more.
+	// Bounded by the fuel and reply size limits of one command.
 	eventsAtOnce = 1000
 )
 
@@ -56,7 +56,7 @@ func (m machine) mutex() (lock, unlock func()) {
 	return lock, func() { must(m.Command(ctx, "release", map[string]any{"lock": name, "token": token}, nil)) }
 }
 
-// refusals gives the commands a second that change the state, are refused and are undone.
+// refusals returns the rate of commands that change the state, are refused and are rolled back.
 func refusals(inFlight int, length time.Duration) float64 {
 	m := open()
 	return rate(inFlight, length, func(int64) {
@@ -66,7 +66,7 @@ func refusals(inFlight int, length time.Duration) float64 {
 	})
 }
 
-// events gives the seconds in which so many events are emitted and read by one watcher.
+// events returns the seconds needed to emit the events and read them with one watcher.
 func events(count int, _ time.Duration) float64 {
 	m := open()
 	next, began := m.watch("many"), time.Now()

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// Between two writes that are watched, so that each finds the nodes idle.
+	// The pause between watched writes, so that each write finds the nodes idle.
 	rest           = time.Millisecond
 	connectsAtOnce = 64
 )
@@ -33,7 +33,7 @@ var (
 // store is one client, with connections of its own.
 type store interface {
 	put(key, value string)
-	// watch has begun when it returns. The function waits for the next change of the key.
+	// watch starts a watch, and returns a function that waits for the next change of the key.
 	watch(key string) (next func())
 	// mutex gives the same lock to all clients.
 	mutex() (lock, unlock func())
@@ -51,7 +51,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// rate gives the calls a second of so many goroutines, each with one call at a time.
+// rate returns the calls per second of concurrent goroutines, each with one call in flight.
 func rate(goroutines int, length time.Duration, call func(number int64)) float64 {
 	call(0)
 	var made atomic.Int64
@@ -75,7 +75,7 @@ func calls(inFlight int, length time.Duration) float64 {
 	return rate(inFlight, length, func(number int64) { client.put(fmt.Sprintf("k%04d", number%10000), value) })
 }
 
-// watch gives the p99 of the milliseconds from the call of a write to each watcher. One write is under way at a time.
+// watch returns the p99 latency in milliseconds from a write to each watcher. One write is in flight at a time.
 func watch(watchers int, length time.Duration) float64 {
 	writer, heard := connect(), make(chan time.Time, watchers)
 	var begun sync.WaitGroup
@@ -113,7 +113,7 @@ func watch(watchers int, length time.Duration) float64 {
 	return all[len(all)*99/100]
 }
 
-// handovers gives how often a second the lock goes to another client.
+// handovers returns how many times per second the lock passes to another client.
 func handovers(clients int, length time.Duration) float64 {
 	var holders, count atomic.Int64
 	// The last holder asks again only when another has the lock, or it would take it back before any waiter is woken.
@@ -141,7 +141,7 @@ func handovers(clients int, length time.Duration) float64 {
 			}
 		}()
 	}
-	// Until all have their sessions, and wait.
+	// Let all clients open their sessions and start waiting.
 	time.Sleep(length / 4)
 	began, before := time.Now(), count.Load()
 	time.Sleep(length)

@@ -19,7 +19,7 @@ from coracle_client import (
 
 Json = dict[str, Any]
 
-# Events that may wait to be asked for.
+# The maximum number of buffered events.
 MAX_EVENTS = 256
 
 
@@ -61,7 +61,7 @@ class Calls:
         return done(result.index, result.value)
 
     def follow(self, watch: Watch) -> None:
-        """Has a thread, because a watch cannot be read with a timeout."""
+        """Reads a watch on a thread, because a watch cannot be read with a timeout."""
         try:
             for event in watch:
                 self.events.put(event)

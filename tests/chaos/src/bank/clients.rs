@@ -13,16 +13,16 @@ use crate::rng::Rng;
 /// The time between two calls, in milliseconds: a light load.
 const PAUSE_MS: (u64, u64) = (30, 150);
 
-/// The time from the beginning of a wait to its cheque, in milliseconds: the two may cross.
+/// The delay from the start of a wait to its cheque, in milliseconds. The two requests may race.
 const CHEQUE_MS: (u64, u64) = (0, 400);
 
-/// How long a waiter waits. The libraries ask anew after 20 seconds, which would hide a lost wake-up.
+/// How long a waiter waits. The libraries ask again after 20 seconds, which would hide a lost wake-up.
 const WAIT_SECONDS: u64 = 15;
 
 /// The time between two checks whether a wait has ended, in milliseconds.
 const LOOK_MS: (u64, u64) = (10, 20);
 
-/// Cheques for one waiter, as long as none is sure to be there.
+/// The maximum number of cheques sent to one waiter while none is known to be applied.
 const MAX_CHEQUES: u32 = 100;
 
 /// An amount that no account has.
@@ -31,7 +31,7 @@ const FORTUNE: i64 = 1_000_000;
 #[derive(Debug, Clone, Copy)]
 enum Task {
     Transfer,
-    /// Under a key, and once more after it was acknowledged.
+    /// Transfers with an idempotency key, and repeats the request after the acknowledgement.
     TransferTwice,
     Overdraw,
     Crash,
@@ -42,7 +42,7 @@ enum Task {
     ReadStale,
 }
 
-/// What a teller does, round and round. Before its first success it has tried all that must be undone.
+/// The tasks that a teller cycles through. All tasks that must be rolled back precede the first that succeeds.
 const TASKS: &[Task] = &[
     Task::Overdraw,
     Task::Crash,
@@ -63,16 +63,16 @@ const TASKS: &[Task] = &[
     Task::ReadStale,
 ];
 
-/// What the run tells the clients.
+/// Flags with which the harness controls the clients.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
-    /// No commands for now.
+    /// Pauses commands.
     pub(super) rest: AtomicBool,
     /// Restores that were tried so far.
     pub(super) restores: AtomicU64,
-    /// Tellers and waiters end.
+    /// Stops tellers and waiters.
     pub(super) closing: AtomicBool,
-    /// Watchers end too.
+    /// Stops watchers.
     pub(super) closed: AtomicBool,
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Gives orders and asks for statements, through each library in turn.
+    /// Sends commands and queries through each client library in turn.
     pub(super) fn teller(mut self, mut libraries: Vec<Box<dyn Library>>) -> Result<(), Failure> {
         let mut tasks = TASKS.iter().copied().cycle().peekable();
         while !self.signals.closing.load(Ordering::Relaxed) {
@@ -95,7 +95,7 @@ impl Client {
                     Some(task) if !self.signals.rest.load(Ordering::Relaxed) => *task,
                     _ => Task::Scribble,
                 };
-                // Nodes that are not there take no turn.
+                // Advance to the next task only if a node was reached.
                 if self.perform(library.as_mut(), task)? {
                     reached_any = true;
                     tasks.next();
@@ -173,7 +173,7 @@ impl Client {
             to: Some(self.account()),
             ..self.desk.order()
         };
-        // With a key the node tries again, without one the library.
+        // With an idempotency key the node retries. Without one, the library does.
         let way = Way {
             keyed: self.rng.chance(50),
             again: false,
@@ -215,7 +215,7 @@ impl Client {
         })
     }
 
-    /// Queries, watches from that index, and begins anew after a gap, as the manual advises.
+    /// Queries, watches from that index, and begins again after a gap, as the manual advises.
     pub(super) fn watcher(mut self, mut library: Box<dyn Library>) -> Result<(), Failure> {
         let library = library.as_mut();
         while !self.signals.closed.load(Ordering::Relaxed) {

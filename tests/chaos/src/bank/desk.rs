@@ -1,4 +1,4 @@
-//! Calls of one caller, each written down with its answer.
+//! Makes calls on behalf of one caller, and records each call with its response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use super::notes::{
 use crate::failure::Failure;
 use crate::timeline::Timeline;
 
-/// Calls under one idempotency key before a command counts as unknown.
+/// The maximum number of attempts with one idempotency key before the outcome counts as unknown.
 const MAX_ATTEMPTS: u32 = 4;
 
 /// How a command is sent.
@@ -26,7 +26,7 @@ pub(super) struct Way {
     pub(super) wait_seconds: u64,
 }
 
-/// Clones are the same caller.
+/// A caller that records its calls. Clones share the same identity.
 #[derive(Debug, Clone)]
 pub(super) struct Desk {
     /// The name of the caller's token.
@@ -48,7 +48,7 @@ impl Desk {
         }
     }
 
-    /// The highest index at which it has got what it is there for.
+    /// Returns the highest index at which this client completed its task.
     pub(super) fn reached(&self) -> u64 {
         self.reached.load(Ordering::Relaxed)
     }
@@ -57,7 +57,7 @@ impl Desk {
         self.reached.fetch_max(index, Ordering::Relaxed);
     }
 
-    /// An order with nothing but a new id.
+    /// Returns an empty order with a new id.
     pub(super) fn order(&self) -> Order {
         let number = self.orders.fetch_add(1, Ordering::Relaxed);
         Order {
@@ -89,7 +89,7 @@ impl Desk {
                 break;
             }
             answer = match attempt()? {
-                // This attempt has not; what became of the earlier ones is still not known.
+                // This attempt was not applied, but the outcome of earlier attempts is still unknown.
                 Answer::NotApplied { code } => Answer::Unknown { code },
                 answer => answer,
             };
@@ -130,7 +130,7 @@ impl Desk {
         Ok(answer)
     }
 
-    /// Reads the whole journal, or says why not.
+    /// Reads the whole journal.
     pub(super) fn journal(
         &self,
         library: &mut dyn Library,
@@ -144,7 +144,7 @@ impl Desk {
                 freshness,
             });
             let answer = answer.and_then(Answer::typed::<(usize, Vec<Entry>)>);
-            let (index, (length, entries)) = match answer.map_err(|it| it.to_string())? {
+            let (index, (length, entries)) = match answer.map_err(|error| error.to_string())? {
                 Answer::Done { index, value } => (index, value),
                 other => return Err(format!("{other:?}")),
             };

@@ -1,4 +1,4 @@
-//! What the bank's clients ask of a client library, and the one for Rust.
+//! The interface through which the bank's clients use a client library, and its Rust implementation.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::notes::{Answer, Freshness};
 use crate::cluster::endpoint;
 use crate::failure::Failure;
 
-/// Time for a call with all that the library tries, without its waits.
+/// The timeout of a call, including retries but excluding requested waits.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a watcher listens before it looks whether the run is over.
@@ -49,14 +49,14 @@ pub(super) enum Request<'a> {
 }
 
 pub(super) trait Library: Debug + Send {
-    /// Fails only if the library itself is broken.
+    /// Performs a request. Returns `Err` only if the library itself is broken.
     fn ask(&mut self, request: Request<'_>) -> Result<Answer<Value>, Failure>;
 
     /// Returns true if the caller may give a command an idempotency key.
     fn takes_keys(&self) -> bool;
 }
 
-/// `coracle-client`.
+/// The adapter for `coracle-client`.
 #[derive(Debug)]
 pub(super) struct Rust {
     runtime: Handle,
@@ -65,7 +65,7 @@ pub(super) struct Rust {
 }
 
 impl Rust {
-    /// A client of these nodes, in this order. With a single one, it asks once.
+    /// Creates a client that tries these nodes in order. A client of a single node does not retry.
     pub(super) fn of(
         runtime: &Handle,
         ids: &[u64],

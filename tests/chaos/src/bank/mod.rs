@@ -1,5 +1,5 @@
-//! An application beside the load: `tests/plugins/bank`, used through the libraries for Rust and Python.
-//! Its clients note all that they are told, and [`check`] holds that against the manual.
+//! A second workload: `tests/plugins/bank`, called through the Rust and Python libraries. The clients record every
+//! response, and [`check`] verifies the records against the manual's guarantees.
 
 pub mod check; // what the manual promises
 mod clients; // tellers, waiters and watchers
@@ -13,8 +13,8 @@ mod steps; // what a run does with the bank
 
 pub(crate) use self::staff::Staff;
 
-/// The name of its fsm, and of the plugin that it begins with.
+/// The name of the bank's fsm and of its initial plugin.
 pub(crate) const BANK: &str = "bank";
 
-/// Ends the names of its plugins that keep the accounts in a table. The notes leave it out.
+/// The suffix of the plugins that store accounts in a table. Records omit the suffix.
 pub(crate) const WITH_TABLES: &str = "-tables";

@@ -1,4 +1,4 @@
-//! What the bank's clients were told: one line of JSON each. Times are those of the timeline.
+//! The responses that the bank's clients received, as JSON lines. Times use the timeline's clock.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -12,13 +12,13 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::manifest::unreadable;
 
-/// The file in the folder of a run.
+/// The name of the file in the run directory.
 pub(crate) const NOTES: &str = "bank.ndjson";
 
 /// What each account has gained since the beginning.
 pub(crate) type Balances = [i64; 4];
 
-/// What a command or timer has written into the journal. Its event and its answer are the same.
+/// A journal entry written by a command or timer. The entry is also the call's event and reply.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     /// The entry's place in the journal, from 1.
@@ -36,7 +36,7 @@ pub(crate) struct Entry {
     pub(crate) amount: i64,
     /// The balances after this entry.
     pub(crate) balances: Balances,
-    /// The call has found what a query wrote.
+    /// Whether the call observed a write made by a query.
     pub(crate) scribbled: bool,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Statement {
 /// The arguments of a command.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Order {
-    /// No other order has it.
+    /// The unique id of the order.
     pub(crate) id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) from: Option<usize>,
@@ -67,7 +67,7 @@ pub(crate) struct Order {
     pub(crate) cheque: Option<String>,
 }
 
-/// How a call has ended, in the words of `docs/authors/clients.md`.
+/// The outcome of a call, as classified in `docs/authors/clients.md`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer<T> {
@@ -115,7 +115,7 @@ impl Answer<Value> {
 /// A command, with all its attempts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Command {
-    /// The name of its token.
+    /// The name of the caller's token.
     pub(crate) client: String,
     pub(crate) begin: u64,
     pub(crate) end: u64,
@@ -216,14 +216,13 @@ pub(crate) enum Note {
     Watched(Watched),
     Asked(Asked),
     Change(Change),
-    /// A process that stood still goes on at this time.
+    /// The time at which a suspended process was resumed.
     Resumed(u64),
-    /// The last command. The run has waited for the timers that were due by then, and for the
-    /// watchers to hear of it.
+    /// The final command. The run waited for all timers due by then, and for the watchers to receive this entry.
     Closed(Entry),
 }
 
-/// The file, and how many notes it has been given. Clones write to the same.
+/// The record file and the number of records written. Clones share the file.
 #[derive(Debug, Clone)]
 pub(crate) struct Notebook(Arc<Mutex<(File, u64)>>);
 
@@ -239,7 +238,7 @@ impl Notebook {
         line.push(b'\n');
         let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         inner.1 += 1;
-        // The check finds a line too few.
+        // The checker detects a failed write as a missing line.
         let _written = inner.0.write_all(&line);
     }
 
@@ -248,7 +247,7 @@ impl Notebook {
     }
 }
 
-/// Reads the notes in the folder of a run.
+/// Reads the records from a run directory.
 pub(crate) fn read(folder: &Path) -> Result<Vec<Note>, Failure> {
     let path = folder.join(NOTES);
     let file = File::open(&path).map_err(|error| unreadable(&path, error))?;

@@ -1,5 +1,5 @@
-//! Upgrades, rollbacks and restores of the bank, by the command line. Each attempt has a caller of its
-//! own, so that the bank's history shows what became of it.
+//! Upgrades, rolls back and restores the bank through the CLI. Each attempt uses a distinct caller, so that the bank's
+//! history reveals its outcome.
 
 use std::process::{Output, Stdio};
 use std::sync::atomic::Ordering;
@@ -26,7 +26,7 @@ pub(crate) struct Saved {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Operation<'a> {
-    /// To the plugin of this name.
+    /// Upgrades to the named plugin.
     Upgrade(&'a str),
     RollBackCode,
     RollBackByReplay,
@@ -40,8 +40,11 @@ impl Run {
             let name = format!("bank-{}.snapshot", run.timeline.now());
             let path = run.folder.join(name).to_string_lossy().into_owned();
             let save = ["-o", "json", "snapshot", "save", BANK, &path];
-            let said = run.cluster.coracle(&save).map_err(|it| it.to_string())?;
-            let index = last_of(said.as_bytes(), "/index").and_then(|it| it.as_u64());
+            let said = run
+                .cluster
+                .coracle(&save)
+                .map_err(|error| error.to_string())?;
+            let index = last_of(said.as_bytes(), "/index").and_then(|index| index.as_u64());
             index.map(|index| Saved { path, index }).ok_or(said)
         })?;
         self.timeline.note("bank saved", &saved.path);
@@ -49,7 +52,7 @@ impl Run {
         Ok(saved)
     }
 
-    /// Asks the node `through` first, and again until it has happened. `meanwhile` goes with the first
+    /// Requests a change, first via node `through`, and retries until it is applied. `meanwhile` runs during the first
     /// attempt.
     pub(crate) fn change_bank(
         &mut self,
@@ -116,7 +119,7 @@ impl Run {
             .stderr(Stdio::piped())
             .spawn();
         let child = child.map_err(|error| Failure::harness("run coracle", error))?;
-        // A thread, so that the end is timed when it comes and not when the fault is over.
+        // Wait on a thread, to record when the command exits instead of when the fault ends.
         let timeline = self.timeline.clone();
         let asked = std::thread::spawn(move || (child.wait_with_output(), timeline.now()));
         meanwhile.map_or(Ok(()), |meanwhile| meanwhile(self))?;
@@ -147,7 +150,7 @@ impl Run {
 
 fn answer(output: &Output) -> Result<Answer<()>, Failure> {
     if output.status.success() {
-        let index = last_of(&output.stdout, "/index").and_then(|it| it.as_u64());
+        let index = last_of(&output.stdout, "/index").and_then(|index| index.as_u64());
         let said = String::from_utf8_lossy(&output.stdout);
         let index = index.ok_or_else(|| Failure::harness("find the index of a change", said))?;
         return Ok(Answer::Done { index, value: () });
@@ -160,7 +163,7 @@ fn answer(output: &Output) -> Result<Answer<()>, Failure> {
     })
 }
 
-/// A member of the last line of JSON that has it.
+/// Returns the value at `pointer` in the last JSON line that has one.
 fn last_of(lines: &[u8], pointer: &str) -> Option<Value> {
     lines.rsplit(|byte| *byte == b'\n').find_map(|line| {
         let document: Value = serde_json::from_slice(line).ok()?;

@@ -1,4 +1,4 @@
-//! The library for Python. A process makes the calls, so that one clock times them all.
+//! The adapter for the Python library. A subprocess makes the calls, and the harness times them with its own clock.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -18,7 +18,7 @@ const PROGRAM: &str = include_str!("calls.py");
 /// The library as it is in this checkout.
 const PACKAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/python");
 
-/// What the processes write to stderr, among the logs of a run.
+/// The log file that receives the subprocesses' stderr.
 const LOG: &str = "python.log";
 
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Library for Python {
 
 impl Drop for Python {
     fn drop(&mut self) {
-        // It may have ended long ago.
+        // The process may already have exited.
         let _ended = self.process.kill().and_then(|()| self.process.wait());
     }
 }

@@ -1,4 +1,4 @@
-//! The bank's clients while they run, each on a thread and with a token of its own.
+//! Runs the bank's clients, each with its own thread and token.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::manifest::LOGS;
 use crate::rng::Rng;
 use crate::run::Run;
 
-/// Streams of the seed from here on are those of these clients.
+/// The first random stream number reserved for the bank's clients.
 const STREAM: u64 = 200;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(super) enum Job {
 enum Through {
     Rust,
     Python,
-    /// Rust, at one node after the other, whatever its condition.
+    /// Uses the Rust library on each node in turn, healthy or not.
     EachNode,
 }
 
@@ -45,7 +45,7 @@ const CLIENTS: &[(&str, Job, Through)] = &[
     ("third-waiter", Job::Waiter, Through::Rust),
 ];
 
-/// The caller of what the run asks itself.
+/// The caller name for the harness's own requests.
 const AUDITOR: &str = "auditor";
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ pub(crate) struct Staff {
 }
 
 impl Staff {
-    /// Starts clients of the nodes 1 to `last`, of which some may come later.
+    /// Starts clients for nodes 1 to `last`, including nodes that join later.
     pub(super) fn start(run: &mut Run, seed: u64, last: u64) -> Result<Self, Failure> {
         let notebook = Notebook::create(&run.folder)?;
         let mut staff = Self {
@@ -123,7 +123,7 @@ impl Staff {
         Ok(staff)
     }
 
-    /// Ends the clients; the notes are whole then.
+    /// Stops the clients, which completes the record file.
     pub(crate) fn stop(&mut self) -> Result<(), Failure> {
         self.signals.closing.store(true, Ordering::Relaxed);
         self.signals.closed.store(true, Ordering::Relaxed);
@@ -138,7 +138,7 @@ impl Staff {
 
 impl Drop for Staff {
     fn drop(&mut self) {
-        // Only if the start has failed are there any left, and that failure is told.
+        // Clients remain only if startup failed, and that failure is already reported.
         let _ended = self.stop();
     }
 }

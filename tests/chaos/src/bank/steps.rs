@@ -1,4 +1,4 @@
-//! What a run does with the bank: opens it, waits for its clients, reads its books and closes it.
+//! Scenario steps for the bank workload: starting it, waiting for its clients, reading its journal and stopping it.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -14,28 +14,28 @@ use crate::cluster::client_of;
 use crate::failure::Failure;
 use crate::run::Run;
 
-/// Time for a request of the harness itself.
+/// The timeout of the harness's own requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for a node that cannot serve to send its clients elsewhere. It has "seconds", and a waiter would
-/// leave by itself a little later.
+/// The time within which an unavailable node must redirect its clients. The manual promises "seconds", and a waiter
+/// would time out by itself slightly later.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 const EVERYBODY: &[Job] = &[Job::Teller, Job::Waiter, Job::Watcher];
 
 impl Run {
-    /// Starts the clients of a bank that is there, and waits until each has been served.
+    /// Starts the clients of an existing bank fsm, and waits until each has been served.
     pub(crate) fn open_bank(&mut self, seed: u64, last: u64) -> Result<(), Failure> {
         self.bank = Some(Staff::start(self, seed, last)?);
         self.bank_serves_all()
     }
 
-    /// Waits until every client has got further than any is now.
+    /// Waits until every client passes the highest index that any client has reached so far.
     pub(crate) fn bank_serves_all(&mut self) -> Result<(), Failure> {
         self.get_further(EVERYBODY)
     }
 
-    /// Waits until every watcher and waiter has: none stays with a node that cannot serve it.
+    /// Waits until every watcher and waiter makes progress, which shows that none is stuck on an unavailable node.
     pub(crate) fn bank_lets_nobody_hang(&mut self) -> Result<(), Failure> {
         let deadline = self.deadline.min(Instant::now() + FAILOVER_TIMEOUT);
         let usual = (self.deadline, self.bound);
@@ -70,7 +70,7 @@ impl Run {
         })
     }
 
-    /// Does something while no client gives a command and no timer is set.
+    /// Runs an action while commands are paused and no timer is pending.
     pub(crate) fn while_bank_rests(
         &mut self,
         act: impl FnOnce(&mut Self) -> Result<(), Failure>,
@@ -96,7 +96,7 @@ impl Run {
         })
     }
 
-    /// Notes the journal as it is, which a restore may take away.
+    /// Records the current journal, which a restore may later replace.
     pub(crate) fn read_books(&mut self) -> Result<(), Failure> {
         let (desk, mut library) = self.auditor(&self.awake())?;
         self.eventually("the bank's journal", |_| {
@@ -104,7 +104,7 @@ impl Run {
         })
     }
 
-    /// Notes the bank's upgrades, rollbacks and restores; answers who has asked for them.
+    /// Records the bank's upgrades, rollbacks and restores, and returns their callers.
     pub(super) fn read_changes(&mut self) -> Result<Vec<String>, Failure> {
         let admin = self.admin()?;
         let history = self.eventually("the bank's history", |run| {
@@ -119,18 +119,25 @@ impl Run {
                 plugin: change.to.name.trim_end_matches(WITH_TABLES).to_owned(),
             }));
         }
-        Ok(history.changes.into_iter().map(|it| it.by).collect())
+        Ok(history
+            .changes
+            .into_iter()
+            .map(|change| change.by)
+            .collect())
     }
 
-    /// In a healed cluster: gives a last command, which all watchers must hear of, and reads the
-    /// journal on every node.
+    /// Sends a final command that all watchers must receive, and reads the journal on every node. The cluster must be
+    /// healthy.
     pub(crate) fn close_bank(&mut self) -> Result<(), Failure> {
         self.bank_serves_all()?;
         self.staff()?.signals.closing.store(true, Ordering::Relaxed);
         self.eventually("the bank's last calls to end", |run| {
             let mut members = run.bank.iter().flat_map(|staff| &staff.members);
-            let busy = members.find(|it| it.job != Job::Watcher && !it.thread.is_finished());
-            busy.map_or(Ok(()), |it| Err(format!("{} has one", it.desk.name)))
+            let busy =
+                members.find(|member| member.job != Job::Watcher && !member.thread.is_finished());
+            busy.map_or(Ok(()), |member| {
+                Err(format!("{} has one", member.desk.name))
+            })
         })?;
         let (desk, mut library) = self.auditor(&self.awake())?;
         let last = self.eventually("the bank's last command", |_| {
@@ -145,7 +152,7 @@ impl Run {
             let entry = answer.done().map(|(_, entry)| entry.clone());
             entry.ok_or_else(|| format!("{answer:?}"))
         })?;
-        // Later timers are left: after a clock was ahead, the log's time may stand still for long.
+        // Ignore later timers: after a clock ran ahead, log time may stall for a long while.
         self.timers_through(last.time)?;
         self.reach(&[Job::Watcher], last.index)?;
         self.staff()?.stop()?;

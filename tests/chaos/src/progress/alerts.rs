@@ -49,7 +49,7 @@ pub fn series_of(node: u64, scrape: Option<&str>) -> BTreeMap<String, String> {
     labelled.collect()
 }
 
-/// Returns the violation, if there is one. The input of `promtool` stays in the folder.
+/// Returns the violation, if there is one. The input of `promtool` stays in the directory.
 ///
 /// # Errors
 /// If the files cannot be written, or `promtool` cannot be run.

@@ -1,4 +1,4 @@
-//! Upgrades, rollbacks and restores of the bank, while nodes fall, are cut off or join.
+//! Upgrades, rollbacks and restores of the bank, while nodes crash, are partitioned or join.
 
 use std::time::Duration;
 
@@ -41,8 +41,8 @@ pub(super) const RESTORE: Scenario = Scenario {
 /// The bank's second version.
 const SECOND: &str = "bank-v2";
 
-/// Whoever is away for a moment gets the bank by a snapshot. Not for rollbacks: such a node forgets
-/// what a replay needs.
+/// Makes a briefly absent node catch up by snapshot. Unsuitable for rollbacks, because such a node lacks the entries
+/// that a replay needs.
 const SHORT_LOG: &str = "
 [snapshot]
 entries = 60
@@ -56,8 +56,8 @@ low_water_bytes = 8388608
 /// The time from the start of the command line to the fault, in milliseconds: about as long as a change takes.
 const STRIKE_MS: (u64, u64) = (20, 160);
 
-/// The first change of a cluster is listed and can be undone only if all nodes are up. Answers the state
-/// that it has restored.
+/// Performs the cluster's first change, a restore, and returns the restored snapshot. The first change is listed and
+/// can be undone only if all nodes are up.
 fn begin_history(run: &mut Run) -> Result<Saved, Failure> {
     let saved = run.save_bank()?;
     let leader = run.leader_of(BANK, &run.awake())?;
@@ -85,7 +85,7 @@ fn rollback(run: &mut Run) -> Result<(), Failure> {
         run.bank_serves_all()?;
         change_under_fault(run, Operation::RollBackCode)?;
         run.bank_serves_all()?;
-        // Without a fault, after which no node might have what the replay needs.
+        // Inject no fault here, because it could leave no node with the data that the replay needs.
         let leader = run.leader_of(BANK, &run.awake())?;
         run.change_bank(Operation::Upgrade(SECOND), leader, |_| Ok(()))?;
         run.bank_serves_all()?;
@@ -108,7 +108,7 @@ fn restore(run: &mut Run) -> Result<(), Failure> {
     run.change_bank(Operation::Restore(&first), new, |_| Ok(()))
 }
 
-/// Asks any node for a change, and lets it or the bank's leader fail meanwhile.
+/// Requests a change through any node, while that node or the bank's leader fails.
 fn change_under_fault(run: &mut Run, operation: Operation<'_>) -> Result<(), Failure> {
     let ids = run.cluster.running();
     let leader = run.leader_of(BANK, &ids)?;

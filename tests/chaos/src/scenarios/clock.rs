@@ -1,4 +1,4 @@
-//! Clocks that jump or keep another pace, by libfaketime.
+//! Clock jumps and clock drift, injected with libfaketime.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -34,17 +34,17 @@ pub(super) const PACE: Scenario = Scenario {
     ..USUAL
 };
 
-/// Seconds of a jump, at least and below: more than any answer takes.
+/// The range of a jump in seconds. The minimum exceeds any response time.
 const JUMP_SECONDS: (u64, u64) = (10, 3_600);
 
-/// Seconds that a clock may be read wrongly.
+/// The tolerance of a clock reading, in seconds.
 const CLOCK_ERROR: f64 = 0.5;
 
-/// How long a pace is watched, and the share by which it may be off.
+/// The duration and the relative tolerance of a clock rate measurement.
 const WATCHED: Duration = Duration::from_secs(2);
 const PACE_ERROR: f64 = 0.02;
 
-/// Until libfaketime looks into its file again, and then some.
+/// The time for libfaketime to reread its file, plus a margin.
 const SETTLE: Duration = Duration::from_millis(1_500);
 
 fn file(run: &Run, id: u64) -> PathBuf {
@@ -98,7 +98,7 @@ fn jump(run: &mut Run) -> Result<(), Failure> {
         run.timeline.note("clock jump", &format!("n{id}: {how}"));
         run.writes(5)?;
         if run.rng.chance(30) {
-            // It starts with a clock that is wrong already.
+            // Restart the node with a clock that is already wrong.
             run.kill(id)?;
             let around = around(run, id, false)?;
             run.start_in(id, &around)?;
@@ -109,7 +109,7 @@ fn jump(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits until a node's wall clock is so many seconds ahead of ours.
+/// Waits until a node's wall clock is `ahead` seconds ahead of the harness's clock.
 fn sees(run: &mut Run, id: u64, ahead: i64) -> Result<(), Failure> {
     run.eventually(&format!("n{id} to see its clock jump"), |_| {
         let reading = Reading::of(id)?;
@@ -129,7 +129,7 @@ fn pace(run: &mut Run) -> Result<(), Failure> {
     for _ in 0..run.times(3, 30) {
         let ids = run.cluster.running();
         let id = run.rng.pick(&ids).copied().unwrap_or(1);
-        // A pace holds for a life: a monotonic clock never goes back.
+        // The rate is fixed until the next restart, because a monotonic clock must never go back.
         let tenths = run.rng.between(5, 21);
         let how = format!("+0 x{}.{}", tenths / 10, tenths % 10);
         run.kill(id)?;
@@ -144,14 +144,14 @@ fn pace(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A node's clocks, the monotonic one and the other, must go so many tenths as fast as ours.
+/// Checks that a node's monotonic and wall clocks run at `tenths` / 10 times the real rate.
 fn keeps_pace(run: &mut Run, id: u64, tenths: u64) -> Result<(), Failure> {
     let what = format!("n{id}'s clocks to keep their pace");
     let begin = run.eventually(&what, |_| Reading::of(id))?;
     run.stay(WATCHED)?;
     run.eventually(&what, |_| {
         let end = Reading::of(id)?;
-        // Ours went at least and at most so far between the two readings.
+        // The bounds on the real time that elapsed between the two readings.
         let (least, most) = (
             end.asked.0 - begin.answered.0,
             end.answered.0 - begin.asked.0,
@@ -167,8 +167,7 @@ fn keeps_pace(run: &mut Run, id: u64, tenths: u64) -> Result<(), Failure> {
     })
 }
 
-/// What a node's clocks show, and what ours did before and after, in seconds: ours since some time,
-/// and since 1970.
+/// A reading of a node's clocks, with the harness's monotonic and Unix times before and after, in seconds.
 #[derive(Debug, Clone, Copy)]
 struct Reading {
     asked: (f64, f64),

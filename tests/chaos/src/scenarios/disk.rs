@@ -1,4 +1,4 @@
-//! Disks that are full, stand still or are lost.
+//! Full, frozen and lost disks.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -50,13 +50,13 @@ pub(super) const WIPED: Scenario = Scenario {
     ..USUAL
 };
 
-/// Values large enough to fill something.
+/// A workload with values large enough to fill a small disk.
 const BIG: Mix = Mix {
     lease_reads: true,
     padding: 8_000,
 };
 
-/// Bytes of a small disk, as mount wants them.
+/// The size of a small disk, in the syntax of `mount`.
 const SMALL: &str = "64m";
 
 /// Bytes of a disk that can be frozen.
@@ -65,19 +65,19 @@ const LOOP_BYTES: &str = "256M";
 /// The low-water mark of [`SMALL_TAIL`](crate::scenario::SMALL_TAIL), in bytes.
 const LOW_WATER: u64 = 8 << 20;
 
-/// Less than that.
+/// An amount of free space below the low-water mark.
 pub(super) const NEARLY_FULL: u64 = 4 << 20;
 
 /// How long a full disk stays so, at most.
 const FULL_FOR: Duration = Duration::from_secs(10);
 
-/// How long a disk stands still: several election timeouts.
+/// How long a disk stays frozen: several election timeouts.
 const FROZEN_FOR: Duration = Duration::from_secs(15);
 
-/// What a node says whose disk has no room.
+/// The text that a node logs when its disk is full.
 const NO_ROOM: &str = "No space left on device";
 
-/// What a node says that has run before and finds nothing.
+/// The text that a node logs when it restarts with an empty data directory.
 const LOST: &str = "but this node has run before: its data is lost";
 
 fn small_disks(run: &mut Run) -> Result<(), Failure> {
@@ -166,8 +166,7 @@ fn full_leader(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A node that has ended says that it was for want of room; one that lives has had little of it until
-/// now.
+/// Checks that the fault took effect: an exited node logged a full disk, and a running node is still low on space.
 fn was_full(run: &mut Run, id: u64, said: usize) -> Result<(), Failure> {
     if !run.cluster.is_running(id) {
         let said = run.said_since(id, said);
@@ -188,7 +187,7 @@ fn was_full(run: &mut Run, id: u64, said: usize) -> Result<(), Failure> {
     }
 }
 
-/// Until the node has ended for want of room, or it has shown that it can live with it.
+/// Waits until the node exits because its disk is full, or has survived for long enough.
 fn stay_full(run: &mut Run, victim: u64) -> Result<(), Failure> {
     let until = Instant::now() + FULL_FOR;
     while run.cluster.is_running(victim) && Instant::now() < until {
@@ -197,10 +196,10 @@ fn stay_full(run: &mut Run, victim: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How often a disk is measured and filled, while its node takes some of the room in between.
+/// The maximum number of attempts to fill a disk. An attempt can fail because the node writes concurrently.
 const MAX_FILL_ATTEMPTS: u32 = 20;
 
-/// Leaves so many bytes of a node's disk.
+/// Fills a node's disk until `left` bytes remain.
 pub(super) fn fill(run: &mut Run, id: u64, left: u64) -> Result<PathBuf, Failure> {
     run.timeline
         .note("disk full", &format!("n{id}: {left} bytes left"));
@@ -219,7 +218,7 @@ pub(super) fn fill(run: &mut Run, id: u64, left: u64) -> Result<PathBuf, Failure
     }
 }
 
-/// Bytes that are free where this is.
+/// Returns the free bytes of the file system that contains `data`.
 fn free(data: &Path) -> Result<u64, Failure> {
     let mut df = Command::new("df");
     let text = program::output(df.args(["--output=avail", "-B1"]).arg(data))?;
@@ -228,8 +227,8 @@ fn free(data: &Path) -> Result<u64, Failure> {
         .ok_or_else(|| Failure::harness("read what df says", &text))
 }
 
-/// Gives the room back, and starts the node if it has ended. One whose log has failed takes a moment
-/// to end: until it has something that was written since, it may.
+/// Frees the disk space, and restarts the node if it exited. A node whose log failed exits with a delay, so an exit is
+/// permitted until the node has received a newer write.
 fn empty(run: &mut Run, id: u64, filler: &Path) -> Result<(), Failure> {
     std::fs::remove_file(filler).map_err(|error| Failure::harness("empty a disk", error))?;
     run.writes(20)?;

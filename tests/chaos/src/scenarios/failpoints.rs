@@ -1,5 +1,5 @@
-//! A node that fails at a place in its code, while it leads and while it follows. What can be
-//! named is in `host/crates/node/src/server/failpoints`; only a `coracle` built with them can play.
+//! Triggers failpoints on leaders and followers. The failpoints are defined in
+//! `host/crates/node/src/server/failpoints`, and require a `coracle` binary built with them.
 
 mod places; // where, and as what
 mod ways; // what leads there
@@ -34,29 +34,29 @@ low_water_bytes = 8388608
 /// Names the file that says where to fail.
 const VARIABLE: &str = "CORACLE_FAILPOINTS";
 
-/// Failures of the short form.
+/// The number of failures in the short form.
 const FEW: usize = 8;
 
-/// Time for a place to be passed; what leads to it is done again meanwhile.
+/// The timeout for reaching a failpoint. The triggering action is repeated meanwhile.
 const REACHED: Duration = Duration::from_secs(30);
 
-/// Time after which it is done again.
+/// The interval between repeats of the triggering action.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// Time for a node that panicked to end.
 const SLOW_END: Duration = Duration::from_secs(8);
 
-/// Time for what follows a failure to be seen.
+/// The time allowed for the effects of a failure to appear.
 const AFTERMATH: Duration = Duration::from_millis(1700);
 
-/// Time for one failure and all that is done about it.
+/// The timeout for one failure and its recovery.
 const ONE: Duration = Duration::from_secs(120);
 
 pub(super) const FAILPOINTS: Scenario = Scenario {
     name: "failpoints",
     about: "a node fails at a place in its code: 8 of them, all with --all",
     settings: SHORT_LOG,
-    // The bank would pass the places first, on a node that may have another role for it.
+    // The bank would hit the failpoints first, and the node may have a different role in the bank's group.
     bank: false,
     bound: ONE,
     bound_all: ONE,
@@ -145,7 +145,7 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
     )))
 }
 
-/// Whether the place was passed.
+/// Injects one failure, and returns whether the failpoint was reached.
 fn play(run: &mut Run, ways: &mut Ways, point: &Point) -> Result<bool, Failure> {
     let writes = run.rng.between(5, 20);
     run.writes(writes)?;
@@ -160,7 +160,7 @@ fn play(run: &mut Run, ways: &mut Ways, point: &Point) -> Result<bool, Failure> 
     let detail = format!("n{target}, {}: {place} {action}", point.role());
     let reached = provoke(run, ways, point, target)?;
     for ending in ["armed", "fired"] {
-        // Only one of them is there.
+        // Only one of these files exists.
         let _gone = std::fs::remove_file(file(run, target, ending));
     }
     match reached {
@@ -180,7 +180,7 @@ fn play(run: &mut Run, ways: &mut Ways, point: &Point) -> Result<bool, Failure> 
     Ok(reached)
 }
 
-/// Who is to fail.
+/// Selects the node that will fail.
 fn target(run: &mut Run, point: &Point) -> Result<u64, Failure> {
     let leader = match point.place.way {
         Way::Join => run.eventually("a leader of group 0", |run| {
@@ -206,7 +206,7 @@ fn arm(run: &Run, target: u64, line: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::harness("arm a failpoint", error))
 }
 
-/// Does what leads to the place, until it was passed or for long enough.
+/// Repeats the triggering action until the failpoint is reached or the timeout expires.
 fn provoke(run: &mut Run, ways: &mut Ways, point: &Point, target: u64) -> Result<bool, Failure> {
     let path = file(run, target, "fired");
     let until = Instant::now() + REACHED;
@@ -221,7 +221,7 @@ fn provoke(run: &mut Run, ways: &mut Ways, point: &Point, target: u64) -> Result
     Ok(path.exists())
 }
 
-/// A node that must stop stops; one that may go on and does not serve is started again.
+/// Checks that the node exits if it must. Restarts a node that may keep running but no longer serves.
 fn aftermath(run: &mut Run, point: &Point, target: u64, reached: bool) -> Result<(), Failure> {
     if reached && point.stops() {
         return run.eventually(&format!("n{target} to stop"), |run| {
@@ -231,7 +231,7 @@ fn aftermath(run: &mut Run, point: &Point, target: u64, reached: bool) -> Result
             }
         });
     }
-    // A thread that panics takes its node along, once what it does besides has ended.
+    // A panicking thread terminates the node only after the node's other work has ended.
     let time = match point.action {
         "panic" => SLOW_END,
         _ => AFTERMATH,

@@ -1,7 +1,7 @@
-//! Crashes and errors exactly at an fsync, counted by strace.
+//! Injects crashes and errors at a chosen fsync call with strace.
 //!
-//! strace counts `fsync` and `fdatasync` apart, and those of each thread: that a life has ended at the
-//! one that was meant is read from what strace wrote.
+//! strace counts `fsync` and `fdatasync` separately, and per thread. Its output confirms that the process ended at the
+//! intended call.
 
 mod opened; // counted from the end of the opening of the log on
 mod trace; // what strace wrote
@@ -17,20 +17,20 @@ use crate::run::Run;
 use crate::scenario::{Scenario, USUAL};
 use crate::tool::Tool;
 
-/// The first so many fsyncs of a life.
+/// The number of fsync calls after startup that are tested.
 const POINTS: u64 = 200;
 
-/// Points of the short form.
+/// The number of calls tested in the short form.
 const SAMPLE: u64 = 4;
 
-/// Fsyncs of a first start that are looked at; there are fewer.
+/// An upper bound on the fsync calls during a node's first start.
 const FIRST: u64 = 40;
 
-/// How long an fsync that has been done is held up, so that the node can be killed before it knows.
-/// The tracer cannot let go of the dead earlier.
+/// The delay before a completed fsync returns, during which the node is killed. strace cannot release the dead process
+/// any earlier.
 const HELD_SECONDS: u64 = 1;
 
-/// Lives until one was ended in time.
+/// The maximum number of restarts to get a kill within the delay.
 const TRIES: u64 = 4;
 
 /// Time for strace to write what it saw last.
@@ -58,7 +58,7 @@ pub(super) const FIRST_START: Scenario = Scenario {
     name: "crash-at-first-start",
     about: "a new node is killed before its Nth fsync; started again it must serve",
     needs: &[Tool::Strace],
-    // Its faults are over before there is an fsm.
+    // The faults end before any fsm exists.
     bank: false,
     prepare: first_start,
     faults: |run| run.writes(10),
@@ -74,7 +74,7 @@ pub(super) const ERROR: Scenario = Scenario {
     ..USUAL
 };
 
-/// What happens at an fsync.
+/// The fault injected at an fsync call.
 #[derive(Debug, Clone, Copy)]
 enum At {
     Before,
@@ -97,9 +97,9 @@ fn error(run: &mut Run) -> Result<(), Failure> {
 /// The two system calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// `fdatasync`: nearly all.
+    /// `fdatasync`, used for nearly all syncs.
     Data,
-    /// `fsync`: of folders.
+    /// `fsync`, used for directories.
     All,
 }
 
@@ -119,7 +119,7 @@ struct Point {
     nth: u64,
 }
 
-/// Where the long form stops to look.
+/// The last call that the long form tests.
 const LAST: Point = Point {
     kind: Kind::Data,
     nth: POINTS,
@@ -132,7 +132,7 @@ fn points(run: &mut Run, at: At) -> Result<(), Failure> {
             until_hit(run, at, Since::Start, &[Point { kind, nth }])?;
         }
     } else {
-        // One of each quarter.
+        // Sample one call from each quarter of the range.
         let quarter = POINTS / SAMPLE;
         for part in 0..SAMPLE {
             let first = part * quarter + 1;
@@ -144,8 +144,8 @@ fn points(run: &mut Run, at: At) -> Result<(), Failure> {
     hidden(run, at)
 }
 
-/// The first ones of the log writer, each of which has the number of one of the opening; in the short
-/// form the very first.
+/// Tests the log writer's first calls, whose numbers collide with those of the thread that opens the log. The short
+/// form tests only the first call.
 fn hidden(run: &mut Run, at: At) -> Result<(), Failure> {
     let kind = Kind::Data;
     let mut nth = 1;
@@ -158,8 +158,8 @@ fn hidden(run: &mut Run, at: At) -> Result<(), Failure> {
     }
 }
 
-/// Those of folders, as many as a life has until the last of the others; in the short form one that
-/// every life has.
+/// Tests the directory syncs that precede the last tested data sync. The short form tests one that occurs on every
+/// start.
 fn folders(run: &mut Run, at: At) -> Result<(), Failure> {
     let kind = Kind::All;
     let first = if run.all { 1 } else { run.rng.between(1, 3) };
@@ -172,14 +172,14 @@ fn folders(run: &mut Run, at: At) -> Result<(), Failure> {
     Ok(())
 }
 
-/// From when on fsyncs are counted.
+/// The moment from which fsync calls are counted.
 #[derive(Debug, Clone, Copy)]
 enum Since {
     Start,
     Opened,
 }
 
-/// Lives until one has been hit at one of these points; answers at which, and how many were not counted.
+/// Restarts a node until a fault hits one of these points. Returns the point and the number of uncounted calls.
 fn until_hit(
     run: &mut Run,
     at: At,
@@ -196,8 +196,8 @@ fn until_hit(
     Err(Failure::harness(format!("hit {points:?}"), why))
 }
 
-/// A life that ends at one of these, or goes on after an error at it. Answers at which, or what there
-/// was if we came too late.
+/// Runs a node once with a fault at one of these points. Returns the point hit, or the observed calls if the kill came
+/// too late.
 fn one(
     run: &mut Run,
     at: At,
@@ -216,7 +216,7 @@ fn one(
     match at {
         At::Before => drop(run.may_end.insert(victim, End::Killed)),
         At::Error => drop(run.may_end.insert(victim, End::Failure)),
-        // It is we who kill it.
+        // The harness kills the node itself.
         At::After => {}
     }
     let before = run.cluster.log(victim).len();
@@ -256,7 +256,7 @@ fn one(
     Ok(hit.map(|point| (point, hidden)))
 }
 
-/// What a trace shows of a life that is over. strace outlives it for a moment.
+/// Polls the trace of an exited process, because strace finishes writing slightly later.
 fn written<T>(
     run: &mut Run,
     trace: &Path,
@@ -283,7 +283,7 @@ fn named(at: At) -> &'static str {
 
 fn around(trace: &Path, at: At, points: &[Point]) -> Around {
     let mut before: Vec<String> = ["strace", "-D", "-f"].map(str::to_owned).to_vec();
-    // With it only these calls stop, and nothing else is slower; but it swallows the signal.
+    // This option intercepts only the traced calls, which is faster, but it suppresses the injected signal.
     if !matches!(at, At::Before) {
         before.push("--seccomp-bpf".to_owned());
     }
@@ -296,7 +296,7 @@ fn around(trace: &Path, at: At, points: &[Point]) -> Around {
     }
 }
 
-/// What strace is to write, and where.
+/// Returns the strace arguments that log fsync calls to `trace`.
 fn only_fsyncs(trace: &Path) -> Vec<String> {
     let mut words = ["-qq", "-y", "-e", "signal=none", "-e"]
         .map(str::to_owned)
@@ -306,7 +306,7 @@ fn only_fsyncs(trace: &Path) -> Vec<String> {
     words
 }
 
-/// What it is to do.
+/// Returns the strace arguments that inject the fault.
 fn inject(at: At, points: &[Point]) -> Vec<String> {
     let what = match at {
         At::Before => "signal=KILL".to_owned(),
@@ -320,7 +320,7 @@ fn inject(at: At, points: &[Point]) -> Vec<String> {
     points.iter().flat_map(one).collect()
 }
 
-/// Waits until strace has done what it was told to.
+/// Waits until strace has injected the fault.
 fn injected(run: &mut Run, trace: &Path, victim: u64) -> Result<(), Failure> {
     run.eventually("the fsync", |run| {
         let text = std::fs::read_to_string(trace).unwrap_or_default();
@@ -335,10 +335,10 @@ fn injected(run: &mut Run, trace: &Path, victim: u64) -> Result<(), Failure> {
 /// Time for a node to end after an fsync has failed.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a node says whose fsync has failed.
+/// The text that a node logs after a failed fsync.
 const REASON: &str = "Input/output error";
 
-/// Of the log: it must end, and say why. Of another file: it may go on.
+/// Checks that a node exits with the reason after a failed log sync. It may survive a failed sync of another file.
 fn failed(run: &mut Run, trace: &Path, victim: u64, before: usize) -> Result<(), Failure> {
     let until = Instant::now() + ENDS_WITHIN;
     while run.cluster.is_running(victim) && Instant::now() < until {
@@ -367,13 +367,12 @@ fn failed(run: &mut Run, trace: &Path, victim: u64, before: usize) -> Result<(),
     run.kill(victim)
 }
 
-/// Whether a node must not go on after this could not be made durable. What strace did not name
-/// counts as the log.
+/// Returns true if a failed sync of this file must stop the node. An unidentified file counts as the log.
 fn of_the_log(file: Option<&Path>, data: &Path) -> bool {
     file.is_none_or(|file| file == data || file.starts_with(data.join("log")))
 }
 
-/// Before the cluster: one new node after the other, each alone.
+/// Tests the first start of single nodes, one at a time, before the cluster starts.
 fn first_start(run: &mut Run) -> Result<(), Failure> {
     for kind in [Kind::All, Kind::Data] {
         for nth in 1..=FIRST {
@@ -385,7 +384,7 @@ fn first_start(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether the first start had such an fsync.
+/// Injects a fault into a first start, and returns whether the start reached `point`.
 fn first_start_at(run: &mut Run, point: Point) -> Result<bool, Failure> {
     let folder = run
         .folder
@@ -414,7 +413,7 @@ fn first_start_at(run: &mut Run, point: Point) -> Result<bool, Failure> {
             )));
         }
         Some(_) => written(run, &trace, |trace| trace.happened(At::Before, point))?,
-        // It must have had too few of them, and some.
+        // The start must have made at least one call, but too few to reach the point.
         None => written(run, &trace, |trace| match trace.most(point.kind) {
             most if most > 0 && most + 1 == point.nth => Ok(()),
             _ => Err(trace.said(&[point])),

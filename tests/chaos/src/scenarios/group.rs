@@ -1,4 +1,4 @@
-//! Groups of processes (cgroup v1) with limits of their own.
+//! Control groups (cgroup v1) that limit a node's resources.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -11,19 +11,19 @@ const LETS_GO_WITHIN: Duration = Duration::from_secs(1);
 /// The file of the processes in a group.
 const PROCESSES: &str = "cgroup.procs";
 
-/// One; it goes when it is dropped.
+/// A control group that is removed when dropped.
 #[derive(Debug)]
 pub(super) struct Group {
     path: PathBuf,
 }
 
 impl Group {
-    /// An empty one of a controller.
+    /// Creates an empty group under a controller.
     ///
     /// # Errors
-    /// `Skipped` if the kernel makes none.
+    /// `Skipped` if the group cannot be created.
     pub(super) fn make(controller: &str) -> Result<Self, Failure> {
-        // Of the world outside, where this folder is: two runs may go on at once.
+        // The name must be unique outside the namespace too, because runs may be concurrent.
         let name = format!(
             "coracle-chaos-{}",
             coracle_client::random_key().unwrap_or_default()
@@ -43,7 +43,7 @@ impl Group {
             .map_err(|error| Failure::Skipped(format!("{name} is refused here: {error}")))
     }
 
-    /// Moves a process into it, with all its threads.
+    /// Moves a process and all its threads into the group.
     ///
     /// # Errors
     /// If the kernel refuses.
@@ -52,19 +52,19 @@ impl Group {
             .map_err(|error| Failure::harness("move a process into a group", error))
     }
 
-    /// What the kernel says of it.
+    /// Reads a control file of the group.
     ///
     /// # Errors
-    /// If it says nothing.
+    /// If the file cannot be read.
     pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
         std::fs::read_to_string(self.path.join(name))
             .map_err(|error| Failure::harness(format!("read {name}"), error))
     }
 
-    /// A number that the kernel gives in a line of a file, after its name.
+    /// Reads the counter `name` from a control file.
     ///
     /// # Errors
-    /// If it says nothing of it.
+    /// If the counter is missing.
     pub(super) fn count(&self, file: &str, name: &str) -> Result<u64, Failure> {
         let told = self.read(file)?;
         let mut lines = told.lines();
@@ -73,7 +73,7 @@ impl Group {
         count.ok_or_else(|| Failure::harness(format!("read {name} in {file}"), &told))
     }
 
-    /// The file of the processes in it.
+    /// Returns the path of the group's process list.
     pub(super) fn processes(&self) -> PathBuf {
         self.path.join(PROCESSES)
     }
@@ -82,7 +82,7 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         let until = Instant::now() + LETS_GO_WITHIN;
-        // Refused as long as somebody is in it: to where all others are.
+        // Only an empty group can be removed, so move the remaining processes out.
         while std::fs::remove_dir(&self.path).is_err() && Instant::now() < until {
             let inside = std::fs::read_to_string(self.processes()).unwrap_or_default();
             let outside = self.path.with_file_name(PROCESSES);

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::run::Run;
 use crate::scenario::{Scenario, USUAL};
 
-/// Writes between two crashes, at least and below.
+/// The range of the number of writes between crashes.
 const WRITES: (u64, u64) = (10, 60);
 
 pub(super) const LEADER: Scenario = Scenario {
@@ -28,7 +28,7 @@ fn leader(run: &mut Run) -> Result<(), Failure> {
         let leader = run.leader()?;
         let term = run.term_now();
         run.kill(leader)?;
-        // The others go on without it, most times.
+        // Usually let the other nodes make progress without the victim.
         if run.rng.chance(70) {
             let writes = run.rng.between(1, WRITES.0);
             run.writes(writes)?;
@@ -46,7 +46,7 @@ fn everyone(run: &mut Run) -> Result<(), Failure> {
         run.writes(writes)?;
         let term = run.term_now();
         let mut ids = run.cluster.running();
-        // The order in which they fall is of the seed.
+        // The seed determines the order of the crashes.
         while !ids.is_empty() {
             let at = usize::try_from(run.rng.below(ids.len() as u64)).unwrap_or(0);
             run.kill(ids.swap_remove(at))?;

@@ -1,4 +1,4 @@
-//! Nodes that come and go while others fall.
+//! Membership changes while nodes crash.
 
 use crate::ends::End;
 use crate::failure::Failure;
@@ -57,7 +57,7 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
                 Ok(None) => Err("it goes on".to_owned()),
                 Ok(Some(status)) if status.success() => Err(format!("n{old} still runs")),
                 Ok(Some(status)) => {
-                    // Its answer may have been lost; asking again is the same request.
+                    // The response may have been lost. The request is idempotent, so retry.
                     asked = run
                         .beside(&command)
                         .map_err(|failure| failure.to_string())?;

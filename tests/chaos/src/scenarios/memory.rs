@@ -18,10 +18,10 @@ pub(super) const LIMIT: Scenario = Scenario {
     ..USUAL
 };
 
-/// Bytes that a node may use: from too few to begin with to hardly enough.
+/// The range of memory limits, from too little for startup to barely enough.
 const BYTES: (u64, u64) = (4 << 20, 20 << 20);
 
-/// How long it may try.
+/// How long a node runs under the limit.
 const TRIES_FOR: Duration = Duration::from_secs(4);
 
 fn faults(run: &mut Run) -> Result<(), Failure> {
@@ -34,7 +34,7 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
             run.other_than(leader)?
         };
         run.kill(victim)?;
-        // The first time always with too few.
+        // The first round always uses a limit that is too low.
         let bytes = if round == 0 {
             BYTES.0
         } else {
@@ -67,7 +67,7 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A group with so much memory.
+/// Creates a control group with a memory limit.
 fn limited(bytes: u64) -> Result<Group, Failure> {
     let group = Group::make(MEMORY_GROUPS)?;
     group.limit("memory.limit_in_bytes", &bytes.to_string())?;
@@ -82,7 +82,7 @@ fn around(group: &Group) -> Around {
     }
 }
 
-/// The kernel must have wanted more than there was.
+/// Checks that the OOM killer ended a process in the group.
 fn has_killed(group: &Group, id: u64) -> Result<(), Failure> {
     match group.count("memory.oom_control", "oom_kill")? {
         0 => Err(Failure::Violation(format!(
@@ -92,7 +92,7 @@ fn has_killed(group: &Group, id: u64) -> Result<(), Failure> {
     }
 }
 
-/// The node must have been in it all the time.
+/// Checks that the node is still in the group.
 fn holds(group: &Group, id: u64) -> Result<(), Failure> {
     match group.read("cgroup.procs")?.trim() {
         "" => Err(Failure::harness(

@@ -1,4 +1,4 @@
-//! Three fsms pay each other and a hook, while nodes fall or are cut off and backups are taken.
+//! Three fsms pay each other and a webhook during crashes, partitions and backups.
 
 mod books; // where the money is
 pub(super) mod restored; // a backup as a cluster of its own
@@ -36,7 +36,7 @@ const BRANCHES: [&str; 3] = ["north", "east", "west"];
 const NEXT: &str = "next";
 const BILLING: &str = "billing";
 
-/// What each begins with. Every payment is of 1, so a count of messages is a sum of money.
+/// The initial balance of each branch. Every payment is 1, so message counts equal amounts.
 const MONEY: u64 = 1_000_000;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ fn messages(run: &mut Run) -> Result<(), Failure> {
         _ => HookResponse::status(402),
     });
     let played = open_branches(run, &server).and_then(|()| play(run, &server));
-    // After a failure a node may go on trying, and must not meet another program at this port.
+    // After a failure a node may keep retrying, so no other program may reuse this port.
     if played.is_err() {
         run.cluster
             .running()
@@ -66,7 +66,7 @@ fn messages(run: &mut Run) -> Result<(), Failure> {
 
 /// Returns true if the hook's server takes a charge. The id decides, so that each try gets the same verdict.
 fn is_taken(request: &HookRequest) -> bool {
-    request.id().ends_with(|it: char| it.is_ascii_digit())
+    request.id().ends_with(|last: char| last.is_ascii_digit())
 }
 
 fn play(run: &mut Run, server: &HookServer) -> Result<(), Failure> {
@@ -80,14 +80,16 @@ fn play(run: &mut Run, server: &HookServer) -> Result<(), Failure> {
     }
     let mut backups = Vec::new();
     for (round, branch) in (0..run.times(3, 15)).zip(BRANCHES.into_iter().cycle()) {
-        // So the backup has refunds that are still to be made.
+        // This leaves pending refunds in the backup.
         order(run, &["call", branch, "be_stubborn", "on=true"])?;
         run.eventually("a refund that stays", |run| {
             let links = run
                 .runtime
                 .block_on(client.links(branch))
-                .map_err(|it| it.to_string())?;
-            let stays = links.link(NEXT).is_some_and(|it| it.dormant_answers > 0);
+                .map_err(|error| error.to_string())?;
+            let stays = links
+                .link(NEXT)
+                .is_some_and(|link| link.dormant_answers > 0);
             stays.then_some(()).ok_or(format!("{links:?}"))
         })?;
         backups.push(back_up_under_fault(run, round, branch)?);
@@ -104,7 +106,7 @@ fn play(run: &mut Run, server: &HookServer) -> Result<(), Failure> {
         let taken = BTreeSet::from_iter(
             requests
                 .iter()
-                .filter(|it| is_taken(it))
+                .filter(|request| is_taken(request))
                 .map(HookRequest::id),
         );
         books.check_end(taken.len() as u64).map(|()| books)
@@ -115,22 +117,23 @@ fn play(run: &mut Run, server: &HookServer) -> Result<(), Failure> {
     for branch in BRANCHES {
         order(run, &["fsm", "unlink", branch, BILLING])?;
     }
-    backups.iter().try_for_each(|it| audit(run, it))
+    backups.iter().try_for_each(|backup| audit(run, backup))
 }
 
-/// Runs a line that bears repeating, until it succeeds.
+/// Retries an idempotent CLI command until it succeeds.
 pub(super) fn order(run: &mut Run, line: &[&str]) -> Result<(), Failure> {
     run.eventually(&line.join(" "), |run| {
         run.cluster
             .coracle(line)
             .map(drop)
-            .map_err(|it| it.to_string())
+            .map_err(|error| error.to_string())
     })
 }
 
 fn open_branches(run: &mut Run, server: &HookServer) -> Result<(), Failure> {
     let (address, secret) = (server.address().to_string(), run.folder.join("secret"));
-    std::fs::write(&secret, HOOK_SECRET).map_err(|it| Failure::harness("write a secret", it))?;
+    std::fs::write(&secret, HOOK_SECRET)
+        .map_err(|error| Failure::harness("write a secret", error))?;
     let (url, secret) = (format!("http://{address}/"), secret.to_string_lossy());
     order(run, &["tenant", "hooks", "default", "--allow", &address])?;
     for branch in BRANCHES {
@@ -176,7 +179,7 @@ async fn pay(branch: Fsm, mut rng: Rng) {
     }
 }
 
-/// Lets the leader of a branch fail during a backup, which is repeated if it fails too. Answers its folder.
+/// Fails a branch's leader during a backup, and retries the backup if needed. Returns the backup directory.
 fn back_up_under_fault(run: &mut Run, round: u64, branch: &str) -> Result<String, Failure> {
     let folder = run
         .folder
@@ -205,7 +208,7 @@ fn back_up_under_fault(run: &mut Run, round: u64, branch: &str) -> Result<String
     let status = run.eventually("the backup to end", |_| {
         backup
             .try_wait()
-            .map_err(|it| it.to_string())?
+            .map_err(|error| error.to_string())?
             .ok_or_else(|| "it goes on".to_owned())
     })?;
     if !status.success() {

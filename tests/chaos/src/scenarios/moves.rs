@@ -1,4 +1,4 @@
-//! Replicas that the cluster moves while nodes fall.
+//! Replica moves while nodes crash.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
     let joined = [run.admit("learner")?, run.admit("learner")?];
     restart_leader(run, None)?;
     settled(run, REPLICAS, |used| {
-        joined.iter().all(|it| used.contains(it))
+        joined.iter().all(|node| used.contains(node))
     })?;
     for _ in 0..run.times(DRAINS.0, DRAINS.1) {
         drain(run)?;
@@ -60,10 +60,10 @@ fn drain(run: &mut Run) -> Result<(), Failure> {
     let drained = run.leader()?;
     let alone = run.other_than(drained)?;
     let mut others = run.cluster.running();
-    others.retain(|it| *it != alone);
+    others.retain(|node| *node != alone);
     run.timeline.note("drain", &format!("n{drained}"));
     run.eventually("a drain", |run| {
-        ask(run, &[drained], async |it| it.drain(true).await)
+        ask(run, &[drained], async |client| client.drain(true).await)
     })?;
     // Two learners may have nothing to say to each other, so not every direction drops a packet.
     run.cut("partition", &apart(&[alone], &others))?;
@@ -71,7 +71,7 @@ fn drain(run: &mut Run) -> Result<(), Failure> {
     run.heal()?;
     settled(run, REPLICAS, |used| !used.contains(&drained))?;
     run.eventually("the drain to end", |run| {
-        ask(run, &[drained], async |it| it.drain(false).await)
+        ask(run, &[drained], async |client| client.drain(false).await)
     })?;
     run.writes(10)
 }
@@ -111,15 +111,15 @@ fn restart_leader(run: &mut Run, spared: Option<u64>) -> Result<(), Failure> {
 fn set_replicas(run: &mut Run, count: u8) -> Result<(), Failure> {
     for fsm in [FSM, BANK] {
         run.eventually("a number of replicas to be set", |run| {
-            ask(run, &run.awake(), async |it| {
-                it.set_replicas(fsm, count).await
+            ask(run, &run.awake(), async |client| {
+                client.set_replicas(fsm, count).await
             })
         })?;
     }
     Ok(())
 }
 
-/// Waits until both fsms rest on so many nodes, and all those nodes together are as expected.
+/// Waits until both fsms have settled on the given number of nodes, and the set of all nodes used is as expected.
 fn settled(
     run: &mut Run,
     count: u8,
@@ -128,7 +128,7 @@ fn settled(
     let used = run.eventually("the replicas to have moved", |run| {
         let mut used = BTreeSet::new();
         for fsm in [FSM, BANK] {
-            let replicas = ask(run, &run.awake(), async |it| it.replicas(fsm).await)?;
+            let replicas = ask(run, &run.awake(), async |client| client.replicas(fsm).await)?;
             if replicas.moving.is_some() || replicas.nodes.len() != usize::from(count) {
                 return Err(format!("{fsm} has {replicas:?}"));
             }
@@ -148,8 +148,8 @@ pub(super) fn ask<T>(
     nodes: &[u64],
     request: impl AsyncFnOnce(Client) -> Result<T, ClientError>,
 ) -> Result<T, String> {
-    let client = client_of(nodes, REQUEST_TIMEOUT, true).map_err(|it| it.to_string())?;
+    let client = client_of(nodes, REQUEST_TIMEOUT, true).map_err(|error| error.to_string())?;
     run.runtime
         .block_on(request(client))
-        .map_err(|it| it.to_string())
+        .map_err(|error| error.to_string())
 }

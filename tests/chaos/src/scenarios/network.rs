@@ -1,4 +1,4 @@
-//! Partitions by nftables, and bad weather by the relay.
+//! Partitions injected with nftables, and packet faults injected by the relay.
 
 use std::time::Duration;
 
@@ -10,20 +10,20 @@ use crate::scenario::{Scenario, USUAL};
 use crate::tool::Tool;
 use crate::weather::Weather;
 
-/// Cuts of one kind, short and long form.
+/// The number of partitions of each kind, in the short and the long form.
 const CUTS: (u64, u64) = (3, 30);
 
-/// Changes of the weather.
+/// The number of changes of network conditions, in the short and the long form.
 const WEATHERS: (u64, u64) = (8, 120);
 
-/// Between two of them, in milliseconds.
+/// The interval between changes of network conditions, in milliseconds.
 const WEATHER_MS: (u64, u64) = (500, 2_500);
 
-/// In percent, and how long: where one kind of weather is alone.
+/// The probability in percent, and the delay, used when one kind of packet fault is tested alone.
 const OFTEN: u64 = 30;
 const A_WHILE: Duration = Duration::from_millis(20);
 
-/// Cuts and mendings of a flapping line, and how long each state lasts, in milliseconds.
+/// How often a flapping link fails and recovers, and how long each state lasts, in milliseconds.
 const FLAPS: (u64, u64) = (15, 150);
 const FLAP_MS: (u64, u64) = (50, 1_500);
 
@@ -91,7 +91,7 @@ fn partition(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Who hears no majority does not believe to lead for long.
+/// Waits for a leader that cannot reach a majority to step down.
 fn steps_down(run: &mut Run, alone: u64) -> Result<(), Failure> {
     run.eventually("the one that is cut off to step down", |run| {
         if run.status(alone)?.leader == Some(alone) {
@@ -107,7 +107,7 @@ fn deaf_or_mute(run: &mut Run) -> Result<(), Failure> {
         let leader = run.leader()?;
         let others = others(run, leader);
         run.cut_off("one-way cut", &one_way(leader, &others, round % 2 == 0))?;
-        // It hears nobody, or nobody hears it: either way it cannot lead any longer.
+        // The node cannot keep leading, whichever direction is blocked.
         run.leader_among(Some(&others))?;
         run.writes(15)?;
         steps_down(run, leader)?;
@@ -181,7 +181,7 @@ fn weather(run: &mut Run) -> Result<(), Failure> {
     run.writes(15)
 }
 
-/// Each kind of weather alone, until a packet has met with it.
+/// Applies each kind of packet fault alone, until it has affected a packet.
 fn every_kind(run: &mut Run) -> Result<(), Failure> {
     let fair = Weather::default();
     let kinds = [

@@ -1,4 +1,4 @@
-//! Processes that stand still, and wake up believing that no time has passed.
+//! Suspends and resumes node processes, which do not notice the pause.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::run::Run;
 use crate::scenario::{Scenario, USUAL};
 
-/// How long one stands still, in milliseconds: below an election timeout to well above a lease.
+/// The range of a pause in milliseconds, from below an election timeout to well above a lease.
 const PAUSE_MS: (u64, u64) = (300, 4_000);
 
 pub(super) const LEADER: Scenario = Scenario {
@@ -30,8 +30,8 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
             run.pause(*id)?;
         }
         if still == [leader] && run.rng.chance(60) {
-            // It wakes up past its lease, to questions that were asked after others had been told of
-            // newer values.
+            // The node resumes after its lease expired, with pending reads that were sent after other clients saw newer
+            // values.
             let others = run.awake();
             run.leader_among(Some(&others))?;
             run.writes(20)?;

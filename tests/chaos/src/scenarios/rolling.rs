@@ -1,4 +1,4 @@
-//! One restart after the other, as an operator does it.
+//! Rolling restarts.
 
 use crate::failure::Failure;
 use crate::run::Run;

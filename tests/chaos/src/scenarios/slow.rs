@@ -1,4 +1,4 @@
-//! A node that is slow and not dead.
+//! A node that stays alive but is starved of CPU time.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ pub(super) const PROCESSOR: Scenario = Scenario {
     ..USUAL
 };
 
-/// Of a tenth of a second, the microseconds that a slow node may run: too little to lead with, to
-/// hardly enough.
+/// The scheduling period and the range of a slow node's CPU quota, in microseconds. The quota ranges from too little
+/// for a leader to barely enough.
 const PERIOD: u64 = 100_000;
 const QUOTA: (u64, u64) = (2_000, 20_000);
 
-/// How long it is slow, in milliseconds: many elections.
+/// How long the node is throttled, in milliseconds: many election timeouts.
 const SLOW_MS: (u64, u64) = (3_000, 8_000);
 
 fn faults(run: &mut Run) -> Result<(), Failure> {
@@ -42,7 +42,7 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
             .note("slow", &format!("n{victim}: {quota} of {PERIOD} us"));
         let time = run.rng.between(SLOW_MS.0, SLOW_MS.1);
         run.stay(Duration::from_millis(time))?;
-        // With it or without it, the others are enough.
+        // The other nodes form a quorum without the slow node.
         run.writes(15)?;
         run.eventually(&format!("n{victim} to be held back"), |_| {
             match group.count("cpu.stat", "nr_throttled") {

@@ -1,4 +1,4 @@
-//! Transfers of snapshots that break off.
+//! Interrupted snapshot transfers.
 
 use std::time::{Duration, Instant};
 
@@ -42,12 +42,12 @@ low_water_bytes = 8388608
 /// How long a transfer goes on before it breaks off, in milliseconds.
 const TRANSFER_MS: (u64, u64) = (50, 1_500);
 
-/// Time for a transfer that broke off to go on, before another is brought about.
+/// The time allowed for an interrupted transfer to resume, before the scenario forces a new one.
 const GOES_ON: Duration = Duration::from_secs(4);
 
 fn faults(run: &mut Run) -> Result<(), Failure> {
     for key in 0..KEYS {
-        // What the line cannot make shorter: the rate counts what is sent.
+        // Use random data that compresses poorly, because the rate limit counts transmitted bytes.
         let value: String = (0..PADDING).map(|_| letter(run)).collect();
         run.put(&format!("filling-{key}"), &value)?;
     }
@@ -76,8 +76,8 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits until a node has what the leader had one look ago. Snapshots alone never get it there: each
-/// is seconds old when it arrives, and the load goes on.
+/// Waits until a node reaches the leader's index from the previous poll. Snapshots alone cannot achieve that, because
+/// each is seconds old on arrival and writes continue.
 fn follows_the_log(run: &mut Run, victim: u64) -> Result<(), Failure> {
     let mut goal = u64::MAX;
     run.eventually(&format!("n{victim} to follow the log"), |run| {
@@ -96,8 +96,8 @@ fn letter(run: &mut Run) -> char {
     run.rng.pick(LETTERS).copied().map_or('x', char::from)
 }
 
-/// Waits for a transfer to this node; if none goes on, it is away until the log has been cut past what
-/// it has.
+/// Waits for a snapshot transfer to the node. If there is none, keeps the node down until the log is compacted past its
+/// last entry.
 fn transfer(run: &mut Run, victim: u64) -> Result<(), Failure> {
     let until = Instant::now() + GOES_ON;
     while Instant::now() < until {

@@ -1,4 +1,4 @@
-//! Everything at once, in any order.
+//! A random mix of overlapping faults.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) const STORM: Scenario = Scenario {
 /// Faults in the short form and the long one.
 const FAULTS: (u64, u64) = (40, 600);
 
-/// Between two of them, in milliseconds.
+/// The interval between faults, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 700);
 
 fn faults(run: &mut Run) -> Result<(), Failure> {
@@ -87,7 +87,7 @@ fn weather(run: &mut Run, one: u64) {
     run.timeline.note("weather", &format!("around n{one}"));
 }
 
-/// All come back, and for once there is time to choose a leader.
+/// Brings all nodes back and gives them time to elect a leader.
 fn everyone(run: &mut Run) -> Result<(), Failure> {
     run.heal()?;
     run.settle_weather();
@@ -102,7 +102,7 @@ fn everyone(run: &mut Run) -> Result<(), Failure> {
     run.writes(1)
 }
 
-/// Something an operator does; it may fail here, and is not waited for.
+/// Starts an operator command in the background. The command may fail.
 fn beside(run: &mut Run, arguments: &[&str]) -> Result<(), Failure> {
     run.timeline.note("command", &arguments.join(" "));
     let child = run.beside(arguments)?;

@@ -1,4 +1,4 @@
-//! Another plugin while nodes fall, or are restarted.
+//! Plugin upgrades while nodes crash or restart.
 
 use std::process::Child;
 
@@ -37,7 +37,7 @@ fn under_kills(run: &mut Run) -> Result<(), Failure> {
     run.writes(50)
 }
 
-/// Asked for at any moment: while all run, or while one is down that then has to get the plugin.
+/// Upgrades at a random point of a rolling restart. A node that is down must fetch the plugin afterwards.
 fn while_restarting(run: &mut Run) -> Result<(), Failure> {
     run.writes(50)?;
     let ids = run.cluster.ids();
@@ -86,7 +86,7 @@ impl Upgrade {
 
     /// Waits until every node runs the new plugin.
     fn finish(&mut self, run: &mut Run) -> Result<(), Failure> {
-        // Its answer may have been lost with a node; asking again is the same request.
+        // A crash may have lost the response. The request is idempotent, so retry.
         run.eventually("the upgrade", |run| match self.asked.try_wait() {
             Ok(Some(status)) if status.success() => Ok(()),
             Ok(Some(status)) => {
@@ -113,7 +113,7 @@ impl Upgrade {
 
 impl Drop for Upgrade {
     fn drop(&mut self) {
-        // It may have ended long ago.
+        // The process may already have exited.
         let _ended = self.asked.kill().and_then(|()| self.asked.wait());
     }
 }

@@ -1,5 +1,6 @@
-//! Tries one plugin, the component on standard input: has it compiled with and without the optimiser, starts it and
-//! calls it. Without the optimiser, each call goes to a fork of an image that was saved and loaded. Prints what became of it, one thing a line; panics if something must not happen.
+//! Compiles the component on standard input with and without the optimiser, then starts and calls it. Without the
+//! optimiser, each call runs on a fork of a saved and reloaded image. Prints one outcome per line, and panics if an
+//! invariant is violated.
 
 use std::io::{self, Read as _};
 use std::process::ExitCode;
@@ -23,10 +24,10 @@ const ENVIRONMENT: Environment = Environment {
     seed: [9; 32],
 };
 
-/// What others can see of a call.
+/// The observable result of a call.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
-    /// With the fuel used since the start.
+    /// The replies, and the total fuel used so far.
     Replied(Vec<Reply>, u64),
     Refused(Vec<u8>),
     Saved(Vec<u8>),
@@ -59,7 +60,7 @@ fn trial_of(component: &[u8]) {
                 println!("{}", named(&outcome));
             }
         }
-        // Which frames are larger than they seem depends on how it was compiled.
+        // Native stack frame sizes depend on the optimiser, so only one build may be rejected.
         (Err(StageError::Frames), _) | (_, Err(StageError::Frames)) => println!("refused: frames"),
         (Err(fast), Err(plain)) => {
             assert_eq!(fast, plain, "with the optimiser, and without it");
@@ -70,7 +71,7 @@ fn trial_of(component: &[u8]) {
     }
 }
 
-/// What becomes of each call into the plugin until one fails.
+/// Returns the outcome of each call into the plugin, up to the first failure.
 fn outcomes(component: &[u8], optimiser: bool) -> Result<Vec<Outcome>, StageError> {
     let engine = Engine::new(EngineOptions {
         compiler: Some("/proc/self/exe".into()),

@@ -5,19 +5,19 @@ use coracle_fuzz::{Tape, peak_bytes};
 use coracle_transport::codec::decode;
 use coracle_transport::{MAX_BATCH_MEMORY_BYTES, MAX_FRAME_BYTES, fuzzing};
 
-/// Memory that is taken whatever the input.
+/// The memory allowed regardless of the input size.
 const SLACK: usize = 64 << 10;
 
-/// Bytes of a batch beside what it is full of, at most.
+/// The maximum overhead of a batch, excluding its filling.
 const ROOM: usize = 64;
 
-/// Fills a batch with so many bytes of something.
+/// Fills a batch with up to the given number of bytes.
 type Filling = fn(&mut Vec<u8>, &mut Tape<'_>, usize);
 
-/// What a batch is full of: each time as small as the wire allows.
+/// The kinds of filling, each in its smallest wire encoding.
 const FILLINGS: &[Filling] = &[entries, payloads, replicas, envelopes, appends];
 
-/// The head of an envelope that says nothing that it need not.
+/// The header of an envelope that omits every optional field.
 const SAID_BEFORE: u8 = 0xe0;
 
 const APPEND: u8 = 3;

@@ -1,4 +1,4 @@
-//! Whatever a server can say to a client.
+//! Fuzzes the client with arbitrary server responses.
 
 use std::cell::Cell;
 
@@ -14,11 +14,10 @@ use tokio::runtime::Runtime;
 /// Memory of one connection: what hyper reads ahead (up to 400 KiB, grown by doubling), the pipe.
 const CONNECTION_BYTES: usize = 1 << 20;
 
-/// Bytes of memory for each that the server says, at most: numbers and empty lists are small on
-/// the wire.
+/// The maximum memory per response byte. Numbers and empty lists are much smaller on the wire than in memory.
 const BYTES_A_BYTE: usize = 64;
 
-/// Pieces in which it is said.
+/// The maximum number of chunks in a response.
 const MAX_PIECES: usize = 4;
 
 fn runtime() -> Runtime {
@@ -26,7 +25,7 @@ fn runtime() -> Runtime {
     builder.enable_all().build().expect("a runtime")
 }
 
-/// In pieces that are cut anywhere, over a pipe of any width.
+/// Splits a response at random offsets, and picks a pipe capacity.
 fn cut(tape: &mut Tape<'_>, mut said: Vec<u8>) -> (Vec<Vec<u8>>, usize) {
     let pipe = 1 + tape.below(200);
     let mut pieces = Vec::new();
@@ -43,7 +42,7 @@ fn response(status: &str, headers: &str, body: &str) -> Vec<u8> {
     format!("HTTP/1.1 {status}\r\n{headers}content-length: {length}\r\n\r\n{body}").into_bytes()
 }
 
-/// The same body, so many bytes at a time.
+/// Builds a chunked response with chunks of `size` bytes.
 fn chunked(status: &str, headers: &str, body: &[u8], size: usize) -> Vec<u8> {
     let head = format!("HTTP/1.1 {status}\r\n{headers}transfer-encoding: chunked\r\n\r\n");
     let mut said = head.into_bytes();
@@ -56,7 +55,7 @@ fn chunked(status: &str, headers: &str, body: &[u8], size: usize) -> Vec<u8> {
     said
 }
 
-/// Sometimes what a server would never say, mostly a good response damaged. Whether it is good.
+/// Returns arbitrary bytes or, usually, a mutated valid response, and whether the result is valid.
 fn said(tape: &mut Tape<'_>, good: &[Vec<u8>]) -> (Vec<u8>, Option<usize>) {
     if tape.byte() < 24 {
         return (tape.rest().to_vec(), None);

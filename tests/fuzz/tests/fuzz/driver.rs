@@ -1,4 +1,4 @@
-//! What entries, snapshots and the directory hold, and what a guest answers.
+//! Fuzzes the decoders of entries, snapshots, the cluster directory and guest output.
 
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits, MachineSpec, Reply, read_outcomes};
@@ -149,14 +149,14 @@ fn recorded_entries() {
         payload: Bytes::copy_from_slice(payload),
     };
     let all = (7..).zip(payloads());
-    let all: Vec<Entry> = all.map(|(index, it)| entry(index, &it)).collect();
+    let all: Vec<Entry> = all.map(|(index, payload)| entry(index, &payload)).collect();
     let seeds = [&all[..0], &all[..1], &all].map(|entries| {
         let mut recording = recording::encode(entries);
         recording.truncate(recording.len() - 32);
         recording
     });
     fuzz!(60_000, 256, |tape: &[u8]| {
-        // With the digest that fits, or nothing would get past it.
+        // Add a matching digest, or every input would fail that check.
         let mut recorded = input(&mut Tape::new(tape), &seeds);
         let digest = Sha256::digest(&recorded);
         recorded.extend_from_slice(&digest);
@@ -218,7 +218,7 @@ fn guest_states() {
         let (first, second) = (input(&mut tape, &seeds), input(&mut tape, &seeds));
         let refuses = |one: &[u8], other: &[u8]| {
             let most = 64 * 1024 + 1024 * (one.len() + other.len());
-            within(most, || fuzzing::compare(one, other)).is_err_and(|it| it.refuses())
+            within(most, || fuzzing::compare(one, other)).is_err_and(|error| error.refuses())
         };
         assert!(!refuses(&first, &first));
         assert_eq!(refuses(&first, &second), refuses(&second, &first));
@@ -270,7 +270,7 @@ fn image_pages() {
     let (index, time, seed) = (1, 0, [0; 32]);
     let machine = machines.start(&spec(), &Environment { index, time, seed }, None, false);
     let image = machine
-        .and_then(|mut it| it.freeze())
+        .and_then(|mut machine| machine.freeze())
         .expect("it is imaged");
     let seeds = [fuzzing::pages(&*image)];
     assert_eq!(
@@ -459,7 +459,7 @@ fn placement_commands() -> Vec<DirectoryCommand> {
     .concat()
 }
 
-/// A directory after so many of the commands that found it and place an fsm.
+/// Returns a cluster directory after the first `commands` commands that bootstrap it and place an fsm.
 fn placed(commands: u64) -> DirectoryState {
     let mut state = DirectoryState::default();
     let all = directory_commands()
@@ -529,8 +529,7 @@ fn routes() {
     });
 }
 
-/// What the list of links may get before its items have come. It can announce one for each byte, and serde gives it at
-/// most 1 MiB.
+/// Returns the memory that serde may preallocate for the list of links: one item per input byte, up to 1 MiB.
 fn room_for_links(bytes: usize) -> usize {
     (bytes * size_of::<(GroupId, String, Link)>()).min(1 << 20)
 }

@@ -1,4 +1,4 @@
-//! The guest's side: what the SDK reads of a host, a client and a snapshot.
+//! Fuzzes the guest SDK's decoding of host input, commands and snapshots.
 
 use std::io::{BufRead, Write};
 
@@ -8,10 +8,10 @@ use coracle_guest::{
     apply_frame, commands, state,
 };
 
-/// What is given to a list before its elements have come: serde takes at most 1 MiB.
+/// Allows for serde's preallocation of lists, which is at most 1 MiB.
 const SLACK: usize = (1 << 20) + (64 << 10);
 
-/// Keeps what it is told.
+/// A state machine that stores its commands.
 #[derive(Debug, PartialEq)]
 struct Notes(Vec<(String, Vec<u64>)>);
 

@@ -1,4 +1,4 @@
-//! What nodes say to each other on behalf of clients, tickets, and files of settings and addresses.
+//! Fuzzes forwarded requests, join tickets, and the files of settings and addresses.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -120,7 +120,7 @@ fn ticket(tape: &mut Tape<'_>) -> Ticket {
         cluster: String::from_utf8_lossy(tape.bytes(9)).into_owned(),
         pin: [7; 32],
         addresses: ["127.0.0.1:7400", "db2:7400"]
-            .map(|it| it.parse().expect("an address"))
+            .map(|address| address.parse().expect("an address"))
             .into(),
         token: tape.small(9),
         secret: Secret([9; 16]),
@@ -363,7 +363,7 @@ fn divergences() {
     });
 }
 
-/// A word that is read as something is the word for it.
+/// Asserts that a string which parses is also how the value is displayed.
 fn one_word_each<T: FromStr<Err: Display> + Display>(text: &str) {
     match text.parse::<T>() {
         Ok(read) => assert_eq!(read.to_string(), text, "one word each"),

@@ -1,4 +1,4 @@
-//! Whatever a client can put into a request, and a node into its answer.
+//! Fuzzes the parsing of HTTP requests and responses.
 
 use bytes::Bytes;
 use coracle_client::{

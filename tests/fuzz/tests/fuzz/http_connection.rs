@@ -42,7 +42,7 @@ const REQUESTS: &[&str] = &[
     "GET /metrics HTTP/1.1\r\nauthorization: Bearer a\r\naccept-encoding: gzip\r\n\r\n",
 ];
 
-/// Requests that are too much, each in its own way.
+/// Returns a request that exceeds one of the limits.
 fn excess(tape: &mut Tape<'_>) -> Vec<u8> {
     let much = 1 << tape.below(18);
     match tape.byte() % 4 {
@@ -60,7 +60,7 @@ fn excess(tape: &mut Tape<'_>) -> Vec<u8> {
     .into_bytes()
 }
 
-/// What a client says, and where it is cut.
+/// Returns a client's bytes, split at random offsets.
 fn pieces(tape: &mut Tape<'_>) -> Vec<Vec<u8>> {
     let mut said = Vec::new();
     for _ in 0..1 + tape.below(MAX_REQUESTS) {
@@ -116,7 +116,7 @@ fn connection() {
     assert!(answers.get() > 0, "some requests are answered");
 }
 
-/// With this a client begins that speaks HTTP/2: the preface, and a frame with no settings.
+/// The start of an HTTP/2 connection: the preface and an empty settings frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Headers of requests, in HPACK: `GET /livez`, and a command.

@@ -1,4 +1,4 @@
-//! A service that answers every request at once, so that what is fuzzed is the way to it and back.
+//! A stub service that responds immediately, so that fuzzing exercises only the HTTP layer.
 
 use std::future::ready;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What users, peers and files say of links, hooks and answers.
+//! Fuzzes the link, webhook and answer data that comes from users, peers and files.
 
 use bytes::Bytes;
 use coracle_contract::{Callback, MessageAnswer, MessageOutcome, answered_link};
@@ -21,7 +21,7 @@ pub(crate) fn golden(name: &str) -> Vec<Vec<u8>> {
         (0..digits.len()).step_by(2).map(byte).collect()
     };
     text.lines()
-        .filter_map(|it| it.split_once(' '))
+        .filter_map(|line| line.split_once(' '))
         .map(value)
         .collect()
 }
@@ -34,7 +34,7 @@ pub(crate) fn payloads() -> Vec<Vec<u8>> {
     all.extend(
         golden("link-entries.v1")
             .iter()
-            .map(|it| [&head, &it[1..]].concat()),
+            .map(|entry| [&head, &entry[1..]].concat()),
     );
     all
 }
@@ -49,7 +49,7 @@ fn restored_links() {
             1 => damaged(tape, seed.clone()),
             _ => seed.clone(),
         };
-        let records = Vec::from_iter(records.iter().map(|it| vary(&mut tape, it)));
+        let records = Vec::from_iter(records.iter().map(|record| vary(&mut tape, record)));
         let entries = [(); 12].map(|()| {
             let seed = tape.pick(&payloads);
             Bytes::from(vary(&mut tape, seed))

@@ -1,4 +1,4 @@
-//! What stands in the log: records, rows, the identity, the anchor.
+//! Fuzzes the log's decoders for records, rows, the identity and the anchor.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ fn seal_record(bytes: &mut [u8]) {
     bytes[..4].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// The same for what begins with a checksum of all the rest, or ends with one.
+/// Fixes a checksum at the start of the bytes. The next function fixes one at the end.
 fn seal_front(bytes: &mut [u8]) {
     if bytes.len() >= 4 {
         let sum = crc32c::crc32c(&bytes[4..]);

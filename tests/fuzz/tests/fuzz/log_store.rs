@@ -1,4 +1,4 @@
-//! The whole log on a damaged file: the truth or a typed error, never anything else.
+//! Fuzzes the log with damaged files. Reads must return correct data or a typed error.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ fn append(group: u64, index: Index, len: usize) -> Write {
     )
 }
 
-/// A log that was once good, and what is in it.
+/// An undamaged log file and its expected contents.
 struct Good {
     log: Vec<u8>,
     journal: Vec<u8>,
@@ -154,8 +154,7 @@ fn fill(close: bool, len: usize) -> (MemoryDisk, Good) {
     (disk, good)
 }
 
-/// Damage as disks do it: bits, sectors, pages that are zero, another's, or as they once were, and
-/// files that end early.
+/// Simulates disk damage: flipped bits, bad sectors, zeroed, misplaced or stale pages, and truncation.
 fn damage(tape: &mut Tape<'_>, file: &mut Vec<u8>, older: &[u8]) {
     for _ in 0..=tape.below(4) {
         let at = tape.below(file.len());
@@ -191,7 +190,7 @@ fn damaged_log() {
         let (disk, good) = tape.pick(&seeds);
         let (mut log, mut anchor) = (good.log.clone(), good.anchor.clone());
         let mut journal = good.journal.clone();
-        // Where redb keeps what it finds everything else by, more often than chance would.
+        // Bias the damage towards redb's root metadata.
         match tape.byte() % 4 {
             0 => {
                 for _ in 0..=tape.below(3) {

@@ -1,7 +1,6 @@
-//! The targets. One file for each part of the system that reads what others wrote.
+//! The fuzz targets, with one module for each part of the system that reads external input.
 
-/// Gives tapes of at most so many bytes to a target: those of its corpus, and so many of a seed or
-/// what an engine of bolero makes.
+/// Runs a target on inputs of bounded size: its corpus, plus inputs generated from a seed or by a bolero engine.
 macro_rules! fuzz {
     ($tapes:expr, $bytes:expr, $target:expr) => {{
         let target = std::panic::AssertUnwindSafe($target);

@@ -47,8 +47,10 @@ fn schemas() {
         );
         let given = serde_json::from_slice::<Map<String, Value>>(&input(&mut tape, &arguments));
         for method in &schema.methods {
-            let said = given.iter().filter_map(|it| method.check(it).err());
-            let said: String = said.map(|it| it.to_string()).collect();
+            let said = given
+                .iter()
+                .filter_map(|arguments| method.check(arguments).err());
+            let said: String = said.map(|error| error.to_string()).collect();
             assert!(
                 !format!("{method}{said}").contains(char::is_control),
                 "it stays text"
@@ -101,8 +103,12 @@ fn frame(all: &[Returned]) -> Vec<u8> {
             }
             Effect::Cancel { command } => [vec![2], counted(command)].concat(),
             Effect::Send(it) => {
-                let callback = it.callback.as_ref().map_or(vec![0], |it| {
-                    [vec![1 + u8::from(it.takes_success)], counted(&it.command)].concat()
+                let callback = it.callback.as_ref().map_or(vec![0], |callback| {
+                    [
+                        vec![1 + u8::from(callback.takes_success)],
+                        counted(&callback.command),
+                    ]
+                    .concat()
                 });
                 [vec![3], counted(&it.link), counted(&it.command), callback].concat()
             }
@@ -192,14 +198,17 @@ fn cursors_and_events() {
 
 /// The numbers of a JSON value as they are written, with its fields taken by name. A `Value` would round them.
 fn numbers(json: &str) -> Vec<&str> {
-    if json.starts_with(|it: char| it == '-' || it.is_ascii_digit()) {
+    if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
         return vec![json];
     }
     let parts = match serde_json::from_str::<BTreeMap<String, &RawValue>>(json) {
         Ok(fields) => Vec::from_iter(fields.into_values()),
         Err(_) => serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default(),
     };
-    parts.into_iter().flat_map(|it| numbers(it.get())).collect()
+    parts
+        .into_iter()
+        .flat_map(|part| numbers(part.get()))
+        .collect()
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn frames() {
     ];
     let frames = requests()
         .into_iter()
-        .chain(responses.map(|it| written(|out| it.encode(1, out))));
+        .chain(responses.map(|response| written(|out| response.encode(1, out))));
     let mut seeds: Vec<_> = frames.map(|frame| frame[Head::BYTES..].to_vec()).collect();
     seeds.push(SESSION.to_string().into());
     fuzz!(20_000, 256, |tape: &[u8]| {

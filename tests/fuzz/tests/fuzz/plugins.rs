@@ -1,4 +1,4 @@
-//! Whole plugins that nobody has written: compiled with and without the optimiser, started and called.
+//! Fuzzes the runtime with generated plugins, which are compiled with and without the optimiser, started and called.
 
 mod core; // functions that call each other
 mod holes; // modules that are made up
@@ -15,7 +15,7 @@ use coracle_hostile::{beside, linked};
 use self::holes::Holes;
 use self::values::Interface;
 
-/// How often something became of a plugin.
+/// The number of plugins with each outcome.
 static OUTCOMES: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
 #[test]
@@ -32,7 +32,7 @@ fn generated() {
     println!("{:#?}", OUTCOMES.lock().expect("nobody panics with it"));
 }
 
-/// The component that a tape stands for.
+/// Generates a component from a tape.
 fn plugin(tape: &mut Tape<'_>) -> Vec<u8> {
     let mut holes = Holes::default();
     let text = match tape.flag() {
@@ -60,7 +60,7 @@ fn linking(definitions: &str, functions: &[(String, String)], calls: &str) -> St
     linked(definitions, &functions, calls)
 }
 
-/// What becomes of it, in a process of its own: whatever it does to that is a failure.
+/// Runs a component in a subprocess and returns the outcome. A crash of the subprocess fails the test.
 fn tried(component: &[u8]) -> String {
     let mut trial = Command::new(env!("CARGO_BIN_EXE_trial"))
         .stdin(Stdio::piped())

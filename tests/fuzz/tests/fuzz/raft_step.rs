@@ -1,5 +1,5 @@
-//! The core under any sequence of messages and inputs: it never panics, and what it says of itself
-//! holds, whatever peers claim.
+//! Fuzzes the Raft core with arbitrary messages and inputs. The core must not panic or break its invariants, whatever
+//! peers send.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -101,7 +101,7 @@ impl Rig {
         }
     }
 
-    /// Carries an effect out, and checks what may be asked of it.
+    /// Performs an effect and checks its invariants.
     fn effect(&mut self, effect: Effect) {
         match effect {
             Effect::Persist {
@@ -237,7 +237,7 @@ fn index(tape: &mut Tape<'_>, rig: &Rig) -> Index {
     }
 }
 
-/// An entry that is there, mostly; otherwise whatever.
+/// Returns a log id, usually that of an existing entry.
 fn log_id(tape: &mut Tape<'_>, rig: &Rig) -> LogId {
     let index = index(tape, rig);
     let term = match rig.raft.term_at(index) {
@@ -419,7 +419,7 @@ fn change(tape: &mut Tape<'_>, rig: &Rig) -> ConfigurationChange {
     }
 }
 
-/// Those that may change while it runs.
+/// Varies the settings that may change at run time.
 fn settings(tape: &mut Tape<'_>, before: &Config) -> Config {
     Config {
         election_timeout: Duration::from_millis(200 + u64::from(tape.byte()) * 10),
@@ -436,7 +436,7 @@ fn settings(tape: &mut Tape<'_>, before: &Config) -> Config {
     }
 }
 
-/// What the driver of this replica says; it keeps to its side of the contract.
+/// Generates a local input that a correct driver could send.
 fn local(tape: &mut Tape<'_>, rig: &mut Rig) -> Option<Input> {
     let jitter = u64::from(tape.byte());
     Some(match tape.byte() % 24 {
@@ -507,7 +507,7 @@ fn timeout(tape: &mut Tape<'_>, rig: &mut Rig, jitter: u64) -> Input {
     Input::Timeout { kind, jitter }
 }
 
-/// Only what is applied, and durable: nothing waits for the disk.
+/// Compacts only applied and durable entries, while no write is pending.
 fn compacted(tape: &mut Tape<'_>, rig: &mut Rig) -> Option<Input> {
     let index = rig.applied.checked_sub(u64::from(tape.byte() % 3))?;
     let above = index > rig.floor.index && rig.pending.is_empty();

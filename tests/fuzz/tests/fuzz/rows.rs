@@ -11,7 +11,7 @@ const LIMIT: u64 = 220;
 fn written(rows: &Rows) -> Vec<u8> {
     let chunks = rows
         .plain()
-        .map(|it| it.expect("they add up to their sums"));
+        .map(|chunk| chunk.expect("they add up to their sums"));
     chunks.flatten().collect()
 }
 

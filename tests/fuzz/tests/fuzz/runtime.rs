@@ -1,4 +1,4 @@
-//! Plugins before they are compiled, compiled code before it is believed, and what guests say.
+//! Fuzzes the validation of plugins, compiled code and guest output.
 
 use std::fs::{self, OpenOptions};
 
@@ -6,7 +6,7 @@ use coracle_contract::printable;
 use coracle_fuzz::{Tape, damaged, input, within};
 use coracle_runtime::fuzzing;
 
-/// What the validator takes for any component.
+/// The memory that the validator needs for any component.
 const SLACK: usize = 4 << 20;
 
 #[test]
@@ -62,7 +62,7 @@ fn compiler_answers() {
     });
 }
 
-/// What the engine takes to load code that is sound.
+/// The memory that the engine needs to load valid code.
 const LOADED_BYTES: usize = 1 << 20;
 
 /// Longer than any file that is read.

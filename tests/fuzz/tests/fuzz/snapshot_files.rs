@@ -14,7 +14,7 @@ const G: GroupId = GroupId(3);
 const LAST: LogId = LogId { term: 2, index: 9 };
 const FOLDER: &str = "snapshots";
 
-/// What reading a file may take besides the file itself, which is in memory here.
+/// The memory allowed for reading a file, in addition to the in-memory file itself.
 const SLACK: usize = 1 << 20;
 
 /// Bytes of a trailer; the last four are its checksum.

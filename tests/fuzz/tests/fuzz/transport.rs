@@ -11,13 +11,13 @@ use coracle_transport::{MAX_BATCH_ENVELOPES, MAX_FRAME_BYTES, fuzzing};
 
 const GOLDEN: &str = include_str!("../../../../host/crates/transport/golden/envelopes.v1.hex");
 
-/// LZ4 cannot make more of one byte than this.
+/// The maximum expansion ratio of LZ4.
 const MAX_RATIO: usize = 255;
 
 /// Bytes of data in one piece of a transfer.
 const MAX_CHUNK_BYTES: usize = 256 << 10;
 
-/// Memory that is taken whatever the input.
+/// The memory allowed regardless of the input size.
 const SLACK: usize = 64 << 10;
 
 /// Bytes in memory per byte of a batch: a message without fields takes one byte on the wire.
@@ -42,8 +42,7 @@ fn golden_batches() -> Vec<Vec<u8>> {
     batches
 }
 
-/// As much as a batch may take in memory: a compressed one is as large as it says, within the
-/// limit of a frame.
+/// Returns the memory allowed for a batch. A compressed batch counts with its declared size, up to the frame limit.
 fn allowed(batch: &[u8]) -> usize {
     let packed = batch.first().is_some_and(|version| *version > 0x80);
     let plain = match packed {

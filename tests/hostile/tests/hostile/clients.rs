@@ -9,10 +9,10 @@ use coracle_it::{Cluster, TOKEN};
 
 use crate::runner;
 
-/// More than there are places for requests in progress.
+/// More than the limit of requests in progress.
 const REQUESTS: usize = 1500;
 
-/// Asks a node for something. The answer comes over what is returned.
+/// Sends a request, and returns the connection on which the response will arrive.
 fn ask(cluster: &Cluster, fsm: &str, headers: &str) -> TcpStream {
     let address = cluster.http(1).trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).expect("it listens");
@@ -25,13 +25,13 @@ fn ask(cluster: &Cluster, fsm: &str, headers: &str) -> TcpStream {
     stream
 }
 
-/// Asks for a state that will not be there for long.
+/// Sends a query for an index that will not be reached for a long time.
 fn wait(cluster: &Cluster, fsm: &str) -> TcpStream {
     let future = "Coracle-Min-Index: 1000000000\r\nCoracle-Timeout: 60s\r\n";
     ask(cluster, fsm, future)
 }
 
-/// What the node says to somebody who asks for another fsm.
+/// Returns the node's response to a request for another fsm.
 fn neighbour_hears(cluster: &Cluster) -> String {
     let mut stream = ask(cluster, "kv", "");
     let patience = Some(Duration::from_secs(5));
@@ -59,7 +59,7 @@ fn an_fsm_has_no_more_places_if_its_name_is_spelled_in_many_ways() {
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
     cluster.create_fsm("greedy-one", "kv", &[]);
-    let waiting = (0..REQUESTS).map(|it| wait(&cluster, &spelled("greedy-one", it)));
+    let waiting = (0..REQUESTS).map(|number| wait(&cluster, &spelled("greedy-one", number)));
     let _waiting: Vec<TcpStream> = waiting.collect();
     let answer = neighbour_hears(&cluster);
     assert!(!answer.contains("\"busy\""), "{answer}");
@@ -70,11 +70,11 @@ fn many_fsms_leave_a_place_for_another_one() {
     let _turn = runner::turn();
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
-    let names: Vec<String> = (0..12).map(|it| format!("greedy-{it}")).collect();
+    let names: Vec<String> = (0..12).map(|number| format!("greedy-{number}")).collect();
     for name in &names {
         cluster.create_fsm(name, "kv", &[]);
     }
-    // Whoever finds no place is told so, and its connection ends.
+    // A request over the limit gets an error, and its connection is closed.
     let each = |name: &String| -> Vec<TcpStream> {
         (0..REQUESTS / 2).map(|_| wait(&cluster, name)).collect()
     };

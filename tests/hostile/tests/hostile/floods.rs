@@ -1,4 +1,4 @@
-//! A machine with methods and its clients take all the timers, events, refusals and watchers that they can get.
+//! Floods a node with timers, events, refusals and watchers.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -50,7 +50,7 @@ pub(crate) fn call(
 ) -> Result<Value, ClientError> {
     cluster
         .run(fsm.command(method, arguments))
-        .map(|it| it.value)
+        .map(|reply| reply.value)
 }
 
 /// A watcher that never reads more than the status of its answer.
@@ -74,7 +74,7 @@ fn timers_end_at_their_limit_and_those_that_never_end_keep_nobody_waiting() {
             call(cluster, fsm, "schedule", many)
         };
         set("again", 0, 0).expect("there is room");
-        let full = (0..500).find_map(|it| set("tick", it * 1000, 3_600_000).err());
+        let full = (0..500).find_map(|round| set("tick", round * 1000, 3_600_000).err());
         let full = full.expect("half a million do not fit").to_string();
         assert!(full.contains("timer_bytes"), "{full}");
         assert_eq!(call(cluster, fsm, "add", json!({"n": 1})), Ok(json!(1)));
@@ -87,7 +87,9 @@ fn timers_that_trap_keep_nobody_waiting() {
         let many = json!({"method": "boom", "id": 0, "ms": 0, "count": 1000});
         call(cluster, fsm, "schedule", many).expect("there is room");
         eventually("some to have trapped", || {
-            let timers = cluster.run(fsm.timers()).map_err(|it| it.to_string())?;
+            let timers = cluster
+                .run(fsm.timers())
+                .map_err(|error| error.to_string())?;
             (timers.dormant > 10)
                 .then_some(())
                 .ok_or(format!("{timers:?}"))
@@ -126,7 +128,10 @@ fn refusals_that_must_be_undone_are_all_answered() {
             cluster.runtime().spawn(async move {
                 for _ in 0..100 {
                     let refused = fsm.command::<()>("refuse", json!({"n": 1})).await;
-                    assert_eq!(refused.map_err(|it| it.code()), Err(Some(Code::Refused)));
+                    assert_eq!(
+                        refused.map_err(|error| error.code()),
+                        Err(Some(Code::Refused))
+                    );
                 }
             })
         });

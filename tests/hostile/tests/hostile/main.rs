@@ -112,8 +112,7 @@ fn tenants_share_a_busy_log_by_weight() {
     by_weight(&kv, command.into());
 }
 
-/// Two tenants want more than there is, each with several fsms, and the one with more weight gets more. How long that takes
-/// does not matter.
+/// Overloads a node with two tenants of several fsms each, and checks that the higher weight gets more throughput.
 fn by_weight(plugin: &[u8], command: Bytes) {
     const FSMS: usize = 4;
     const CLIENTS: usize = 4;
@@ -141,7 +140,11 @@ fn by_weight(plugin: &[u8], command: Bytes) {
         }
         answered
     });
-    let counts = || answered.each_ref().map(|it| it.load(Ordering::Relaxed));
+    let counts = || {
+        answered
+            .each_ref()
+            .map(|count| count.load(Ordering::Relaxed))
+    };
     // The first tenant had the node for itself until now.
     let mut before = counts();
     coracle_it::eventually("the larger tenant to get the larger part", || {

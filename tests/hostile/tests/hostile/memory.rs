@@ -1,4 +1,4 @@
-//! How much memory the nodes have.
+//! Measures the memory usage of the nodes.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ pub(crate) struct Memory(Vec<u64>);
 impl Memory {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         for node in cluster.ids() {
-            // From now on the highest amount is counted anew.
+            // Reset the peak usage counter.
             let process = cluster.process_id(node).expect("it runs");
             let _denied = std::fs::write(format!("/proc/{process}/clear_refs"), "5");
         }
@@ -26,14 +26,14 @@ impl Memory {
         )
     }
 
-    /// The most that a node has had since.
+    /// Returns the highest memory usage of any node since the counters were reset.
     pub(crate) fn peak(cluster: &Cluster) -> u64 {
         let nodes = cluster.ids();
         let peaks = nodes.iter().map(|node| bytes(cluster, *node, "VmHWM:"));
         peaks.max().unwrap_or(0)
     }
 
-    /// Whether each node has little more than it had.
+    /// Checks that each node uses at most `more` bytes above its baseline.
     pub(crate) fn is_back(&self, cluster: &Cluster, more: u64) -> Result<(), String> {
         for (node, before) in cluster.ids().into_iter().zip(&self.0) {
             let now = held(cluster, node);
@@ -54,11 +54,14 @@ fn held(cluster: &Cluster, node: u64) -> u64 {
     let process = cluster.process_id(node).expect("it runs");
     let files = std::fs::read_dir(format!("/proc/{process}/fd")).expect("the files of a child");
     let is_arena = |file: &PathBuf| {
-        std::fs::read_link(file).is_ok_and(|it| it.to_string_lossy().contains("coracle-images"))
+        std::fs::read_link(file)
+            .is_ok_and(|target| target.to_string_lossy().contains("coracle-images"))
     };
-    let arena = files.filter_map(|it| Some(it.ok()?.path())).find(is_arena);
+    let arena = files
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .find(is_arena);
     let blocks = arena
-        .and_then(|it| it.metadata().ok())
+        .and_then(|path| path.metadata().ok())
         .expect("an arena")
         .blocks();
     bytes(cluster, node, "VmRSS:") + 512 * blocks

@@ -1,4 +1,4 @@
-//! A machine sends all that it can, to itself and to servers that are slow, dead or talkative.
+//! Floods of messages from an fsm to itself, and to webhook servers that are slow, down or send large responses.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -39,7 +39,7 @@ fn link_when(
     eventually("the link to change", || {
         let links = cluster
             .run(cluster.client().links(fsm))
-            .map_err(|it| it.to_string())?;
+            .map_err(|error| error.to_string())?;
         let link = links.link(name).ok_or("it is gone")?;
         assert!(link.backlog_bytes <= QUEUE_BYTES, "{link:?}");
         is(link).then(|| link.clone()).ok_or(format!("{link:?}"))
@@ -60,7 +60,7 @@ fn assert_carries(cluster: &Cluster, fsm: &str, name: &str, server: Option<Socke
         json!({"link": name, "count": 50}),
     )
     .expect("there is room");
-    link_when(cluster, fsm, name, |it| count(it, "ok") == 50);
+    link_when(cluster, fsm, name, |link| count(link, "ok") == 50);
 }
 
 /// While the flood goes on, a link and a hook of another tenant must work, and so must another link of the flooder.
@@ -84,8 +84,8 @@ fn messages_that_loop_and_multiply_stay_within_their_queue() {
             let endless = json!({"link": name, "hops": u32::MAX, "fanout": fanout});
             call(cluster, fsm, "relay", endless).expect("there is room");
         }
-        link_when(cluster, FLOODER, "loop", |it| it.sent > 10);
-        link_when(cluster, FLOODER, "storm", |it| count(it, "refused") > 0);
+        link_when(cluster, FLOODER, "loop", |link| link.sent > 10);
+        link_when(cluster, FLOODER, "storm", |link| count(link, "refused") > 0);
     });
 }
 
@@ -95,7 +95,8 @@ fn floods_to_dead_and_silent_servers_end_at_their_queues() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let dead = TcpSocket::new_v4().expect("a socket");
     dead.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-    let servers = [dead.local_addr(), silent.local_addr()].map(|it| it.expect("it is bound"));
+    let servers =
+        [dead.local_addr(), silent.local_addr()].map(|address| address.expect("it is bound"));
     beside_healthy_links(|cluster, fsm| {
         for number in 0..20 {
             let name = format!("hook{number}");
@@ -115,7 +116,7 @@ fn floods_to_dead_and_silent_servers_end_at_their_queues() {
         );
         let too_many = too_many.expect_err("they never fit").to_string();
         assert!(too_many.contains("--queue-bytes"), "{too_many}");
-        let dead = link_when(cluster, FLOODER, "hook0", |it| it.last_error.is_some());
+        let dead = link_when(cluster, FLOODER, "hook0", |link| link.last_error.is_some());
         assert_eq!((dead.backlog, dead.full), (200, true));
     });
 }
@@ -133,8 +134,11 @@ fn long_answers_that_no_method_takes_fill_only_their_own_queue() {
                 "ask",
                 json!({"link": "hook", "method": "talk"}),
             );
-            let answered =
-                asked.map(|_| link_when(cluster, FLOODER, "hook", |it| it.dormant_answers == sent));
+            let answered = asked.map(|_| {
+                link_when(cluster, FLOODER, "hook", |link| {
+                    link.dormant_answers == sent
+                })
+            });
             answered.err()
         });
         assert_eq!(

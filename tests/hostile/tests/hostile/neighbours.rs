@@ -1,4 +1,4 @@
-//! What tenants share beside processors and memory: the way between nodes, the compiler, and the log of a node.
+//! Tests tenant isolation in request forwarding, compilation and a node's log output.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -33,8 +33,8 @@ fn file(cluster: &Cluster, name: &str, text: &str) -> String {
     path.display().to_string()
 }
 
-/// Has node 2 ask the leader for a state that will never be there. The client is told when its time is over, and the call
-/// goes on waiting at the leader, as a command does for a slow fsm.
+/// Makes node 2 forward a query for an index that is never reached. The client times out, but the call keeps waiting at
+/// the leader, like a command to a slow fsm.
 fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize, seconds: u64) -> TcpStream {
     let address = cluster.http(2).trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).expect("it listens");
@@ -52,7 +52,7 @@ fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize, seconds: u64) 
 /// Two nodes, with four fsms that are to be slow and two healthy ones. Node 2 has none of them, and passes their calls on.
 fn passing_on() -> (Cluster, [String; 4], [String; 2]) {
     let cluster = with_tenants(2, "");
-    let slow = [1, 2, 3, 4].map(|it| format!("{ATTACKER}/slow{it}"));
+    let slow = [1, 2, 3, 4].map(|number| format!("{ATTACKER}/slow{number}"));
     let healthy = [NEIGHBOUR.to_owned(), format!("{ATTACKER}/healthy")];
     for fsm in slow.iter().chain(&healthy) {
         cluster.create_fsm(fsm, "kv", &[]);
@@ -75,13 +75,16 @@ fn a_healthy_fsm_is_served_while_hundreds_wait_for_slow_ones() {
     let (cluster, slow, healthy) = passing_on();
     let asked = slow.iter().cycle().take(800);
     let _waiting: Vec<_> = asked
-        .map(|it| wait_at_the_leader(&cluster, it, 5, 300))
+        .map(|fsm| wait_at_the_leader(&cluster, fsm, 5, 300))
         .collect();
     let client = cluster.client_of(&[2]);
     eventually("hundreds of them to be in progress", || {
-        let metrics = cluster.run(client.metrics()).map_err(|it| it.to_string())?;
+        let metrics = cluster
+            .run(client.metrics())
+            .map_err(|error| error.to_string())?;
         let mut lines = metrics.lines();
-        let count = lines.find_map(|it| it.strip_prefix("coracle_http_inflight ")?.parse().ok());
+        let count =
+            lines.find_map(|line| line.strip_prefix("coracle_http_inflight ")?.parse().ok());
         let count: u64 = count.unwrap_or(0);
         (count > 300).then_some(()).ok_or(format!("{count}"))
     });
@@ -90,14 +93,14 @@ fn a_healthy_fsm_is_served_while_hundreds_wait_for_slow_ones() {
     }
 }
 
-/// The slow fsms get so many calls of so many bytes in each round, whose clients give up.
+/// Sends the slow fsms `calls` calls of `bytes` each per round, all of which time out.
 fn way_stays_open(rounds: usize, calls: usize, bytes: usize) {
     let _turn = runner::turn();
     let (cluster, slow, healthy) = passing_on();
     for _ in 0..rounds {
         let asked = slow.iter().cycle().take(calls);
         let asked: Vec<_> = asked
-            .map(|it| wait_at_the_leader(&cluster, it, bytes, 3))
+            .map(|fsm| wait_at_the_leader(&cluster, fsm, bytes, 3))
             .collect();
         for mut stream in asked {
             let mut answer = String::new();
@@ -132,10 +135,10 @@ fn compilers(cluster: &Cluster) -> Vec<String> {
     let processes = fs::read_dir("/proc").expect("Linux").flatten();
     let children = processes.filter(|process| {
         let status = fs::read_to_string(process.path().join("status"));
-        status.is_ok_and(|it| it.contains(&format!("\nPPid:\t{node}\n")))
+        status.is_ok_and(|text| text.contains(&format!("\nPPid:\t{node}\n")))
     });
     children
-        .map(|it| it.file_name().to_string_lossy().into_owned())
+        .map(|child| child.file_name().to_string_lossy().into_owned())
         .collect()
 }
 
@@ -154,15 +157,15 @@ fn a_compilation_without_end_holds_up_no_other_tenant() {
             .stdout(Stdio::null());
         command.spawn().expect("coracle runs")
     };
-    let slow = |it: usize| with(&"(func)\n".repeat(30_000 + it), "");
+    let slow = |extra: usize| with(&"(func)\n".repeat(30_000 + extra), "");
     let mut uploads = vec![upload(ATTACKER, "first", &slow(0))];
     let compiler = eventually("a compiler", || {
         compilers(&cluster).pop().ok_or_else(|| "none".to_owned())
     });
-    // So it takes longer than any other on any machine. It ends with its node.
+    // Suspend the compiler, so that it is the slowest on any machine. It exits with its node.
     let stopped = Command::new("kill").args(["-STOP", &compiler]).status();
     assert!(stopped.expect("kill runs").success());
-    uploads.extend((1..4).map(|it| upload(ATTACKER, &format!("next{it}"), &slow(it))));
+    uploads.extend((1..4).map(|number| upload(ATTACKER, &format!("next{number}"), &slow(number))));
 
     let mut small = upload("alice", "alice", &with("", ""));
     eventually("the other tenant's upload", || match small.try_wait() {
@@ -201,7 +204,7 @@ fn lines_of_a_guest_name_its_fsm_and_silence_no_other_tenant() {
         let (log, name) = (cluster.log(1), format!("coracle::guest: fsm=\"{fsm}\" "));
         let found = log
             .lines()
-            .any(|it| it.contains(&name) && it.ends_with(words));
+            .any(|line| line.contains(&name) && line.ends_with(words));
         found.then_some(()).ok_or_else(|| format!("none of {fsm}"))
     };
     eventually("the loud fsm to be cut off", || {

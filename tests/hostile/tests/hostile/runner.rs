@@ -1,4 +1,4 @@
-//! Plays cases one after the other beside a healthy fsm, and looks at everything afterwards.
+//! Runs cases in sequence next to a healthy fsm, and checks the cluster after each.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,36 +17,36 @@ pub(crate) const NEIGHBOUR: &str = "alice/kv";
 /// The tenant that attacks.
 pub(crate) const ATTACKER: &str = "mallory";
 
-/// Between two writes of each of its clients.
+/// The delay between writes of the healthy fsm's clients.
 const REST: Duration = Duration::from_millis(10);
 
-/// Its writes by which it is measured while nobody attacks it.
+/// The number of writes in the healthy fsm's baseline measurement.
 const CALM_WRITES: u64 = 300;
 
-/// What a node may keep of a case: the allocator's caches, and the code of plugins that may be wanted again.
+/// The memory that a node may retain after a case, for allocator caches and cached plugin code.
 const KEPT_BYTES: u64 = 160 * MIB;
 
-/// For a node to give the rest back: threads that have nothing to do keep their stacks for a while.
+/// The time allowed for releasing all other memory. Idle threads keep their stacks for a while.
 const GIVEN_BACK: Duration = Duration::from_secs(40);
 
-/// What a node may write into its log during a case.
+/// The maximum log output of a node during a case.
 const LOGGED_BYTES: usize = 4 << 20;
 
-/// One test at a time: the neighbour is measured.
+/// Serializes the tests, because they measure the healthy fsm.
 pub(crate) fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Plays the cases of a row on nodes that give little fuel, for hundreds of their calls use all that they get.
+/// Runs cases on nodes with a low fuel limit, because hundreds of their calls run until the fuel is exhausted.
 pub(crate) fn play(cases: Vec<Case>) {
     play_on(Cluster::start_frugal, cases);
 }
 
-/// Plays the cases of a row on the nodes that `start` gives. A case that does harm gets its cluster ended, and the next one a new one.
+/// Runs cases on the cluster that `start` creates. After a failed case, the next case gets a new cluster.
 ///
 /// # Panics
-/// At the end, if one of them did harm.
+/// At the end, if any case failed.
 pub(crate) fn play_on(start: fn(u64) -> Cluster, cases: Vec<Case>) {
     let _turn = turn();
     let mut scene = None;
@@ -60,7 +60,7 @@ pub(crate) fn play_on(start: fn(u64) -> Cluster, cases: Vec<Case>) {
         }));
         if played.is_err() {
             harmful.push(case.tries);
-            // Its nodes say what they logged if they end while a test fails.
+            // A cluster prints its logs when it is dropped during a panic.
             let _ended = catch_unwind(AssertUnwindSafe(|| {
                 let _scene = scene.take();
                 panic!("{}", case.tries);
@@ -70,7 +70,7 @@ pub(crate) fn play_on(start: fn(u64) -> Cluster, cases: Vec<Case>) {
     assert!(harmful.is_empty(), "these did harm: {harmful:#?}");
 }
 
-/// All of them, or those whose description has the words in `CORACLE_HOSTILE`.
+/// Filters the cases by the text in `CORACLE_HOSTILE`, if set.
 fn chosen(mut cases: Vec<Case>) -> Vec<Case> {
     let wanted = std::env::var("CORACLE_HOSTILE").unwrap_or_default();
     if wanted != "all" {
@@ -116,7 +116,7 @@ impl Scene {
         let before = Memory::of(&self.cluster);
         let began = Instant::now();
         // Without a majority nobody is served, for as long as this machine takes to start the nodes.
-        let kills = case.steps.iter().filter(|it| it.0.starts_with("kill "));
+        let kills = case.steps.iter().filter(|step| step.0.starts_with("kill "));
         if kills.count() > 1 {
             self.load.pause();
         }
@@ -148,7 +148,7 @@ impl Scene {
                 let status = self.cluster.status(node)?;
                 for fsm in &status.fsms {
                     assert_ne!(fsm.state, FsmState::Halted, "{} on n{node}", fsm.name);
-                    // A suspended one does what it can.
+                    // A suspended fsm is an acceptable outcome.
                     if !matches!(fsm.state, FsmState::Running | FsmState::Suspended) {
                         return Err(format!("{} is {} on n{node}", fsm.name, fsm.state));
                     }
@@ -166,7 +166,7 @@ impl Scene {
         self.load.resume();
     }
 
-    /// Nothing that people read on a terminal is more than text.
+    /// Asserts that user-visible output contains no terminal control sequences.
     fn nothing_gives_orders(&mut self) {
         for list in [["fsm", "list"], ["plugin", "list"]] {
             shell::check_text(&self.cluster.coracle_ok(&list));
@@ -195,7 +195,7 @@ impl Scene {
     }
 }
 
-/// A line about the neighbour's clients since the last one.
+/// Prints the statistics of the healthy fsm's clients since the previous call.
 fn print(load: &Load, sign: &str, peak: u64, took: Duration, tries: &str) {
     let mut latencies = load.latencies();
     latencies.sort_unstable();
@@ -203,7 +203,7 @@ fn print(load: &Load, sign: &str, peak: u64, took: Duration, tries: &str) {
         let place = (latencies.len() * share / 100).min(latencies.len().saturating_sub(1));
         latencies
             .get(place)
-            .map_or(0.0, |it| it.as_secs_f64() * 1e3)
+            .map_or(0.0, |latency| latency.as_secs_f64() * 1e3)
     };
     println!(
         "{:>5.1} ms {:>5.1} ms {:>6} {:>5.1}s  {sign}{tries}",

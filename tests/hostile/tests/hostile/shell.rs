@@ -1,4 +1,4 @@
-//! The steps of a case, typed into a shell.
+//! Runs the steps of a case through the CLI.
 
 use std::fs;
 use std::path::Path;
@@ -9,12 +9,12 @@ use coracle_it::Cluster;
 
 use crate::runner::{ATTACKER, NEIGHBOUR};
 
-/// Lines about a case that went wrong.
+/// The maximum number of failures reported per case.
 const MOST_TOLD: usize = 6;
 
-/// Does what a case says, and answers what came out otherwise than expected.
+/// Runs a case's steps and returns the unexpected results.
 ///
-/// `token`: the attacker's. What is done with the neighbour's fsm, the operator does.
+/// `token` belongs to the attacker. Steps on the neighbour's fsm run as the operator.
 pub(crate) fn play(cluster: &mut Cluster, token: &str, case: &Case) -> Vec<String> {
     let folder = cluster.folder().to_owned();
     let texts = [("plugin", Some(&case.text)), ("next", case.next.as_ref())];
@@ -43,7 +43,7 @@ pub(crate) fn play(cluster: &mut Cluster, token: &str, case: &Case) -> Vec<Strin
         }
     }
     wrong.extend(beside.into_iter().filter_map(Running::wrong));
-    // Many clients that do the same are told the same.
+    // Identical clients report identical failures.
     wrong.dedup();
     wrong.truncate(MOST_TOLD);
     wrong
@@ -89,8 +89,8 @@ fn spawn(
     (0..times).map(start).collect()
 }
 
-/// The same command, as if it ran on another machine: it takes only the processor time that the nodes leave. Sixty clients
-/// that write a megabyte each would else keep three nodes from hearing each other.
+/// Lowers a command's priority, as if it ran on another machine. Otherwise sixty clients that write a megabyte each
+/// would starve the nodes' heartbeats.
 fn elsewhere(command: &Command) -> Command {
     let mut polite = Command::new("nice");
     polite.args(["-n", "19"]).arg(command.get_program());
@@ -126,7 +126,7 @@ fn meant(folder: &Path, word: &str) -> String {
 }
 
 impl Running {
-    /// What came out, if that is not as expected.
+    /// Describes the result if it differs from the expected one.
     fn wrong(self) -> Option<String> {
         let output = self.process.wait_with_output().expect("it ends");
         let (code, message) = told(&output);
@@ -169,7 +169,7 @@ fn told(output: &Output) -> (Option<String>, String) {
     (Some(code), format!("{message}\n{hint}"))
 }
 
-/// Checks that it has nothing that a terminal takes for more than text.
+/// Asserts that `text` contains no terminal control characters.
 pub(crate) fn check_text(text: &str) {
     let order = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
     let line = text.lines().find(|line| line.contains(order));

@@ -33,8 +33,11 @@ fn count(cluster: &Cluster, fsm: &Fsm, table: &str) -> u64 {
 
 fn bytes_below(path: &Path) -> u64 {
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|it| bytes_below(&it.path())).sum(),
-        Err(_) => path.metadata().map_or(0, |it| it.len()),
+        Ok(entries) => entries
+            .flatten()
+            .map(|entry| bytes_below(&entry.path()))
+            .sum(),
+        Err(_) => path.metadata().map_or(0, |metadata| metadata.len()),
     }
 }
 
@@ -52,7 +55,8 @@ fn rows_end_at_their_limit_and_do_not_stay_in_memory() {
     plugin_beside_a_neighbour("rows", "", |cluster, fsm| {
         // More than the node's memory may grow by.
         cluster.coracle_ok(&["fsm", "limits", "mallory/rows", "store_bytes=405000000"]);
-        let full = (0..50).find_map(|it| fill(cluster, fsm, "t", [it * 100, 100, 100_000]).err());
+        let full =
+            (0..50).find_map(|round| fill(cluster, fsm, "t", [round * 100, 100, 100_000]).err());
         let full = full.expect("500 MB do not fit").to_string();
         assert!(full.contains("store_bytes"), "{full}");
         assert_eq!(count(cluster, fsm, "t"), 4000);
@@ -62,7 +66,7 @@ fn rows_end_at_their_limit_and_do_not_stay_in_memory() {
 #[test]
 fn a_command_that_writes_without_end_leaves_nothing() {
     plugin_beside_a_neighbour("rows", "", |cluster, fsm| {
-        // Enough for a flush within the call, and little enough for the client's patience.
+        // Enough fuel for a flush within the call, but not enough to exceed the client's timeout.
         cluster.coracle_ok(&["fsm", "limits", "mallory/rows", "command_fuel=1500000000"]);
         fill(cluster, fsm, "t", [0, 10, 10]).expect("there is room");
         for bytes in [0, 1000, MIB] {
@@ -79,7 +83,7 @@ fn tables_end_at_their_number() {
     plugin_beside_a_neighbour("rows", SMALL_FLUSHES, |cluster, fsm| {
         let name = |number: u64| format!("{number:0128}");
         let add = |number| fill(cluster, fsm, &name(number), [0, 10, 1000]);
-        assert_eq!((0..300).find(|it| add(*it).is_err()), Some(256));
+        assert_eq!((0..300).find(|number| add(*number).is_err()), Some(256));
         // The header of a snapshot names them all.
         cluster.coracle_ok(&["snapshot", "mallory/rows"]);
         call(cluster, fsm, "clear", json!({"table": name(0)})).expect("it works");
@@ -124,7 +128,10 @@ fn cleared_rows_do_not_pile_up_on_the_disk() {
             fill(cluster, fsm, "t", [0, 50, 10_000]).expect("there is room");
             call(cluster, fsm, "clear", json!({"table": "t"})).expect("it works");
         }
-        assert_eq!(["t", "kept"].map(|it| count(cluster, fsm, it)), [0, 1000]);
+        assert_eq!(
+            ["t", "kept"].map(|table| count(cluster, fsm, table)),
+            [0, 1000]
+        );
         wait_until_the_disk_is_back(cluster);
     });
 }

@@ -1,14 +1,14 @@
-//! Who may do what, on real nodes.
+//! Tests access control on real nodes.
 
 use std::process::Output;
 use std::time::Duration;
 
 use coracle_it::{Cluster, eventually, eventually_for};
 
-/// Exit code for "you may not do that".
+/// The exit code for permission denied.
 const DENIED: Option<i32> = Some(4);
 
-/// Makes an access token with another one, `maker`.
+/// Creates an access token, authenticating with the token `maker`.
 fn create(cluster: &Cluster, maker: Option<&str>, arguments: &[&str]) -> Output {
     let arguments = [&["token", "create", "access"], arguments].concat();
     match maker {
@@ -31,7 +31,7 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// The id of the token that names somebody.
+/// Returns the id of a principal's token.
 pub(crate) fn id_of(cluster: &Cluster, principal: &str) -> String {
     let list = cluster.coracle_ok(&["token", "list"]);
     let named = |line: &&str| line.split_whitespace().nth(1) == Some(principal);

@@ -1,4 +1,4 @@
-//! Nodes that move, go by names, or listen elsewhere than they are reached.
+//! Tests address changes, host names, and advertised addresses that differ from listen addresses.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -17,7 +17,7 @@ fn edit(cluster: &Cluster, id: u64, moves: &[(String, String)]) {
     fs::write(cluster.config(id), lines.collect::<Vec<_>>().join("\n")).unwrap();
 }
 
-/// Waits until each node reaches all, and has them at these addresses.
+/// Waits until every node is connected to all others and knows them by these addresses.
 fn wait_for_addresses(cluster: &Cluster, wanted: &[String]) {
     for id in cluster.ids() {
         eventually("a node to reach all at their addresses", || {
@@ -34,7 +34,7 @@ fn wait_for_addresses(cluster: &Cluster, wanted: &[String]) {
 fn all_nodes_move_at_once_also_to_each_others_addresses_and_to_names() {
     let mut cluster = Cluster::start(3);
     let at = |slots: [u64; 3]| slots.map(|slot| cluster.addresses(slot).0);
-    let named = at([7, 8, 9]).map(|it| it.replace("127.0.0.1", "localhost"));
+    let named = at([7, 8, 9]).map(|address| address.replace("127.0.0.1", "localhost"));
     let places = [at([1, 2, 3]), at([4, 5, 6]), at([5, 6, 4]), named];
     wait_for_addresses(&cluster, &places[0]);
 
@@ -44,7 +44,7 @@ fn all_nodes_move_at_once_also_to_each_others_addresses_and_to_names() {
             cluster.kill(id);
             edit(&cluster, id, &moves);
         }
-        // Alone it can tell nobody, and the edit has to outlast its restart.
+        // The node runs alone and cannot announce the edit, so the edit must survive a restart.
         cluster.start_node(1);
         eventually("the first to run", || cluster.status(1));
         cluster.kill(1);
@@ -71,7 +71,7 @@ fn a_node_that_was_down_while_all_others_moved_is_found_by_them() {
             let member = cluster.member(id)?;
             (member.quic == to).then_some(()).ok_or(member.quic)
         });
-        // The other one moves next, and has only its file to go by.
+        // The other node moves next, and can rely only on its stored addresses.
         eventually("the other node to keep the address", || {
             let file = cluster.data(3 - id).join("members.json");
             let kept = fs::read_to_string(file).map_err(|error| error.to_string())?;
@@ -105,7 +105,7 @@ fn a_node_of_another_address_family_is_refused_and_its_ticket_stays_good() {
     cluster.wait_for_role(id, MemberRole::Voter);
 }
 
-/// Every URL in the output of a command is that of a node which answers there; so many are there.
+/// Asserts that a command prints `count` URLs, and that a node responds at each.
 fn check_urls(hosts: &Hosts, line: &str, count: usize) {
     let printed = eventually(line, || {
         let printed = hosts.coracle(line)?;
@@ -116,7 +116,7 @@ fn check_urls(hosts: &Hosts, line: &str, count: usize) {
     });
     for url in printed
         .split([' ', '\n', ','])
-        .filter(|it| it.contains("://"))
+        .filter(|word| word.contains("://"))
     {
         hosts.until(&format!("config show --endpoint {url}"));
     }
@@ -194,7 +194,7 @@ fn a_node_is_reached_through_a_router_and_a_context_outlives_its_only_endpoint()
     hosts.name("db1", 1);
     hosts.start("db1", "c/n1");
     let ticket = hosts.until("ticket create --uses 2");
-    // Its ports are others from outside.
+    // The node's external ports differ from its listen ports.
     hosts.shell(
         "nsenter --net=/run/netns/db2 nft 'add table ip nat; \
          add chain ip nat arriving { type nat hook prerouting priority -100; }; \

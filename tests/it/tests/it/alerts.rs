@@ -13,13 +13,13 @@ fn read(name: &str) -> String {
     std::fs::read_to_string(path(name)).unwrap()
 }
 
-/// The name and the text of each.
+/// Returns the name and the text of each rule.
 fn rules() -> Vec<(String, String)> {
     let text = read("packaging/prometheus/alerts.yml");
     let rules = text
         .split("- alert: ")
         .skip(1)
-        .map(|it| it.split_once('\n').unwrap());
+        .map(|rule| rule.split_once('\n').unwrap());
     let rules: Vec<_> = rules
         .map(|(name, rule)| (name.into(), rule.into()))
         .collect();
@@ -31,19 +31,22 @@ fn rules() -> Vec<(String, String)> {
 #[test]
 fn each_metric_of_a_rule_exists() {
     let (page, rules) = (read("docs/reference/metrics.md"), rules());
-    let words = rules
-        .iter()
-        .flat_map(|(_, rule)| rule.split(|it: char| !it.is_alphanumeric() && it != '_'));
+    let words = rules.iter().flat_map(|(_, rule)| {
+        rule.split(|character: char| !character.is_alphanumeric() && character != '_')
+    });
     let names = words
-        .filter(|it| it.starts_with("coracle_"))
-        .map(|it| it.trim_end_matches("_bucket"));
+        .filter(|word| word.starts_with("coracle_"))
+        .map(|name| name.trim_end_matches("_bucket"));
     let is_listed = |name: &str| {
         ["`", "{"]
             .iter()
             .any(|end| page.contains(&format!("| `{name}{end}")))
     };
-    let unknown: Vec<_> = names.filter(|it| !is_listed(it)).collect();
-    assert!(unknown.is_empty(), "docs/reference/metrics.md lacks {unknown:?}");
+    let unknown: Vec<_> = names.filter(|name| !is_listed(name)).collect();
+    assert!(
+        unknown.is_empty(),
+        "docs/reference/metrics.md lacks {unknown:?}"
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Answers are true through any node, in any condition.
+//! Tests that responses are correct through any node, whatever its condition.
 
 mod callers;
 mod changes;
@@ -20,7 +20,7 @@ use std::fs;
 use coracle_client::FsmState;
 use coracle_it::{Cluster, eventually};
 
-/// Stops a node, and starts it with so much memory for all its fsms.
+/// Restarts a node with a total memory limit of `bytes` for its fsms.
 fn restart_with_memory(cluster: &mut Cluster, node: u64, bytes: u64) {
     cluster.stop(node);
     let text = fs::read_to_string(cluster.config(node)).unwrap();

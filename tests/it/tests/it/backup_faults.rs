@@ -1,4 +1,4 @@
-//! Backups on a real S3 server, which is slow or away, by processes that are killed.
+//! Tests backups against a real S3 server, with delays, outages and killed processes.
 
 mod damage;
 mod folders;
@@ -22,7 +22,7 @@ use coracle_it::Cluster;
 
 use crate::backups::{has, ok};
 
-/// Their plugin compiles at once, and the state of each is its last command.
+/// Fsms whose plugin compiles quickly and stores the last command as its state.
 const NOTEBOOKS: [&str; 2] = ["diary", "blog/posts"];
 
 fn add_notebooks(cluster: &Cluster) {
@@ -34,14 +34,14 @@ fn add_notebooks(cluster: &Cluster) {
     note(cluster, "dinghy");
 }
 
-/// One node, whose notebooks say `dinghy`.
+/// Starts one node whose notebook fsms contain `dinghy`.
 fn with_notebooks() -> Cluster {
     let cluster = Cluster::start(1);
     add_notebooks(&cluster);
     cluster
 }
 
-/// In braces, since the plugin takes a first letter for an order to misbehave.
+/// Stores a word in the notebooks. It is wrapped in braces, because a leading letter tells the plugin to misbehave.
 fn note(cluster: &Cluster, word: &str) {
     for fsm in NOTEBOOKS {
         cluster
@@ -78,7 +78,7 @@ fn value(key: u64) -> String {
     text
 }
 
-/// One node, whose fsm `kv` has so many values.
+/// Starts one node whose fsm `kv` has `count` values.
 fn with_values(count: u64) -> Cluster {
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
@@ -99,7 +99,7 @@ fn check_values(cluster: &Cluster, fsm: &str, count: u64) {
     }
 }
 
-/// Ports and a folder for one node, and the arguments with which `restore` makes that node.
+/// Reserves ports and a directory for one node, and returns the `restore` arguments that create the node.
 fn vacancy() -> (Cluster, String) {
     let cluster = Cluster::init(1);
     fs::remove_dir_all(cluster.folder().join("cluster")).unwrap();
@@ -116,7 +116,7 @@ fn start_restored(cluster: &mut Cluster) {
     ok(cluster, "health --wait 2m");
 }
 
-/// A file that a node has removed meanwhile holds nothing.
+/// Returns true if any file under `folder` contains `text`. Files deleted during the search are ignored.
 fn is_below(folder: &Path, text: &str) -> bool {
     let holds = |file| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).contains(text);
     crate::backups::files(folder).into_iter().any(holds)

@@ -16,8 +16,7 @@ use std::path::{Path, PathBuf};
 use coracle_it::{Cluster, TOKEN, plugin};
 use serde_json::Value;
 
-/// Runs a line in the cluster's folder, with this token, which must end with this code. Answers stdout if that is 0, and
-/// else stderr.
+/// Runs a CLI command with a token and asserts its exit code. Returns stdout for code 0, and stderr otherwise.
 pub(crate) fn by(cluster: &Cluster, token: &str, line: &str, code: i32) -> String {
     let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
     let output = command
@@ -25,8 +24,8 @@ pub(crate) fn by(cluster: &Cluster, token: &str, line: &str, code: i32) -> Strin
         .env("CORACLE_TOKEN", token)
         .output()
         .unwrap();
-    let [out, err] =
-        [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
+    let [out, err] = [output.stdout, output.stderr]
+        .map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned());
     assert_eq!(output.status.code(), Some(code), "{line}: {out}\n{err}");
     if code == 0 { out } else { err }
 }
@@ -44,10 +43,12 @@ pub(crate) fn has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
 }
 
-/// All files below a folder.
+/// All files below a directory.
 pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     match fs::read_dir(folder) {
-        Ok(entries) => entries.flat_map(|it| files(&it.unwrap().path())).collect(),
+        Ok(entries) => entries
+            .flat_map(|entry| files(&entry.unwrap().path()))
+            .collect(),
         Err(_) => vec![folder.to_owned()],
     }
 }
@@ -57,7 +58,7 @@ fn is_in_any_file(folder: &Path, text: &str) -> bool {
     files(folder).into_iter().any(holds)
 }
 
-/// Adds the tenant `blog`, whose fsm `blog/posts` runs a plugin that is private and signed. Answers its token.
+/// Adds the tenant `blog`, whose fsm `blog/posts` runs a plugin that is private and signed. Returns its token.
 fn add_blog(cluster: &Cluster) -> String {
     ok(cluster, "tenant create blog fsms=2");
     ok(cluster, "tenant create shop");
@@ -80,7 +81,7 @@ fn add_blog(cluster: &Cluster) -> String {
     token
 }
 
-/// What [`add_blog`] has made is in `new` as it is in `old`.
+/// Asserts that everything created by [`add_blog`] is equal in `old` and `new`.
 fn check_blog(old: &Cluster, new: &Cluster) {
     assert_eq!(ok(new, "query blog/posts get boat"), "coracle");
     let told = |cluster: &Cluster| {

@@ -1,4 +1,4 @@
-//! Nodes that have only each other's addresses and a secret.
+//! Tests bootstrapping from a peer list and a shared secret.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ pub(crate) const SECRET: &str = "00112233445566778899aabbccddeeff";
 
 /// Three machines, numbered from 0.
 pub(crate) struct Peers {
-    /// How many of them, from the first on, are in the list of peers.
+    /// The number of leading machines that are in the peer list.
     listed: u16,
     running: BTreeMap<u16, Child>,
     home: TempDir,
@@ -34,7 +34,7 @@ impl Peers {
         }
     }
 
-    /// Starts a cluster that has a boat in the fsm kv.
+    /// Starts a cluster with the key `boat` in the fsm `kv`.
     fn founded() -> Self {
         let mut peers = Self::new();
         (0..3).for_each(|at| peers.start(at, SECRET));
@@ -72,7 +72,7 @@ impl Peers {
     fn node(&self, at: u16, secret: &str) -> Command {
         let mut node = self.coracle(secret);
         node.arg("start").arg(self.folder(at));
-        let peers = Vec::from_iter((0..self.listed).map(|it| self.address(it, 0)));
+        let peers = Vec::from_iter((0..self.listed).map(|peer| self.address(peer, 0)));
         node.env("CORACLE_PEERS", peers.join(", "));
         node.env("CORACLE_ANNOUNCE", self.address(at, 0));
         node
@@ -122,13 +122,13 @@ impl Peers {
             let voters = list
                 .members
                 .iter()
-                .filter(|it| it.role == MemberRole::Voter);
-            let settled = voters.map(|it| it.node).eq(ids) && list.pending.is_empty();
+                .filter(|member| member.role == MemberRole::Voter);
+            let settled = voters.map(|member| member.node).eq(ids) && list.pending.is_empty();
             settled.then_some(()).ok_or(format!("{list:?}"))
         });
     }
 
-    /// The node says why it waits, and has made nothing.
+    /// Asserts that the node logs why it is waiting, and has created nothing.
     fn waits(&self, at: u16, reason: &str) {
         eventually(reason, || {
             let log = self.log(at);
@@ -207,7 +207,7 @@ fn a_node_with_another_secret_is_named_and_a_line_end_makes_none() {
 #[test]
 fn lists_that_begin_differently_found_nothing() {
     let mut peers = Peers::new();
-    let other = [1, 0, 2].map(|it| peers.address(it, 0)).join(",");
+    let other = [1, 0, 2].map(|peer| peers.address(peer, 0)).join(",");
     peers.start(0, SECRET);
     peers.spawn(1, peers.node(1, SECRET).env("CORACLE_PEERS", other));
     peers.start(2, SECRET);

@@ -1,4 +1,4 @@
-//! A hostile page in a real browser, on the machine of somebody who runs a node there and is its admin.
+//! Tests a malicious page in a real browser, on a machine where an admin runs a node.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use coracle_it::{Cluster, TOKEN};
 
-/// For a browser to start and to run a page.
+/// The timeout for a browser to start and run a page.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// All that a page can try to get a ticket for a new node, or to remove an fsm: plain requests, forms, and requests with
-/// a token, should it know one. It tells its own site what it could read.
+/// A page that tries to obtain a join ticket or remove an fsm with plain requests, forms, and requests with a token. It
+/// reports what it could read to its own origin.
 const PAGE: &str = r#"<!doctype html><title>cats</title>
 <iframe name="hidden"></iframe>
 <form id="form" method="post" enctype="text/plain" target="hidden" action="NODE/v1/tokens">
@@ -51,7 +51,7 @@ fn browser() -> Option<&'static str> {
         .find(there)
 }
 
-/// Serves the page, and passes on what it tells.
+/// Serves the page and forwards its reports.
 fn site(listener: TcpListener, page: &str) -> mpsc::Receiver<String> {
     let (tell, told) = mpsc::channel();
     let page = page.to_owned();
@@ -113,7 +113,7 @@ fn a_page_that_an_operator_looks_at_commands_no_node_and_reads_nothing() {
         "--disable-sync",
     ]);
     command.arg(format!("--user-data-dir={}", profile.display()));
-    // It does not start as root otherwise.
+    // As root, the browser starts only with this option.
     if std::fs::metadata("/proc/self")
         .is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0)
     {

@@ -1,4 +1,4 @@
-//! Clocks that are wrong, by libfaketime: one of several, all together, and for longer than certificates last.
+//! Tests clock errors with libfaketime: on one node, on all nodes, and beyond the lifetime of certificates.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,13 +17,13 @@ struct Clocks {
 }
 
 impl Clocks {
-    /// Nodes whose clocks are so many days ahead, and the fsm `h`.
+    /// Starts nodes whose clocks are ahead by `days`, and creates the fsm `h`.
     fn start(days: &[i64]) -> Option<Self> {
         let folders = fs::read_dir("/usr/lib")
             .unwrap()
-            .map(|it| it.unwrap().path());
-        let mut paths = folders.map(|it| it.join("faketime/libfaketimeMT.so.1"));
-        let Some(library) = paths.find(|it| it.exists()) else {
+            .map(|entry| entry.unwrap().path());
+        let mut paths = folders.map(|directory| directory.join("faketime/libfaketimeMT.so.1"));
+        let Some(library) = paths.find(|path| path.exists()) else {
             skip("libfaketime is not installed");
             return None;
         };
@@ -74,12 +74,12 @@ impl Clocks {
             let client = self.cluster.client_of(&[node]);
             let applied = self.cluster.run(client.apply("h", "time".into()));
             applied
-                .map(|it| days_ahead(&it.reply))
-                .map_err(|it| it.to_string())
+                .map(|applied| days_ahead(&applied.reply))
+                .map_err(|error| error.to_string())
         })
     }
 
-    /// The same for a query that this node answers itself.
+    /// Returns how many days ahead a local query on this node sees the time.
     fn queried(&self, node: u64) -> i64 {
         let endpoint = self.cluster.http(node);
         let mut query = self.cluster.command(&["query", "h", "time", "--stale"]);
@@ -90,12 +90,13 @@ impl Clocks {
         })
     }
 
-    /// The same for a linearizable query: a leader may refuse commands while the log is ahead.
+    /// Returns how many days ahead a linearizable query sees the time. A leader may reject commands while log time is
+    /// ahead.
     fn read(&self) -> i64 {
         let client = self.cluster.client();
         eventually("a query", || {
             let query = client.query("h", "time".into(), QueryOptions::default());
-            let answer = self.cluster.run(query).map_err(|it| it.to_string())?;
+            let answer = self.cluster.run(query).map_err(|error| error.to_string())?;
             Ok(days_ahead(&answer.reply))
         })
     }
@@ -105,8 +106,11 @@ impl Clocks {
             let report = self
                 .cluster
                 .run(self.cluster.client_of(&[node]).status_report());
-            let report = report.map_err(|it| it.to_string())?;
-            let is = report.clock.as_ref().map_or("trusted", |it| &it.standing);
+            let report = report.map_err(|error| error.to_string())?;
+            let is = report
+                .clock
+                .as_ref()
+                .map_or("trusted", |clock| &clock.standing);
             let is_said = report.unfit.is_empty() != (is == "wrong");
             (is == standing && is_said)
                 .then_some(())
@@ -187,7 +191,7 @@ fn a_leader_whose_clock_jumps_hands_over_says_so_and_does_no_harm() {
         let metrics = cluster.run(cluster.client_of(&[1]).metrics()).unwrap();
         assert!(metrics.contains("\ncoracle_clock_wrong 1\n"));
 
-        // It judges the certificate of a node that comes back by the majority's time.
+        // The node validates a reconnecting peer's certificate against the majority's time.
         clocks.cluster.kill(3);
         clocks.start_node(3, 0);
         clocks.wait_for(3, "trusted");
@@ -238,7 +242,7 @@ fn a_jump_of_the_only_clock_is_held_back_until_it_ends_or_is_accepted() {
     clocks.set(1, YEAR);
     cluster.coracle_ok(&["time", "accept"]);
     assert_eq!(clocks.commanded(1), YEAR);
-    // The way back is one command, also while the node holds that jump back.
+    // One command undoes the jump, even while the node has not accepted it.
     clocks.set(1, 0);
     assert_eq!(clocks.commanded(1), YEAR);
     cluster.coracle_ok(&["time", "rewind", "--yes"]);

@@ -1,4 +1,4 @@
-//! The way into the console: its files, links and sessions, on nodes and in the demo.
+//! Tests the console's static files, login links and sessions, on nodes and in the demo.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::access::id_of;
 use crate::probe::{self, ANSWER_TIMEOUT, Answer};
 
-/// Somebody who sends the same headers with each request.
+/// An HTTP client that sends the same headers with each request.
 #[derive(Clone)]
 pub(crate) struct Visitor {
     address: String,
@@ -30,7 +30,7 @@ impl Visitor {
         Self::at(url).with(&format!("Authorization: Bearer {token}"))
     }
 
-    /// Its first header is the cookie, its second the secret.
+    /// Follows a login link. The resulting headers are the cookie and then the secret.
     fn following(link: &str) -> Self {
         let opened = Self::at(link).open(link);
         assert_eq!(opened.status, 200, "{opened:?}");
@@ -107,7 +107,7 @@ fn a_link_is_good_once_and_its_session_needs_both_halves() {
 
     let add = |who: &Visitor| who.ask("POST /v1/fsms/probe/apply", r#"add {"n":1}"#);
     let second = Visitor::following(&cluster.coracle_ok(&["ui"]));
-    let [cookie, secret] = [0, 1].map(|it| stranger.with(&admin.headers[it]));
+    let [cookie, secret] = [0, 1].map(|index| stranger.with(&admin.headers[index]));
     let as_token = admin.headers[1].replace("Coracle-Console:", "Authorization: Bearer");
     for half in [
         &cookie,
@@ -166,7 +166,7 @@ fn each_node_has_its_own_sessions_also_without_a_quorum() {
     for node in [1, 2, 3] {
         cluster.stop(node);
     }
-    // It has never heard from a majority.
+    // This node has never been in contact with a majority.
     cluster.start_node(3);
     let link = eventually("a link", || {
         let made = cluster.coracle(&["ui"]);
@@ -177,7 +177,7 @@ fn each_node_has_its_own_sessions_also_without_a_quorum() {
     });
     assert!(link.starts_with(cluster.http(3)), "{link}");
     let last = Visitor::following(&link).with(&first.headers[0]);
-    let name = |it: &Visitor| it.headers[0].rsplit_once('=').unwrap().0.to_owned();
+    let name = |visitor: &Visitor| visitor.headers[0].rsplit_once('=').unwrap().0.to_owned();
     assert_ne!(name(&first), name(&last));
     for path in [
         "whoami", "status", "health", "members", "nodes", "stats", "slow",
@@ -238,13 +238,13 @@ fn the_pages_come_from_the_program_under_a_strict_policy() {
             "nosniff",
         ];
         assert!(
-            wanted.iter().all(|it| head.contains(it)) && !head.contains("unsafe"),
+            wanted.iter().all(|header| head.contains(header)) && !head.contains("unsafe"),
             "{head}"
         );
     }
     assert!(stranger.get("/ui").head.contains("location: /ui/"));
     assert_eq!(
-        ["/ui/none.js", "/ui/../Cargo.toml"].map(|it| stranger.get(it).status),
+        ["/ui/none.js", "/ui/../Cargo.toml"].map(|path| stranger.get(path).status),
         [404; 2]
     );
 }
@@ -270,7 +270,7 @@ fn the_page_of_the_demo_kills_all_nodes_and_restarts_them() {
     let mut demo = Demo(command.spawn().unwrap());
     let mut said = BufReader::new(demo.0.stderr.take().unwrap()).lines();
     let link = said
-        .find_map(|it| Some(it.unwrap().strip_prefix("console: ")?.to_owned()))
+        .find_map(|line| Some(line.unwrap().strip_prefix("console: ")?.to_owned()))
         .unwrap();
     let (page, stranger) = (Visitor::following(&link), Visitor::at(&link));
     let order =
@@ -289,7 +289,7 @@ fn the_page_of_the_demo_kills_all_nodes_and_restarts_them() {
     );
 
     assert_eq!(
-        ["1/kill", "2/kill", "3/kill", "3/kill"].map(|it| order(&page, it)),
+        ["1/kill", "2/kill", "3/kill", "3/kill"].map(|action| order(&page, action)),
         [200, 200, 200, 409]
     );
     assert_eq!(page.get("/v1/status").status, 503);
@@ -299,7 +299,7 @@ fn the_page_of_the_demo_kills_all_nodes_and_restarts_them() {
     assert_eq!(again.get("/v1/demo").body["nodes"][2]["running"], false);
 
     assert_eq!(
-        ["2/restart", "3/restart"].map(|it| order(&page, it)),
+        ["2/restart", "3/restart"].map(|action| order(&page, action)),
         [200; 2]
     );
     eventually("the state", || {

@@ -1,17 +1,17 @@
-//! Nodes that are granted less than they want.
+//! Tests nodes under container restrictions.
 
 use std::fs::File;
 use std::process::Command;
 
 use coracle_it::{Cluster, binary, eventually, plugin, skip};
 
-/// A node that is started by this command line; none if that does not work here.
+/// Starts a node through a wrapper command. Returns `None` if the wrapper does not work here.
 fn started_by(words: &[&str], settings: &str) -> Option<Cluster> {
     let works = Command::new(words[0])
         .args(&words[1..])
         .arg("true")
         .output();
-    if !works.is_ok_and(|it| it.status.success()) {
+    if !works.is_ok_and(|output| output.status.success()) {
         skip(&format!("{} does not work here", words[0]));
         return None;
     }
@@ -29,7 +29,7 @@ fn started_by(words: &[&str], settings: &str) -> Option<Cluster> {
     Some(cluster)
 }
 
-/// One for which a system call fails. With `-D` the node is the process that was started.
+/// Starts a node for which a system call fails. `-D` keeps the node as the direct child process.
 fn without(call: &str, error: &str, settings: &str) -> Option<Cluster> {
     let (trace, inject) = (
         format!("trace={call}"),
@@ -51,7 +51,7 @@ fn without(call: &str, error: &str, settings: &str) -> Option<Cluster> {
     )
 }
 
-/// One that reads this limit of its cgroup, from a folder that only it sees.
+/// Starts a node that reads a fake cgroup memory limit from a private mount.
 fn in_cgroup(mib: u64) -> Option<Cluster> {
     let bytes = mib << 20;
     let script = format!(
@@ -135,10 +135,10 @@ fn where_no_holes_are_punched_no_image_is_left_behind() {
     let files = format!("/proc/{}/fd", cluster.process_id(1).unwrap());
     let mut files = std::fs::read_dir(files)
         .unwrap()
-        .map(|it| it.unwrap().path());
-    let arena = files.find(|it| {
-        it.read_link()
-            .is_ok_and(|it| it.to_string_lossy().contains("coracle-images"))
+        .map(|entry| entry.unwrap().path());
+    let arena = files.find(|path| {
+        path.read_link()
+            .is_ok_and(|target| target.to_string_lossy().contains("coracle-images"))
     });
     let arena = arena.unwrap();
     eventually(

@@ -1,4 +1,4 @@
-//! Damaged files: found, named, and never answered from.
+//! Tests that damaged files are detected and reported, and never used to serve requests.
 
 use std::path::{Path, PathBuf};
 
@@ -61,7 +61,7 @@ fn a_damaged_snapshot_is_not_restored_from() {
         cluster.coracle_ok(&["apply", "kv", "put", &format!("k{number}"), "value"]);
     }
     cluster.coracle_ok(&["snapshot", "kv"]);
-    // A file that no floor names yet would rightly be ignored.
+    // A snapshot file that the log does not reference yet would correctly be ignored.
     coracle_it::eventually("the node to have a snapshot", || {
         let status = cluster.fsm_status(3, "kv")?;
         if status.snapshot_index > 0 {
@@ -162,7 +162,7 @@ fn an_unread_damaged_snapshot_is_replaced_before_the_other_replica_goes() {
     let own = format!("/g{group}-");
     let snapshots = |cluster: &Cluster, node: u64| {
         let mut all = files(&cluster.data(node), "snapshot");
-        all.retain(|it| it.to_string_lossy().contains(&own));
+        all.retain(|path| path.to_string_lossy().contains(&own));
         all
     };
     damage(&snapshots(&cluster, 1).pop().unwrap(), 64);

@@ -1,4 +1,4 @@
-//! What clients bring and nobody uses does not stay on the disks; what an fsm may need does.
+//! Tests that unused uploads are deleted, while files that an fsm may need are kept.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ const MIB: u64 = 1 << 20;
 /// Bytes of plugins that no fsm uses, at most (docs/reference/limits.md).
 const MOST_UNUSED: u64 = 128 * MIB;
 
-/// A plugin of this repository with so many bytes that nobody reads: another plugin that does the same.
+/// Pads a plugin with a custom section, which changes its digest but not its behaviour.
 pub(crate) fn variant(cluster: &Cluster, name: &str, number: u8, padding: usize) -> PathBuf {
     let mut component = std::fs::read(plugin(name)).unwrap();
     // A custom section: 0, its length, the length of its name, the name, anything.
@@ -27,7 +27,7 @@ pub(crate) fn variant(cluster: &Cluster, name: &str, number: u8, padding: usize)
     path
 }
 
-/// The files in a folder of a node's data whose names contain this, and their bytes.
+/// The files in a directory of a node's data whose names contain this, and their bytes.
 fn files(cluster: &Cluster, node: u64, folder: &str, name: &str) -> (usize, u64) {
     let entries = std::fs::read_dir(match folder {
         "compiled" => cluster.compiled(),
@@ -38,7 +38,7 @@ fn files(cluster: &Cluster, node: u64, folder: &str, name: &str) -> (usize, u64)
         let file = entry.file_name();
         file.to_string_lossy().contains(name)
     });
-    // One may go away meanwhile.
+    // A file may be deleted concurrently.
     let sizes = named.filter_map(|entry| Some(entry.metadata().ok()?.len()));
     sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size))
 }
@@ -59,7 +59,7 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Asks for an upgrade that the state machine cannot follow. Answers the plugin's digest.
+/// Requests an upgrade that fails, and returns the plugin's digest.
 fn upgrade_in_vain(cluster: &Cluster, number: u8) -> String {
     let path = variant(cluster, "counter", number, 10);
     let digest = cluster.coracle_ok(&["plugin", "add", text(&path)]);
@@ -74,7 +74,7 @@ fn plugins_that_nobody_uses_go_and_a_replay_still_finds_all_that_it_needs() {
     let mut cluster = Cluster::start(3);
     cluster.create_fsm("kv", "kv", &[]);
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
-    // Only the log remembers the first one, once there was a second.
+    // After a second failed upgrade, only the log references the first plugin.
     let failed = upgrade_in_vain(&cluster, 1);
     upgrade_in_vain(&cluster, 2);
     let leader = cluster.wait_for_fsm_leader("kv");
@@ -122,7 +122,7 @@ fn plugins_that_nobody_uses_go_and_a_replay_still_finds_all_that_it_needs() {
     cluster.coracle_ok(&["apply", "kv", "put", "a", "2"]);
     cluster.converged_chain("kv");
 
-    // Behind a snapshot nothing needs it any more.
+    // After a snapshot, nothing needs the plugin.
     cluster.coracle_ok(&["snapshot", "kv"]);
     wait_for_files(&cluster, "plugins", &failed, 0);
     wait_for_files(&cluster, "compiled", &failed, 0);

@@ -1,4 +1,4 @@
-//! Nodes whose disks are short of room.
+//! Tests nodes that are low on disk space.
 
 mod erasure;
 mod volumes;
@@ -6,7 +6,7 @@ mod volumes;
 use coracle_client::{Code, LeaderOrder};
 use coracle_it::{Cluster, eventually};
 
-/// More than any disk has.
+/// A low-water mark larger than any disk.
 const NO_ROOM: &str = "\n[storage]\nlow_water_bytes = 1125899906842624\n";
 
 fn restart_with(cluster: &mut Cluster, id: u64, settings: &str) {
@@ -65,7 +65,9 @@ fn where_all_are_short_of_room_the_error_names_the_leader_and_the_first_with_roo
     std::fs::write(cluster.config(1), with_room).unwrap();
     restart_with(&mut cluster, 1, "");
 
-    eventually("a command", || put(&cluster).map_err(|it| it.to_string()));
+    eventually("a command", || {
+        put(&cluster).map_err(|error| error.to_string())
+    });
     assert_eq!(cluster.wait_for_fsm_leader("kv"), 1);
 }
 

@@ -1,4 +1,4 @@
-//! Nodes that misread a command: they are found out, quarantined and healed, or the fsm stops.
+//! Tests that diverged replicas are detected, quarantined and repaired, or else that the fsm stops.
 
 use coracle_client::{FsmState, QueryOptions};
 use coracle_it::{Cluster, Load, eventually, failpoints_binary};
@@ -22,7 +22,7 @@ fn with_flaws(flawed: &[u64]) -> Cluster {
     cluster
 }
 
-/// Answers the index of the first entry whose outcome differs.
+/// Returns the index of the first entry whose outcome differs.
 fn diverge(cluster: &Cluster) -> u64 {
     let client = cluster.client();
     cluster
@@ -68,8 +68,8 @@ fn wait_for_a_quarantine(cluster: &Cluster, node: u64) {
 fn replay(cluster: &Cluster, node: u64) -> Value {
     let files = std::fs::read_dir(cluster.data(node).join("diverged")).unwrap();
     let bundle = files
-        .map(|it| it.unwrap().path())
-        .find(|it| it.is_dir())
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.is_dir())
         .unwrap();
     let out = cluster
         .coracle(&["replay", bundle.to_str().unwrap(), "-o", "json"])

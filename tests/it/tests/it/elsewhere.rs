@@ -1,4 +1,4 @@
-//! Nodes without a replica of an fsm, and replicas that move while they are asked.
+//! Tests requests to nodes without a replica, and requests during replica moves.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub(crate) fn let_lead(cluster: &Cluster, fsm: &str, node: u64) {
     };
     eventually("the transfer", || {
         let led = cluster.run(cluster.client().transfer_leader(&order));
-        led.map_err(|it| it.to_string())
+        led.map_err(|error| error.to_string())
     });
 }
 
@@ -138,7 +138,7 @@ fn a_node_that_gets_replicas_gets_leaders() {
         cluster.coracle_ok(&["fsm", "place", fsm, "--replicas", "2"]);
     }
     eventually("each node to lead one", || {
-        let leaders = BTreeSet::from(FSMS.map(|it| cluster.wait_for_fsm_leader(it)));
+        let leaders = BTreeSet::from(FSMS.map(|fsm| cluster.wait_for_fsm_leader(fsm)));
         (leaders.len() == 2)
             .then_some(())
             .ok_or(format!("{leaders:?}"))
@@ -159,14 +159,14 @@ fn a_node_without_the_state_sends_the_client_on_also_while_a_replica_moves_to_it
         "{refused:?}"
     );
 
-    // Without its source the move stays at its beginning.
+    // With the source node down, the move cannot progress.
     cluster.kill(1);
     let wanted = PlaceFsm {
         nodes: Some(vec![1, 2]),
     };
     eventually("the move to be recorded", || {
         let placed = cluster.run(client.place_fsm("kv", &wanted));
-        placed.map_err(|it| it.to_string())
+        placed.map_err(|error| error.to_string())
     });
     let listed = http(&cluster, 2, "GET /v1/fsms/kv/snapshots", "");
     assert_eq!(listed.code(), (503, "unavailable"));

@@ -3,11 +3,11 @@
 use coracle_client::Code;
 use coracle_it::{Cluster, eventually, failpoints_binary, plugin};
 
-/// What a build with failpoints must be told to run the epoch that exists for tests, in which a call to the
-/// host costs 100,000 fuel instead of 100.
+/// The environment that selects the test-only epoch in a failpoints build. In that epoch a host call costs 100,000 fuel
+/// instead of 100.
 const UPGRADED: [(&str, &str); 1] = [("CORACLE_TEST_EPOCH", "1")];
 
-/// What became of a command that calls the host once.
+/// Runs a command that calls the host once, and returns its error code, if any.
 fn time(cluster: &Cluster) -> Option<Code> {
     let applied = cluster.run(cluster.client().apply("h", "time".into()));
     applied.err().and_then(|error| error.code())
@@ -36,7 +36,7 @@ fn an_fsm_moves_to_a_new_epoch_when_all_nodes_run_it_and_waits_on_a_node_that_do
         }
     });
 
-    // The older build cannot go on with the log, says why, and harms nobody.
+    // The older build cannot apply the log. It reports the reason and does not affect other nodes.
     cluster.stop(3);
     cluster.start_node(3);
     eventually("node 3 to say what it needs", || {

@@ -1,4 +1,4 @@
-//! What nodes tell those who follow them.
+//! Tests the event stream of a node.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +55,7 @@ fn a_new_leader_is_told_to_the_command_line_as_one_object_a_line() {
             event["type"].as_str().unwrap().to_owned()
         })
         .collect();
-    // Ids of this node begin far above 1: what was before is gone, and that is said.
+    // This node's event ids start far above 1, so the stream reports the earlier events as missed.
     assert_eq!(types, ["lagged", "leader_changed"]);
 }
 

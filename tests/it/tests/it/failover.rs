@@ -37,7 +37,7 @@ fn what_was_forwarded_to_a_leader_that_fell_silent_is_asked_of_the_next_one() {
     cluster.converged_chain("kv");
     let leader = cluster.wait_for_fsm_leader("kv");
     let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
-    // Less than it takes a connection to notice.
+    // The timeout is shorter than the time needed to detect a dead connection.
     let client = Client::builder(vec![cluster.http(follower).parse().unwrap()])
         .token(TOKEN)
         .timeout(Duration::from_secs(5))

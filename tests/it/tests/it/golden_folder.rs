@@ -1,8 +1,7 @@
-//! A data folder that an earlier commit wrote. Every later one opens it, replays its log, answers
-//! from it and goes on.
+//! Tests that a data directory written by an earlier commit opens, replays, serves queries and accepts commands.
 //!
-//! The folder is kept in `golden/folder.v1.tar.gz`, plugins included, and what it must answer here.
-//! A release has it, so it is never made anew (`docs/internals/formats.md`).
+//! `golden/folder.v1.tar.gz` contains the directory and its plugins, and this file has the expected results. The
+//! archive is released data, so it is never regenerated (`docs/internals/formats.md`).
 
 use std::fmt::Write as _;
 use std::fs;
@@ -11,13 +10,13 @@ use std::process::Command;
 
 use coracle_it::Cluster;
 
-/// The folder, packed.
+/// The directory, packed.
 const FOLDER: &str = "golden/folder.v1.tar.gz";
 
 /// The cluster of the node that wrote it.
 const CLUSTER: [&str; 2] = ["--cluster", "golden"];
 
-/// What is of no use to another process, or made again by it.
+/// Files excluded from the archive because they are specific to a process or regenerated.
 const LEFT_OUT: [&str; 4] = ["lock", "compiled", "compiled.key", "ballast"];
 
 /// Entries before and after the snapshot: the replay passes index 256, where a head of the outcome
@@ -25,7 +24,7 @@ const LEFT_OUT: [&str; 4] = ["lock", "compiled", "compiled.key", "ballast"];
 const BEFORE: usize = 100;
 const AFTER: usize = 200;
 
-/// Has a node write a folder with something of everything, and packs it.
+/// Generates and archives a data directory with every kind of content.
 fn write_folder() {
     let mut cluster = Cluster::init_with(1, &CLUSTER);
     cluster.start_node(1);
@@ -51,7 +50,7 @@ fn write_folder() {
     tar(&cluster.data(1), &["-czf", FOLDER], &excluded);
 }
 
-/// A node that finds the folder as its own.
+/// Starts a node on the archived data directory.
 fn open_folder() -> Cluster {
     let mut cluster = Cluster::init_with(1, &CLUSTER);
     fs::create_dir_all(cluster.data(1)).unwrap();
@@ -89,7 +88,7 @@ fn the_golden_folder_of_an_earlier_commit_is_opened_answers_and_goes_on() {
     }
     let mut cluster = open_folder();
     let ask = |cluster: &Cluster, fsm, question| {
-        // The fsm stands still while its plugin is compiled for a newer epoch.
+        // The fsm does not respond while its plugin is compiled for a newer epoch.
         let answer = cluster.coracle_ok(&["query", fsm, question, "--timeout", "60s"]);
         answer.trim_end().to_owned()
     };

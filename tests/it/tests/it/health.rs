@@ -1,4 +1,4 @@
-//! What nodes say of their health is true, and leaders spread by themselves.
+//! Tests health reports and automatic leader balancing.
 
 mod displays;
 
@@ -12,7 +12,10 @@ use coracle_it::{Cluster, eventually};
 fn failing(cluster: &Cluster, id: u64) -> Result<Vec<String>, String> {
     let probe = cluster.run(cluster.client_of(&[id]).ready());
     let checks = probe.map_err(|error| error.to_string())?.checks.into_iter();
-    Ok(checks.filter(|it| !it.ok).map(|it| it.name).collect())
+    Ok(checks
+        .filter(|check| !check.ok)
+        .map(|check| check.name)
+        .collect())
 }
 
 fn wait_until_ready(cluster: &Cluster, id: u64) {
@@ -22,12 +25,13 @@ fn wait_until_ready(cluster: &Cluster, id: u64) {
     });
 }
 
-/// Waits until `coracle health` ends with this code and says all of this.
+/// Waits until `coracle health` exits with `code` and prints all of `words`.
 fn wait_for_health(cluster: &Cluster, code: i32, words: &[&str]) {
     eventually("the verdict", || {
         let output = cluster.coracle(&["health"]);
         let said = String::from_utf8_lossy(&output.stdout);
-        let is_so = output.status.code() == Some(code) && words.iter().all(|it| said.contains(it));
+        let is_so =
+            output.status.code() == Some(code) && words.iter().all(|word| said.contains(word));
         is_so.then_some(()).ok_or_else(|| format!("{output:?}"))
     });
 }
@@ -110,7 +114,10 @@ fn health_counts_the_failures_that_are_left_also_for_an_idle_fsm() {
             let text = cluster
                 .run(client.metrics())
                 .map_err(|error| error.to_string())?;
-            text.lines().any(|it| it == line).then_some(()).ok_or(text)
+            text.lines()
+                .any(|sample| sample == line)
+                .then_some(())
+                .ok_or(text)
         });
     };
     wait_for_metric(&cluster, "coracle_raft_groups_quiet 1");

@@ -1,4 +1,4 @@
-//! A plugin that misbehaves hurts only itself.
+//! Tests that a misbehaving plugin affects only its own fsm.
 
 use coracle_client::{Code, Outcome};
 use coracle_it::{Cluster, Load, eventually};
@@ -113,7 +113,7 @@ fn a_query_that_fails_is_that_clients_error_only() {
     ] {
         cluster.create_fsm(name, "hostile", &[setting]);
 
-        // A guest that spins gets what other tests leave of the processors.
+        // The looping guest may be slow, because it shares the CPUs with other tests.
         let output = cluster.coracle(&["query", name, "ok", "--timeout", "60s"]);
 
         let message = String::from_utf8_lossy(&output.stderr).into_owned();

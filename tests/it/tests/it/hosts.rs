@@ -1,4 +1,4 @@
-//! Three machines that are known by names only, under load, with one mishap after the other. Nobody edits a file of theirs.
+//! Tests three hosts, addressed by name, through a series of faults under load and without configuration edits.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ const HOSTS: [(u8, &str); 3] = [(1, "db1"), (2, "db2"), (3, "db3")];
 /// Writes that show that the cluster serves.
 const WRITES: usize = 50;
 
-/// Between two writes, so that they leave some of the machine to the nodes.
+/// The delay between writes, which leaves CPU time for the nodes.
 const REST: Duration = Duration::from_millis(10);
 
 /// A client that puts one key after the other, and remembers those that were acknowledged.
@@ -75,8 +75,11 @@ impl Writer {
 }
 
 fn faketime() -> Option<PathBuf> {
-    let folders = fs::read_dir("/usr/lib").ok()?.flatten().map(|it| it.path());
-    let mut paths = folders.map(|it| it.join("faketime/libfaketimeMT.so.1"));
+    let folders = fs::read_dir("/usr/lib")
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path());
+    let mut paths = folders.map(|directory| directory.join("faketime/libfaketimeMT.so.1"));
     paths.find(|path| path.exists())
 }
 

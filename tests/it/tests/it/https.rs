@@ -24,8 +24,8 @@ fn curl(url: &str, authority: &Path) -> Output {
 /// Tells a test that it runs in a network of its own, and which address it has there beside loopback.
 const ADDRESS: &str = "CORACLE_TEST_ADDRESS";
 
-/// An address that is not loopback, in a network that nobody else is in. Outside of it, the test is
-/// run again inside, and there is none.
+/// Returns a non-loopback address in a private network namespace. Outside the namespace, reruns the test inside one and
+/// returns `None`.
 fn private_address() -> Option<IpAddr> {
     if let Ok(address) = std::env::var(ADDRESS) {
         return Some(address.parse().unwrap());
@@ -96,7 +96,7 @@ fn what_comes_over_a_network_has_to_be_encrypted() {
     assert!(done.status.success(), "{}", said(&done));
 }
 
-/// A key, and the certificate that a cluster makes for it; both files in its folder.
+/// Creates a key and a certificate signed by the cluster, and returns their paths.
 fn certificate(cluster: &Cluster, name: &str, arguments: &[&str]) -> (PathBuf, PathBuf) {
     let file = |end: &str| cluster.folder().join(format!("{name}.{end}"));
     let (key, csr) = (file("key"), file("csr"));
@@ -121,7 +121,7 @@ fn certificate(cluster: &Cluster, name: &str, arguments: &[&str]) -> (PathBuf, P
     (file("crt"), key)
 }
 
-/// What a client gets that shows a certificate: the status, and the body.
+/// Sends a request with a client certificate, and returns the status and the body.
 fn show((certificate, key): &(PathBuf, PathBuf), cluster: &Cluster, path: &str) -> Output {
     let url = cluster.http(1).replace("http:", "https:") + path;
     let mut curl = Command::new("curl");

@@ -1,4 +1,4 @@
-//! Certificates of nodes: they are renewed in time, and the authority behind them can be replaced.
+//! Tests the renewal of node certificates and the rotation of the certificate authority.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ fn seconds(time: SystemTime) -> i64 {
     time.duration_since(UNIX_EPOCH).unwrap().as_secs() as i64
 }
 
-/// Kills a node and starts it anew: it has to make all connections again.
+/// Kills a node and starts it again: it has to make all connections again.
 fn restart(cluster: &mut Cluster, node: u64) {
     cluster.kill(node);
     cluster.start_node(node);
@@ -81,7 +81,7 @@ fn the_authority_is_replaced_while_clients_are_served() {
     let early = cluster.coracle(&["authority", "finish"]);
     assert!(!early.status.success(), "nobody has a new certificate yet");
 
-    // Whoever is interrupted begins again.
+    // An interrupted operator would repeat the command.
     for _ in 0..2 {
         cluster.coracle_ok(&["authority", "replace"]);
     }

@@ -1,4 +1,4 @@
-//! Fsms that are imaged, on real processes: failures, layered snapshots, exports and sleep.
+//! Tests fsms with memory images on real nodes: failures, layered snapshots, exports and sleep.
 
 use coracle_client::{Code, QueryOptions};
 use coracle_it::{Cluster, Load, eventually, plugin};
@@ -33,8 +33,9 @@ fn written(cluster: &Cluster, node: u64) -> u64 {
         .unwrap()
         .index;
     let files = std::fs::read_dir(cluster.data(node).join("snapshots")).unwrap();
-    let is_it = |it: &std::fs::DirEntry| {
-        it.file_name()
+    let is_it = |entry: &std::fs::DirEntry| {
+        entry
+            .file_name()
             .to_string_lossy()
             .contains(&format!("-{index:020}-"))
     };

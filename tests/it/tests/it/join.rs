@@ -1,4 +1,4 @@
-//! Tickets, good ones and others.
+//! Tests joins with valid and invalid tickets.
 
 use std::process::{Command, Output};
 

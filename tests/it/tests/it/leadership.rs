@@ -1,4 +1,4 @@
-//! Leadership handed over, taken and spread by an operator.
+//! Tests the operator commands that transfer and balance leadership.
 
 use coracle_client::{LeaderOrder, MemberRole};
 use coracle_it::{Cluster, Load, eventually};

@@ -1,4 +1,4 @@
-//! From nothing to an answer, and a clean end.
+//! Tests a cluster from initialization to the first response and a clean shutdown.
 
 use coracle_it::{Cluster, eventually};
 

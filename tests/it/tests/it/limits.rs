@@ -1,29 +1,29 @@
-//! Fsms at their limits: `health` warns, and whoever does what a hint says gets through.
+//! Tests fsms at their limits: `health` warns, and following an error's hint resolves the error.
 
 use coracle_it::{Cluster, TOKEN, eventually};
 
 use crate::probe::{self, metric};
 use crate::rollback::{ok, run_as};
 
-/// Runs a line, and returns its exit code and all that it has printed.
+/// Runs a CLI command, and returns its exit code and all that it has printed.
 fn run(cluster: &Cluster, line: &str) -> (i32, String) {
     let output = run_as(cluster, TOKEN, line);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     (output.status.code().unwrap(), said)
 }
 
-/// Runs the command that a text advises, and answers the last value in it.
+/// Runs the command suggested in `said`, and returns that command's last value.
 #[track_caller]
 fn follow(cluster: &Cluster, said: &str) -> u64 {
     let advised = said
         .split('`')
-        .find(|it| it.starts_with("coracle fsm limits "));
+        .find(|part| part.starts_with("coracle fsm limits "));
     let advised = advised.unwrap_or_else(|| panic!("no value is named: {said}"));
     ok(cluster, &advised["coracle ".len()..]);
     advised.rsplit('=').next().unwrap().parse().unwrap()
 }
 
-/// Runs a line that must fail, and succeed once its hint is followed. Returns the last value in the hint.
+/// Runs a CLI command that must fail, and succeed once its hint is followed. Returns the last value in the hint.
 #[track_caller]
 fn mend(cluster: &Cluster, line: &str) -> u64 {
     let (code, said) = run(cluster, line);
@@ -90,7 +90,7 @@ fn health_warns_of_a_state_near_each_limit_while_it_can_still_be_upgraded() {
     ok(&cluster, "call probe grow mib=2");
     ok(&cluster, "upgrade probe @probe");
     for name in ["memory_bytes", "state_fuel_per_mib", "snapshot_bytes"] {
-        // Its rehearsal is a measurement.
+        // The upgrade's dry run measures the usage.
         ok(&cluster, "upgrade probe @probe");
         ok(&cluster, "health");
         let series = format!("coracle_fsm_upgrade_needs_ratio{{fsm=\"probe\",limit=\"{name}\"}}");
@@ -158,7 +158,7 @@ fn health_warns_if_most_commands_end_at_a_limit_and_not_if_they_trap() {
 fn a_new_fsm_has_room_unless_a_quota_or_the_ceilings_of_the_leader_are_against_it() {
     let mut cluster = Cluster::init(2);
     let config = std::fs::read_to_string(cluster.config(1)).unwrap();
-    // Those of release 0.2.0.
+    // Use the limits of release 0.2.0.
     std::fs::write(
         cluster.config(1),
         config + "\n[ceilings]\ncommand_fuel = 1000000000\n",

@@ -1,4 +1,4 @@
-//! What the manual says of the program is what the program does.
+//! Tests statements in the manual against the binary.
 
 use std::path::Path;
 use std::process::Command;

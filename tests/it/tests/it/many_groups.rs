@@ -5,14 +5,14 @@ use coracle_it::{Cluster, eventually};
 /// Groups of the test; each is one fsm.
 const FSMS: usize = 12;
 
-/// Falls silent after a second.
+/// Makes groups quiesce after a second.
 const QUICK: &str = "\n[raft]\nquiesce_after = 5\n";
 
 fn name(number: usize) -> String {
     format!("kv-{number}")
 }
 
-/// Groups of a node that have fallen silent.
+/// Counts the quiescent groups on a node.
 fn quiet(cluster: &Cluster, node: u64) -> Result<usize, String> {
     let metrics = cluster.run(cluster.client_of(&[node]).metrics());
     let text = metrics.map_err(|error| error.to_string())?;
@@ -43,7 +43,7 @@ fn silent_cluster() -> Cluster {
     cluster
 }
 
-/// Writes to every fsm through the nodes but one; answers which these are.
+/// Writes to every fsm through all nodes except `victim`, and returns those nodes.
 fn write_without(cluster: &Cluster, victim: u64) -> Vec<u64> {
     let others = cluster.ids().into_iter().filter(|id| *id != victim);
     let others: Vec<u64> = others.collect();
@@ -55,7 +55,7 @@ fn write_without(cluster: &Cluster, victim: u64) -> Vec<u64> {
     others
 }
 
-/// Every replica of every fsm ends with the same, and falls silent again.
+/// Waits until the replicas of every fsm agree and have quiesced again.
 fn all_converge(cluster: &Cluster) {
     for number in 0..FSMS {
         cluster.converged_chain(&name(number));

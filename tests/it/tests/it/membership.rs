@@ -1,4 +1,4 @@
-//! Nodes that come and go under load.
+//! Tests adding and removing nodes under load.
 
 use coracle_client::{ChangeMember, Code, FsmState, MemberChange, MemberRole};
 use coracle_it::{Cluster, Load, eventually};
@@ -187,7 +187,9 @@ fn a_snapshot_that_is_uploaded_to_a_witness_is_restored() {
     // The witness has its role before it has started.
     let client = cluster.client_of(&[witness]);
     eventually("the witness to answer", || {
-        cluster.run(client.list_fsms()).map_err(|it| it.to_string())
+        cluster
+            .run(client.list_fsms())
+            .map_err(|error| error.to_string())
     });
     let endpoint = cluster.http(witness);
     ok(

@@ -1,4 +1,4 @@
-//! Links and hooks on real processes, judged by the books of the plugin `teller`.
+//! Tests links and webhooks on real nodes, using the balances of the `teller` plugin.
 
 mod hooks;
 mod queues;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::backups::{by, ok};
 
-/// What the account `ann` begins with in each fsm.
+/// The initial balance of the account `ann` in each fsm.
 const MONEY: u64 = 1_000_000;
 
 /// Exit codes of the command line.
@@ -60,11 +60,13 @@ fn query(cluster: &Cluster, fsm: &str, method: &str) -> Value {
     let fsm = cluster.client().fsm(fsm);
     eventually(method, || {
         let answer = cluster.run(fsm.query(method, (), QueryOptions::default()));
-        answer.map(|it| it.value).map_err(|it| it.to_string())
+        answer
+            .map(|reply| reply.value)
+            .map_err(|error| error.to_string())
     })
 }
 
-/// The first result of `look` of which `is` holds.
+/// Polls `look` until its result satisfies `is`.
 fn when<T: Debug>(
     what: &str,
     look: impl Fn() -> Result<T, ClientError>,
@@ -88,35 +90,35 @@ fn link_when(
             .link(link)
             .cloned())
     };
-    when("the link to change", look, |it| {
-        it.as_ref().is_some_and(&is)
+    when("the link to change", look, |link| {
+        link.as_ref().is_some_and(&is)
     })
     .unwrap()
 }
 
 fn drained(cluster: &Cluster, fsm: &str, link: &str) -> OutgoingLink {
     // A listing without a leader may be old.
-    link_when(cluster, fsm, link, |it| {
-        it.state == LinkState::Open && it.backlog + it.answers == 0
+    link_when(cluster, fsm, link, |link| {
+        link.state == LinkState::Open && link.backlog + link.answers == 0
     })
 }
 
-/// One member of each answer that `bank` has taken.
+/// Returns one field of each answer that `bank` has received.
 fn answered(cluster: &Cluster, member: &str) -> Vec<Value> {
     let answers = query(cluster, "bank", "answers");
     answers
         .as_array()
         .unwrap()
         .iter()
-        .map(|it| it[member].clone())
+        .map(|answer| answer[member].clone())
         .collect()
 }
 
-/// Waits until the link is drained. Exactly so much must have gone from `bank` to `savings` by then.
+/// Waits until the link is drained, and asserts that exactly `amount` moved from `bank` to `savings`.
 #[track_caller]
 fn assert_moved(cluster: &Cluster, amount: u64) {
     drained(cluster, "bank", "savings");
-    let totals = ["bank", "savings"].map(|it| query(cluster, it, "total"));
+    let totals = ["bank", "savings"].map(|fsm| query(cluster, fsm, "total"));
     assert_eq!(totals, [MONEY - amount, MONEY + amount]);
 }
 
@@ -124,7 +126,7 @@ fn refused(cluster: &Cluster, line: &str, code: i32) -> String {
     by(cluster, TOKEN, line, code)
 }
 
-/// All that a line prints, and whether it succeeds.
+/// Runs a CLI command, and returns its output and whether it succeeded.
 fn said(cluster: &Cluster, line: &str) -> (String, bool) {
     let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
     let output = command.current_dir(cluster.folder()).output().unwrap();
@@ -145,14 +147,14 @@ fn wait_for_finding(cluster: &Cluster, words: &str) {
     when(
         words,
         || Ok(said(cluster, "health").0),
-        |it| it.contains(words),
+        |output| output.contains(words),
     );
 }
 
-/// Waits until the series of a metric on n1 have this sum. Answers all metrics.
+/// Waits until the series of a metric on n1 have this sum. Returns all metrics.
 fn wait_for_metric(cluster: &Cluster, name: &str, sum: u32) -> String {
     let look = || cluster.run(cluster.client_of(&[1]).metrics());
-    when(name, look, |it| {
-        it.contains(name) && crate::metrics::sum(it, name) == f64::from(sum)
+    when(name, look, |text| {
+        text.contains(name) && crate::metrics::sum(text, name) == f64::from(sum)
     })
 }

@@ -143,7 +143,7 @@ apply sett {"key":"a","value":"c"}
 fn an_upgrade_warns_of_timers_whose_method_is_gone_and_a_client_is_written_from_a_plugin() {
     let cluster = start(1, "");
     let mut bytes = fs::read(plugin("lock")).unwrap();
-    while let Some(at) = bytes.windows(6).position(|it| it == b"expire") {
+    while let Some(at) = bytes.windows(6).position(|window| window == b"expire") {
         bytes[at..at + 6].copy_from_slice(b"lapsed");
     }
     let renamed = cluster.folder().join("renamed.wasm");
@@ -231,8 +231,10 @@ fn log_and_replay_show_timers_and_reach_the_state_of_the_node() {
     assert!(!log.contains("event total 7"), "it was undone: {log}");
 
     let entries = cluster.coracle_ok(&["log", "probe", "--outcomes", "-o", "json"]);
-    let entries: Vec<Value> = entries.lines().map(|it| it.parse().unwrap()).collect();
-    let timers = entries.iter().filter_map(|it| it["timers"].as_array());
+    let entries: Vec<Value> = entries.lines().map(|line| line.parse().unwrap()).collect();
+    let timers = entries
+        .iter()
+        .filter_map(|entry| entry["timers"].as_array());
     let rang = timers.flatten().last().unwrap();
     assert_eq!(rang["timer"], r#"ring {"id":3}"#);
     assert_eq!(rang["effects"][0]["topic"], "rang");
@@ -255,7 +257,10 @@ fn log_and_replay_show_timers_and_reach_the_state_of_the_node() {
     assert_eq!(found["timers"], 5, "{found}");
 
     // The new build takes the timers over with the state.
-    let first_timer = log.lines().find(|it| it.contains("(timer) nope")).unwrap();
+    let first_timer = log
+        .lines()
+        .find(|line| line.contains("(timer) nope"))
+        .unwrap();
     let from = first_timer.split(' ').next().unwrap();
     let (code, found) = replay(&cluster, "probe", &["--from", from]);
     assert_eq!((code, &found["timers"]), (Some(0), &json!(3)), "{found}");

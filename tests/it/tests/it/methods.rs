@@ -22,7 +22,7 @@ fn methods_are_listed_and_called_by_the_command_line_and_over_http() {
     let shown = said(&["fsm", "show", "probe"]);
     assert!(shown.contains("command  add(n: integer)"), "{shown}");
     let named = ["state() -> State  #", "type     Rang = {due_ms: integer, "];
-    assert!(named.iter().all(|it| shown.contains(it)), "{shown}");
+    assert!(named.iter().all(|phrase| shown.contains(phrase)), "{shown}");
 
     let keyed = format!("{CALL}/add\r\nIdempotency-Key: once");
     // As an editor on Windows saves it.
@@ -57,13 +57,18 @@ fn ask_together(cluster: &Cluster, queries: &[&str]) -> Vec<Value> {
         let mut stream = probe::send(cluster, 1, QUERIES, &body);
         stream.read_to_string(&mut text).unwrap();
         let lines = text.split_once("\r\n\r\n").unwrap().1.lines();
-        let mut lines = Vec::from_iter(lines.map(|it| it.parse::<Value>().unwrap()));
+        let mut lines = Vec::from_iter(lines.map(|line| line.parse::<Value>().unwrap()));
         let (end, count) = (lines.pop().unwrap(), lines.len());
         assert_eq!(
             end,
             json!({"answered": count.max(1), "done": count == rest.len()})
         );
-        assert!(lines.iter().zip(1..).all(|(it, at)| it["line"] == at));
+        assert!(
+            lines
+                .iter()
+                .zip(1..)
+                .all(|(answer, at)| answer["line"] == at)
+        );
         answers.extend(lines);
     }
     answers
@@ -87,8 +92,8 @@ fn each_query_of_a_batch_has_the_answer_that_it_would_have_alone() {
     assert_eq!(answers[0]["reply"], "\"\u{f6}\"");
     let codes = answers[1..5]
         .iter()
-        .map(|it| it["problem"]["type"].as_str());
-    let codes = Vec::from_iter(codes.map(|it| it.unwrap().rsplit(':').next().unwrap()));
+        .map(|answer| answer["problem"]["type"].as_str());
+    let codes = Vec::from_iter(codes.map(|code| code.unwrap().rsplit(':').next().unwrap()));
     assert_eq!(codes, ["not-yet", "bad-call", "bad-call", "unknown-method"]);
     let state: Value = answers[5]["reply"].as_str().unwrap().parse().unwrap();
     assert_eq!(state["total"], 0, "a command was applied");
@@ -191,7 +196,7 @@ fn wrong_methods_arguments_and_cursors_get_typed_errors_and_write_nothing() {
     }
     assert_eq!(cluster.converged_chain("probe"), before);
 
-    // What goes past the schema is turned away by the machine, a timer's method too.
+    // The state machine itself rejects invalid calls that bypass the schema check, including calls of timer methods.
     for (method, arguments) in [("add", json!({"n": 0.5})), ("ring", json!({"id": 1}))] {
         let error = try_call(&cluster, method, arguments).unwrap_err();
         assert_eq!(error.exact_code(), Some("bad-call"), "{error}");
@@ -201,7 +206,7 @@ fn wrong_methods_arguments_and_cursors_get_typed_errors_and_write_nothing() {
 #[test]
 fn an_argument_that_only_the_sdk_finds_wrong_is_a_bad_call_in_a_query_too() {
     let cluster = probe::start(1, "");
-    // The schema lets it pass, and no text in Rust can have it.
+    // The schema accepts this string, but a Rust string cannot represent it.
     for (method, body) in [
         ("put", r#"{"key":"\ud83d","value":""}"#),
         ("get", r#"{"key":"\ud83d"}"#),

@@ -1,4 +1,4 @@
-//! What a live node shows to Prometheus.
+//! Tests the Prometheus metrics of a running node.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,9 @@ fn documented() -> BTreeMap<&'static str, &'static str> {
     .collect()
 }
 
-/// Each documented metric that is meant must be in the text, with its type.
+/// Asserts that `text` declares each documented metric selected by `is_meant`, with its type.
 pub(crate) fn assert_declared(text: &str, is_meant: impl Fn(&str) -> bool) {
-    for (name, kind) in documented().into_iter().filter(|it| is_meant(it.0)) {
+    for (name, kind) in documented().into_iter().filter(|metric| is_meant(metric.0)) {
         let family = name.strip_suffix("_total").unwrap_or(name);
         let declared = format!("# TYPE {family} {kind}\n");
         assert!(text.contains(&declared), "{declared} is missing");

@@ -1,4 +1,4 @@
-//! A restore holds no surprise: a file says where it is from, and the index goes on above it.
+//! Tests that a snapshot file records its origin, and that log indexes continue above the file's index after a restore.
 
 use std::process::Command;
 
@@ -14,14 +14,14 @@ fn kv() -> String {
     plugin("kv").to_str().unwrap().to_owned()
 }
 
-/// Gives a command; answers its index.
+/// Applies a command and returns its index.
 fn put(cluster: &Cluster, fsm: &str) -> u64 {
     let client = cluster.client();
     let applied = cluster.run(client.apply(fsm, "put a 1".into()));
     applied.unwrap().index
 }
 
-/// What a command that succeeds says beside its result.
+/// Returns the stderr of a successful command.
 fn said(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.coracle(arguments);
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -34,7 +34,7 @@ fn inspect(cluster: &Cluster, file: &str) -> Value {
     serde_json::from_str(&json).unwrap()
 }
 
-/// A cluster with the fsm `kv`, a file of it, and the index of that.
+/// Returns a cluster with the fsm `kv`, a saved snapshot, and the snapshot's index.
 fn backup() -> (Cluster, String, u64) {
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);

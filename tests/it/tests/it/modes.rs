@@ -1,4 +1,4 @@
-//! Data folders and whatever is saved of an fsm are for their owner only.
+//! Tests that data directories and saved files are accessible only to their owner.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use coracle_it::{Cluster, binary};
 
-/// A program that runs `coracle` with a umask which keeps nothing from anybody.
+/// Creates a wrapper that runs `coracle` with a fully permissive umask.
 fn without_umask(cluster: &Cluster) -> PathBuf {
     let path = cluster.folder().join("without-umask");
     let script = format!("#!/bin/sh\numask 0\nexec '{}' \"$@\"\n", binary().display());
@@ -22,7 +22,7 @@ fn without_umask(cluster: &Cluster) -> PathBuf {
     path
 }
 
-/// All at and below this path that others may do anything with.
+/// Lists the paths under `path`, inclusive, on which other users have any permission.
 fn open_to_others(path: &Path) -> Vec<PathBuf> {
     let is_open = fs::metadata(path).unwrap().permissions().mode() & 0o077 != 0;
     let below = fs::read_dir(path).into_iter().flatten();

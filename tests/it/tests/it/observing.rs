@@ -1,4 +1,4 @@
-//! What goes on in fsms: slow commands, calls by method, counters, output and the log in words.
+//! Tests fsm observability: slow commands, per-method statistics, counters, output and the decoded log.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ fn set_threshold(cluster: &Cluster, ms: &str) {
     ]);
 }
 
-/// Waits until there are exactly so many records.
+/// Waits until there are exactly `count` slow command records.
 fn records(cluster: &Cluster, count: usize) -> Vec<SlowCommand> {
     eventually("the records", || {
         let slow = cluster
@@ -47,7 +47,7 @@ fn each(list: &Value, member: &str) -> Value {
     list.as_array()
         .unwrap()
         .iter()
-        .map(|it| it[member].clone())
+        .map(|item| item[member].clone())
         .collect()
 }
 
@@ -89,7 +89,7 @@ fn a_slow_command_leaves_one_record_whichever_node_it_came_to() {
             entry.quorum_ms,
             entry.guest_ms,
         ];
-        assert!(times.iter().all(|it| *it > 0.0), "{entry:?}");
+        assert!(times.iter().all(|time| *time > 0.0), "{entry:?}");
         assert!((times.iter().sum::<f64>() - record.total_ms).abs() < 0.01);
         assert_eq!(metric(&cluster, node, "coracle_slow_commands_total "), 1.0);
         eventually("its line", || {
@@ -97,7 +97,7 @@ fn a_slow_command_leaves_one_record_whichever_node_it_came_to() {
             let words = ["was slow", "anna", "guest_ms"];
             let lines = log
                 .lines()
-                .filter(|line| words.iter().all(|it| line.contains(it)));
+                .filter(|line| words.iter().all(|word| line.contains(word)));
             (lines.count() == 1).then_some(()).ok_or(log)
         });
     }
@@ -146,7 +146,11 @@ fn a_wait_for_the_quorum_is_named_and_a_timeout_leaves_a_record_too() {
     assert_eq!((Answer::read(held).status, late.status), (200, 504));
 
     let records = records(&cluster, 2);
-    assert!(records.iter().all(|it| it.method.as_deref() == Some("add")));
+    assert!(
+        records
+            .iter()
+            .all(|record| record.method.as_deref() == Some("add"))
+    );
     let entry = records[0].entry.as_ref().unwrap();
     assert!(entry.quorum_ms > HELD.as_millis() as f64, "{entry:?}");
     assert_eq!((records[1].index, &records[1].entry), (None, &None));
@@ -248,7 +252,7 @@ fn counters_are_summed_over_the_nodes_within_the_rights_of_the_token() {
     assert!(
         ["applied", "fuel", "memory_bytes"]
             .iter()
-            .all(|it| one[it].as_u64() >= Some(2))
+            .all(|field| one[field].as_u64() >= Some(2))
     );
     let status = |query| shop.get(&format!("/v1/stats?{query}")).status;
     assert_eq!(
@@ -281,7 +285,7 @@ fn whoever_may_deploy_an_fsm_reads_its_output_and_its_log() {
 
     let writer = Visitor::bearing(cluster.http(1), &token(&cluster, "anna --role write"));
     assert_eq!(
-        ["output", "log"].map(|it| writer.get(&format!("/v1/fsms/loud/{it}")).status),
+        ["output", "log"].map(|route| writer.get(&format!("/v1/fsms/loud/{route}")).status),
         [403; 2]
     );
     cluster.run(cluster.client().remove_fsm("loud")).unwrap();

@@ -1,4 +1,4 @@
-//! The description of the HTTP interface is true: a program that knows nothing else finds no request that it gets wrong.
+//! Tests the OpenAPI document against a node, with tools that know only the document.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use coracle_it::{Cluster, TOKEN};
 
 use crate::probe::{create_parrot, http};
 
-/// Requests to each operation, for each of the ways in which they are made up.
+/// The number of requests per operation and generation strategy.
 const EXAMPLES: &str = "15";
 
 #[test]
@@ -107,7 +107,7 @@ fn common_generators_make_clients_of_the_descriptions_of_a_node_and_of_an_fsm() 
         .unwrap();
     let said = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
     assert!(run.status.success(), "{said}");
-    // It leaves out what it cannot read, and goes on. Media types of batches and of metrics are beyond it.
+    // The generator skips what it does not support, which includes the media types of batches and metrics.
     let count = |words| said.matches(words).count();
     assert_eq!(count("WARNING"), count("Unsupported content"), "{said}");
     assert_eq!(count("Warning(s)"), 1, "{said}");

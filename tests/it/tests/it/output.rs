@@ -1,4 +1,4 @@
-//! What a node writes to stderr, and what becomes of it if nobody takes that.
+//! Tests a node's stderr output, including when nothing reads it.
 
 use std::fs::File;
 use std::process::{Command, Stdio};
@@ -27,7 +27,7 @@ fn a_closed_or_full_stderr_costs_lines_which_are_counted() {
         eventually("lines to be counted", || {
             let metrics = cluster
                 .run(cluster.client().metrics())
-                .map_err(|it| it.to_string())?;
+                .map_err(|error| error.to_string())?;
             let count = |line: &str| {
                 line.strip_prefix("coracle_log_lines_dropped_total ")?
                     .parse::<u64>()
@@ -36,7 +36,7 @@ fn a_closed_or_full_stderr_costs_lines_which_are_counted() {
             metrics
                 .lines()
                 .find_map(count)
-                .filter(|it| *it > 0)
+                .filter(|count| *count > 0)
                 .ok_or(metrics)
         });
         serves_and_stops(cluster);
@@ -66,11 +66,11 @@ fn every_line_is_json_if_that_is_asked_for_also_the_last_words() {
     let log = cluster.log(1);
     let lines: Vec<serde_json::Value> = log
         .lines()
-        .map(|it| serde_json::from_str(it).unwrap())
+        .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     let serves = lines
         .iter()
-        .find(|it| it["message"] == "the node serves")
+        .find(|line| line["message"] == "the node serves")
         .unwrap();
     assert!(
         serves["node"] == 1 && serves["level"] == "INFO" && serves["timestamp"].is_string(),

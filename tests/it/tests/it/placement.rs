@@ -1,4 +1,4 @@
-//! Fsms with a number of replicas, on nodes that come and go.
+//! Tests replica placement while nodes join and leave.
 
 mod disks;
 mod successors;
@@ -26,7 +26,7 @@ fn upload(cluster: &Cluster) -> CreateFsm {
 }
 
 fn names(count: u64) -> Vec<String> {
-    (0..count).map(|it| format!("f{it}")).collect()
+    (0..count).map(|number| format!("f{number}")).collect()
 }
 
 fn create(cluster: &Cluster, spec: &CreateFsm, count: u64, replicas: u8) -> FsmsCreated {
@@ -39,12 +39,12 @@ fn create(cluster: &Cluster, spec: &CreateFsm, count: u64, replicas: u8) -> Fsms
         .unwrap()
 }
 
-/// Waits until nothing moves, and the nodes have so many replicas.
+/// Waits until no move is in progress and the nodes have these replica counts.
 pub(crate) fn until_placed(cluster: &Cluster, counts: &[u64]) {
     eventually("the replicas to be placed", || {
         let all = cluster
             .run(cluster.client().placement())
-            .map_err(|it| it.to_string())?;
+            .map_err(|error| error.to_string())?;
         let is_placed = all.moves.is_empty() && all.replicas.values().eq(counts);
         is_placed.then_some(()).ok_or(format!("{all:?}"))
     });
@@ -114,7 +114,9 @@ fn a_node_that_is_down_keeps_its_replicas_until_a_time_is_set() {
     cluster.kill(4);
     let client = cluster.client_of(&[1, 2, 3]);
     eventually("the node to be missed", || {
-        let health = cluster.run(client.health()).map_err(|it| it.to_string())?;
+        let health = cluster
+            .run(client.health())
+            .map_err(|error| error.to_string())?;
         (health.condition == Condition::Degraded)
             .then_some(())
             .ok_or(format!("{health:?}"))
@@ -183,7 +185,7 @@ fn health_counts_the_vote_of_a_witness() {
     eventually("one node to be spare", || {
         let health = cluster
             .run(cluster.client().health())
-            .map_err(|it| it.to_string())?;
+            .map_err(|error| error.to_string())?;
         (health.survives == 1)
             .then_some(())
             .ok_or(format!("{health:?}"))
@@ -195,7 +197,7 @@ fn an_fsm_that_was_lost_with_its_node_can_be_removed() {
     let mut cluster = Cluster::start(3);
     create(&cluster, &upload(&cluster), 3, 1);
     let client = cluster.client_of(&[1, 2]);
-    let is_lost = |it: &String| cluster.run(client.replicas(it)).unwrap().nodes == [3];
+    let is_lost = |fsm: &String| cluster.run(client.replicas(fsm)).unwrap().nodes == [3];
     let lost = names(3).into_iter().find(is_lost).unwrap();
     cluster.kill(3);
     std::thread::scope(|scope| {

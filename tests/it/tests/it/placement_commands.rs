@@ -1,4 +1,4 @@
-//! Placement as an operator meets it: on the command line, in backups, and after a recovery.
+//! Tests placement through the CLI, in backups, and after a recovery.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use crate::backups::{by, has, json, ok};
 
-/// A cluster whose folder has `kv.wasm`.
+/// A cluster whose directory has `kv.wasm`.
 fn start(nodes: u64) -> Cluster {
     let cluster = Cluster::start(nodes);
     fs::copy(plugin("kv"), cluster.folder().join("kv.wasm")).unwrap();
     cluster
 }
 
-/// Waits until an fsm has this number of replicas and rests on so many nodes, and answers those.
+/// Waits until an fsm has the given replica setting and has settled on the given number of nodes. Returns those nodes.
 fn settled(cluster: &Cluster, fsm: &str, number: Option<u8>, nodes: usize) -> Vec<u64> {
     let client = cluster.client();
     eventually(&format!("{fsm} to settle"), || {
@@ -30,7 +30,7 @@ fn settled(cluster: &Cluster, fsm: &str, number: Option<u8>, nodes: usize) -> Ve
 
 fn rules(cluster: &Cluster) -> [Value; 3] {
     let shown = json(cluster, "placement show");
-    ["rule", "tenants", "replace_after_seconds"].map(|it| shown[it].clone())
+    ["rule", "tenants", "replace_after_seconds"].map(|field| shown[field].clone())
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn the_commands_of_the_page_work_and_a_rule_changes_only_by_the_numbers_given() 
     ok(&cluster, "fsm create kv kv.wasm");
     ok(&cluster, "tenant create trial");
     let page = include_str!("../../../../docs/operators/placement.md");
-    for line in page.lines().filter_map(|it| it.strip_prefix("$ ")) {
+    for line in page.lines().filter_map(|line| line.strip_prefix("$ ")) {
         if let Some(line) = line.strip_prefix("coracle ") {
             ok(&cluster, line);
             continue;
@@ -90,7 +90,7 @@ fn place_and_remove_return_when_the_replicas_have_moved() {
     }
     let gone = settled(&cluster, "kv", Some(2), 2)[0];
     cluster.remove(gone);
-    let others = Vec::from_iter((1..=3).filter(|it| *it != gone));
+    let others = Vec::from_iter((1..=3).filter(|node| *node != gone));
     assert_eq!(
         json(&cluster, "fsm show kv")["placement"]["nodes"],
         json!(others)
@@ -120,7 +120,7 @@ fn one_endpoint_without_a_replica_is_enough() {
     );
     eventually("one row, for the replica", || {
         let status = there("status");
-        let rows = Vec::from_iter(status.lines().filter(|it| it.starts_with("kv ")));
+        let rows = Vec::from_iter(status.lines().filter(|line| line.starts_with("kv ")));
         let is_right = matches!(rows[..], [row] if row.contains("running"));
         is_right.then_some(()).ok_or(status)
     });
@@ -244,7 +244,7 @@ fn both_kinds_of_restore_bring_numbers_and_rules_back_onto_fewer_nodes() {
         settled(new, "everywhere", None, 2);
         settled(new, "shop/wide", Some(3), 2);
         eventually("a and b to be apart", || {
-            let [a, b] = ["a", "b"].map(|it| settled(new, it, Some(1), 1));
+            let [a, b] = ["a", "b"].map(|fsm| settled(new, fsm, Some(1), 1));
             (a != b)
                 .then_some(())
                 .ok_or_else(|| format!("both are on {a:?}"))
@@ -287,7 +287,7 @@ fn a_recovery_keeps_the_numbers_and_the_survivors_share_the_replicas() {
     for name in singles {
         eventually("one survivor to run it", || {
             let [one, two] = [1, 2].map(|node| cluster.fsm_status(node, name));
-            let mut states = [one?, two?].map(|it| it.state.to_string());
+            let mut states = [one?, two?].map(|status| status.state.to_string());
             states.sort();
             (states == ["elsewhere", "running"])
                 .then_some(())

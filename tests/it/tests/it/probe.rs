@@ -1,4 +1,4 @@
-//! What the tests of methods, timers, watching and waiting share: an fsm of the plugin `probe`, and plain HTTP.
+//! Helpers for the tests of methods, timers, watches and waits: an fsm of the `probe` plugin, and raw HTTP.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -18,7 +18,7 @@ pub(crate) fn start(nodes: u64, settings: &str) -> Cluster {
     cluster
 }
 
-/// Creates an fsm of the plugin [`parrot`](coracle_hostile::parrot), and answers the path of that.
+/// Creates an fsm of the plugin [`parrot`](coracle_hostile::parrot), and returns the path of that.
 pub(crate) fn create_parrot(cluster: &Cluster, name: &str, schema: &str) -> String {
     let file = cluster.folder().join(format!("{name}.wasm"));
     let plugin = coracle_hostile::component(&coracle_hostile::parrot(schema));
@@ -28,7 +28,7 @@ pub(crate) fn create_parrot(cluster: &Cluster, name: &str, schema: &str) -> Stri
     file
 }
 
-/// The fsm `probe`, by way of all nodes.
+/// Returns a handle to the fsm `probe` that uses all nodes.
 pub(crate) fn probe(cluster: &Cluster) -> Fsm {
     cluster.client().fsm("probe")
 }
@@ -49,7 +49,7 @@ pub(crate) fn call(cluster: &Cluster, method: &str, arguments: Value) -> Value {
 pub(crate) fn state(cluster: &Cluster) -> Called<Value> {
     eventually("the state", || {
         let state = cluster.run(probe(cluster).query("state", (), QueryOptions::default()));
-        state.map_err(|it| it.to_string())
+        state.map_err(|error| error.to_string())
     })
 }
 
@@ -130,7 +130,7 @@ pub(crate) fn metric(cluster: &Cluster, node: u64, series: &str) -> f64 {
     line.unwrap().trim().parse().unwrap()
 }
 
-/// Waits until so many clients watch or wait at a node.
+/// Waits until a node has `count` watchers and waiters.
 pub(crate) fn until_watchers(cluster: &Cluster, node: u64, count: u32) {
     eventually("the watchers", || {
         match metric(cluster, node, "coracle_watchers ") {

@@ -1,4 +1,4 @@
-//! A node behind an nginx that is told nothing but `proxy_pass`.
+//! Tests a node behind an nginx configured with only `proxy_pass`.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
@@ -12,15 +12,15 @@ struct Nginx {
 }
 
 impl Nginx {
-    /// In front of node 1, at the address that node 2 would have.
+    /// Starts nginx in front of node 1, on the address reserved for node 2.
     fn start(cluster: &Cluster) -> Option<Self> {
         let (folder, address) = (cluster.folder().display(), cluster.addresses(2).1);
         let node = cluster.addresses(1).1;
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let temporary = temporary
-            .map(|it| format!("{it}_temp_path {folder}/{it};"))
+            .map(|kind| format!("{kind}_temp_path {folder}/{kind};"))
             .concat();
-        // In one process it stays the user who may enter the folder, and ends with the test.
+        // As a single process, nginx keeps the user that can access the directory, and exits with the test.
         let config = format!(
             "daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events {{}}
              http {{ access_log off; {temporary}
@@ -43,7 +43,7 @@ impl Nginx {
         let url = format!("http://{address}");
         let nginx = Self { process, url };
         eventually("nginx to listen", || {
-            TcpStream::connect(&address).map_err(|it| it.to_string())
+            TcpStream::connect(&address).map_err(|error| error.to_string())
         });
         Some(nginx)
     }

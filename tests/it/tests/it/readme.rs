@@ -1,4 +1,4 @@
-//! What README shows is what happens.
+//! Runs the examples in the README.
 
 use std::path::PathBuf;
 
@@ -26,12 +26,15 @@ fn block(heading: &str, language: &str) -> Vec<String> {
 
 #[test]
 fn the_first_steps_need_no_checkout() {
-    let (first, operating) = (block("# Coracle", "console"), page("docs/operators/operating.md"));
-    assert!(first.iter().any(|it| it.starts_with("$ coracle demo")));
+    let (first, operating) = (
+        block("# Coracle", "console"),
+        page("docs/operators/operating.md"),
+    );
+    assert!(first.iter().any(|line| line.starts_with("$ coracle demo")));
     for text in [first.concat(), operating, page("docs/authors/README.md")] {
         let found = ["xtask", "target/"]
             .into_iter()
-            .find(|it| text.contains(it));
+            .find(|word| text.contains(word));
         assert_eq!(found, None, "{text}");
     }
 }
@@ -68,10 +71,11 @@ fn the_lines_of_the_cluster_work() {
     let cluster = Cluster::start(3);
     let commands = lines
         .iter()
-        .map(|it| it.strip_prefix("$ coracle ").unwrap());
-    let others = commands.filter(|it| !it.starts_with("init") && !it.starts_with("start"));
+        .map(|line| line.strip_prefix("$ coracle ").unwrap());
+    let others =
+        commands.filter(|command| !command.starts_with("init") && !command.starts_with("start"));
     let printed: String = others
-        .map(|it| cluster.coracle_ok(&it.split(' ').collect::<Vec<_>>()))
+        .map(|command| cluster.coracle_ok(&command.split(' ').collect::<Vec<_>>()))
         .collect();
     assert!(
         printed.contains("healthy") && printed.contains("n3"),

@@ -1,4 +1,4 @@
-//! Which state answers a query, and how fresh it is.
+//! Tests the consistency levels of queries.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

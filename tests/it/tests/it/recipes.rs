@@ -1,9 +1,9 @@
-//! The commands of the pages for operators work as they are written.
+//! Runs the commands in the operator guides exactly as written.
 //!
-//! A script in `tests/it/recipes` sets the scene and checks what comes out. It has no copy of a command: `{{ticket create}}`
-//! stands for the one on the pages that is, or begins with, `coracle ticket create`. It runs in a network of its own, where the
-//! ports and addresses of the pages are free, and gets nothing of the repository but the program and three plugins.
-//! `{{## Rights}}` stands for the block under that heading that has no commands.
+//! Each script in `tests/it/recipes` sets up a situation and checks the results. Scripts reference commands instead of
+//! copying them: `{{ticket create}}` expands to the documented command that starts with `coracle ticket create`, and
+//! `{{## Rights}}` to the non-command block under that heading. A script runs in a private network namespace, where the
+//! documented ports and addresses are free, with only the binary and three plugins.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ const PAGES: [&str; 8] = [
     "docs/operators/s3.md",
 ];
 
-/// What a reader fills in, and what a script has in its place.
+/// Placeholders in the guides, and their values in the scripts.
 const BLANKS: &[(&str, &str)] = &[
     ("cra1...", "$TOKEN"),
     ("crc1qf3...", "$TICKET"),
@@ -38,7 +38,7 @@ const BLANKS: &[(&str, &str)] = &[
     (r#"{"job":7}"#, r#"{"total":7}"#),
 ];
 
-/// What needs a fault, an old folder or packages from the network, and the file of the test that has them.
+/// Commands that need a fault, old data or downloaded packages, each with the test file that covers it.
 const ELSEWHERE: &[(&str, &str)] = &[
     (
         "coracle token enable",
@@ -95,19 +95,21 @@ fn commands() -> BTreeSet<String> {
                     .split('`')
                     .skip(1)
                     .step_by(2)
-                    .filter(|it| it.starts_with("coracle") && it.contains(char::is_whitespace))
+                    .filter(|span| {
+                        span.starts_with("coracle") && span.contains(char::is_whitespace)
+                    })
                     .collect(),
                 _ if part.starts_with("console") => part
                     .lines()
-                    .filter_map(|it| it.trim_start().strip_prefix("$ "))
+                    .filter_map(|line| line.trim_start().strip_prefix("$ "))
                     .collect(),
                 _ => part
                     .lines()
-                    .filter(|it| it.starts_with("coracle "))
+                    .filter(|line| line.starts_with("coracle "))
                     .collect(),
             };
-            let plain = |it: &str| {
-                it.split(" # ")
+            let plain = |line: &str| {
+                line.split(" # ")
                     .next()
                     .unwrap()
                     .split_whitespace()
@@ -129,12 +131,12 @@ fn listings() -> Vec<(String, String)> {
             if number % 2 == 0 {
                 heading = part
                     .lines()
-                    .rfind(|it| it.starts_with('#'))
+                    .rfind(|line| line.starts_with('#'))
                     .unwrap_or(heading);
                 continue;
             }
             let (language, text) = part.split_once('\n').unwrap();
-            if language != "console" && !text.lines().all(|it| it.starts_with("coracle ")) {
+            if language != "console" && !text.lines().all(|line| line.starts_with("coracle ")) {
                 all.push((heading.to_owned(), text.trim_end().to_owned()));
             }
         }
@@ -142,7 +144,7 @@ fn listings() -> Vec<(String, String)> {
     all
 }
 
-/// A script with the commands put in, and which they are.
+/// Expands the references in a script, and returns the script and the commands used.
 fn expand(script: &str) -> (String, Vec<String>) {
     let (all, mut used) = (commands(), Vec::new());
     let listings = listings();
@@ -150,25 +152,30 @@ fn expand(script: &str) -> (String, Vec<String>) {
     let mut text = parts.next().unwrap().to_owned();
     for part in parts {
         let (beginning, rest) = part.split_once("}}").unwrap();
-        if let Some((heading, listing)) = listings.iter().find(|it| it.0 == beginning) {
+        if let Some((heading, listing)) = listings.iter().find(|listing| listing.0 == beginning) {
             text += listing;
             text += rest;
             used.push(heading.clone());
             continue;
         }
-        let short = |it: &str| it.strip_prefix("coracle ").unwrap_or(it).to_owned();
+        let short = |command: &str| {
+            command
+                .strip_prefix("coracle ")
+                .unwrap_or(command)
+                .to_owned()
+        };
         let fitting: Vec<_> = all
             .iter()
-            .filter(|it| short(it).starts_with(beginning))
+            .filter(|command| short(command).starts_with(beginning))
             .collect();
-        let is_meant = |it: &&&String| fitting.len() == 1 || short(it) == beginning;
+        let is_meant = |command: &&&String| fitting.len() == 1 || short(command) == beginning;
         let command = fitting.iter().find(is_meant);
         let command = *command.unwrap_or_else(|| {
             panic!("{beginning:?} is not one command of the pages, but {fitting:?}")
         });
-        text += &BLANKS
-            .iter()
-            .fold(command.clone(), |it, (blank, name)| it.replace(blank, name));
+        text += &BLANKS.iter().fold(command.clone(), |text, (blank, name)| {
+            text.replace(blank, name)
+        });
         text += rest;
         used.push(command.clone());
     }
@@ -178,7 +185,7 @@ fn expand(script: &str) -> (String, Vec<String>) {
 fn run(name: &str) {
     let unshare = || {
         let mut unshare = Command::new("unshare");
-        // All that the script has started ends with it.
+        // The namespace kills all of the script's processes when the script exits.
         unshare.args([
             "--map-root-user",
             "--net",
@@ -191,7 +198,7 @@ fn run(name: &str) {
     if !unshare()
         .args(["ip", "link"])
         .output()
-        .is_ok_and(|it| it.status.success())
+        .is_ok_and(|output| output.status.success())
     {
         return skip("it takes `unshare`, `ip`, and the right to make namespaces");
     }
@@ -202,7 +209,8 @@ fn run(name: &str) {
     for file in ["probe", "queue", "teller"].map(plugin) {
         std::fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
     }
-    let script = ["prelude", name].map(|it| expand(&read(format!("tests/it/recipes/{it}.txt"))).0);
+    let script =
+        ["prelude", name].map(|recipe| expand(&read(format!("tests/it/recipes/{recipe}.txt"))).0);
     let path = format!(
         "{}:{}",
         binary().parent().unwrap().display(),
@@ -248,10 +256,10 @@ fn no_command_of_the_pages_is_left_out() {
         assert!(root().join(file).exists(), "{file}");
         run.push((*command).to_owned());
     }
-    // A text also names a command by its first words.
-    let is_run = |it: &String| {
+    // Prose may refer to a command by its first words.
+    let is_run = |command: &String| {
         run.iter()
-            .any(|whole| format!("{whole} ").starts_with(&format!("{it} ")))
+            .any(|whole| format!("{whole} ").starts_with(&format!("{command} ")))
     };
     let mut headings = BTreeSet::new();
     for (heading, _) in listings() {
@@ -264,7 +272,7 @@ fn no_command_of_the_pages_is_left_out() {
     let left: Vec<_> = commands()
         .into_iter()
         .chain(headings)
-        .filter(|it| !is_run(it) && !it.ends_with("--help"))
+        .filter(|command| !is_run(command) && !command.ends_with("--help"))
         .collect();
     assert!(
         left.is_empty(),

@@ -1,4 +1,4 @@
-//! A majority of the nodes is lost for good, and the rest goes on.
+//! Tests recovery after the permanent loss of a majority.
 
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ fn report(output: &Output) -> serde_json::Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Every file below a folder, with what is in it.
+/// Every file below a directory, with what is in it.
 fn content(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_path_buf()];
@@ -60,7 +60,7 @@ fn one_of_three_nodes_goes_on_alone_with_everything_that_was_acknowledged() {
         cluster.kill(id);
     }
 
-    // A look changes nothing, and a running node is left alone.
+    // Inspecting changes nothing, and a running node is not touched.
     let before = content(&cluster.data(2));
     let dry = report(&recover(&cluster, &[2], &[]));
     assert_eq!(dry["written"], false);
@@ -87,7 +87,7 @@ fn one_of_three_nodes_goes_on_alone_with_everything_that_was_acknowledged() {
     load.resume();
     load.wait_for(50);
     assert!(load.check(&cluster) > 300);
-    // What changes the cluster needs no more than the survivor.
+    // The survivor alone can now commit cluster changes.
     cluster.create_fsm("other", "counter", &[]);
     cluster.coracle_ok(&["snapshot", "kv"]);
     // And again after a restart.
@@ -142,9 +142,9 @@ fn two_of_five_survive_and_the_one_that_was_behind_gets_the_better_log() {
 /// The row of a node's replica of `kv` in a report.
 fn row_of_kv(report: &serde_json::Value, node: u64) -> &serde_json::Value {
     let mut folders = report["folders"].as_array().unwrap().iter();
-    let folder = folders.find(|it| it["node"] == node).unwrap();
+    let folder = folders.find(|directory| directory["node"] == node).unwrap();
     let mut groups = folder["groups"].as_array().unwrap().iter();
-    groups.find(|it| it["fsm"] == "kv").unwrap()
+    groups.find(|group| group["fsm"] == "kv").unwrap()
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn a_log_that_is_behind_the_directory_goes_on_above_what_that_knows() {
             index => Err(format!("it is at {index}")),
         }
     });
-    // This needs node 2, which so has all that the directory knew before.
+    // This commit needs node 2, so node 2 then has all earlier entries of the cluster directory.
     cluster.coracle_ok(&["tenant", "create", "late"]);
     cluster.kill(1);
     cluster.kill(2);
@@ -259,8 +259,11 @@ fn an_fsm_whose_last_replica_waited_for_its_snapshot_is_lost_too() {
     let mut placing = place.spawn().unwrap();
     coracle_it::eventually("the transfer to begin", || {
         let files = std::fs::read_dir(cluster.data(3).join("snapshots")).unwrap();
-        let mut names = files.flatten().map(|it| it.path());
-        let partial = names.find(|it| it.extension().is_some_and(|it| it == "partial"));
+        let mut names = files.flatten().map(|entry| entry.path());
+        let partial = names.find(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "partial")
+        });
         partial.map(drop).ok_or_else(|| "it has not".into())
     });
     placing.kill().unwrap();
@@ -298,7 +301,9 @@ fn the_advice_of_a_recovery_restores_a_lost_fsm_and_the_schedule_continues() {
     let before = listed(&cluster, &saved);
     let schedule = |cluster: &Cluster| {
         let status = cluster.run(cluster.client_of(&[3]).backup_status());
-        status.map(|it| it.schedule).map_err(|it| it.to_string())
+        status
+            .map(|status| status.schedule)
+            .map_err(|error| error.to_string())
     };
     coracle_it::eventually("node 3 to know the schedule", || {
         schedule(&cluster)?.ok_or_else(|| "it does not".to_owned())
@@ -347,7 +352,9 @@ fn a_backup_that_is_newer_than_the_recovered_log_stays() {
     assert_eq!(run.error, None);
     let schedule = |cluster: &Cluster| {
         let status = cluster.run(cluster.client_of(&[3]).backup_status());
-        status.map(|it| it.schedule).map_err(|it| it.to_string())
+        status
+            .map(|status| status.schedule)
+            .map_err(|error| error.to_string())
     };
     coracle_it::eventually("node 3 to know the schedule", || {
         schedule(&cluster)?.ok_or_else(|| "it does not".to_owned())
@@ -408,10 +415,10 @@ fn a_backup_that_is_newer_than_the_recovered_log_stays() {
     assert!(!needs_review(&restored));
 }
 
-/// A file or folder, and all below it.
+/// A file or directory, and all below it.
 fn tree(path: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(path).into_iter().flatten();
-    let below = entries.flat_map(|it| tree(&it.unwrap().path()));
+    let below = entries.flat_map(|entry| tree(&entry.unwrap().path()));
     below.chain([path.to_owned()]).collect()
 }
 
@@ -442,7 +449,7 @@ fn what_root_writes_belongs_to_the_owner_of_the_folder() {
     let copy = Path::new(done["copies"][0].as_str().unwrap());
     for folder in [data.as_path(), copy] {
         let mut others = tree(folder);
-        others.retain(|it| it.metadata().unwrap().uid() != USER);
+        others.retain(|path| path.metadata().unwrap().uid() != USER);
         assert_eq!(others, [folder.join("secret")]);
     }
 }

@@ -1,4 +1,4 @@
-//! What an fsm was given is shown, and given to another build of its plugin.
+//! Tests inspecting an fsm's log and replaying it on another build of the plugin.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Replays what there is of `source` with a plugin; answers with the exit code as well.
+/// Replays the available log of `source` with a plugin, and returns the result with the exit code.
 fn replay(cluster: &Cluster, source: &str, new: &str, more: &[&str]) -> (Option<i32>, Value) {
     let new = plugin(new);
     let line = ["replay", source, "--plugin", text(&new), "-o", "json"];
@@ -33,7 +33,7 @@ fn index_of(cluster: &Cluster, command: &str) -> u64 {
 #[test]
 fn the_same_plugin_makes_of_the_log_what_the_cluster_made_of_it() {
     let cluster = Cluster::start(3);
-    // It sees time and random numbers, and some of its commands fail.
+    // This plugin reads the time and random numbers, and some of its commands fail.
     cluster.create_fsm("h", "hostile", &[]);
     for command in ["ok", "time", "panic", "random", "refuse", "clock", "hash"] {
         cluster.coracle(&["apply", "h", "--key", command, command]);
@@ -66,7 +66,7 @@ fn another_build_is_told_apart_at_the_first_command_that_it_answers_otherwise() 
     let history = cluster.folder().join("kv.history");
     cluster.coracle_ok(&["log", "kv", "--save", text(&history)]);
 
-    // The saved one says the same when the cluster is gone.
+    // The saved log gives the same result without the cluster.
     let nowhere = ["--endpoint", "http://127.0.0.1:1"];
     for (source, more) in [("kv", &[][..]), (text(&history), &nowhere)] {
         let (code, found) = replay(&cluster, source, "kv-v2", more);
@@ -79,7 +79,7 @@ fn another_build_is_told_apart_at_the_first_command_that_it_answers_otherwise() 
         assert_eq!(found["cannot_restore"], Value::Null, "{found}");
     }
 
-    // From there on it has the state of the old one, which did not count.
+    // A replay from this index starts with the state of the old plugin, which did not count.
     let from = index_of(&cluster, "put a 2").to_string();
     let (_, found) = replay(&cluster, "kv", "kv-v2", &["--from", &from]);
     assert_eq!(found["differences"], 1, "{found}");
@@ -170,7 +170,9 @@ fn two_builds_that_trap_with_other_words_do_not_differ() {
     cluster.create_fsm("h", "hostile", &[]);
     cluster.coracle(&["apply", "h", "panic"]);
     let mut bytes = std::fs::read(plugin("hostile")).unwrap();
-    let at = bytes.windows(13).position(|it| it == b"told to panic");
+    let at = bytes
+        .windows(13)
+        .position(|window| window == b"told to panic");
     bytes[at.unwrap()] = b'T';
     let other = cluster.folder().join("other.wasm");
     std::fs::write(&other, bytes).unwrap();

@@ -1,4 +1,4 @@
-//! Bad requests get an answer that names what is wrong, and the node goes on.
+//! Tests that invalid requests get a descriptive error and do not affect the node.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -156,7 +156,7 @@ fn a_download_is_resumed_only_if_the_snapshot_is_the_same() {
         cluster.coracle_ok(&["apply", "kv", "put", "a", value]);
         cluster.coracle_ok(&["snapshot", "take", "kv"]);
         let answer = get("").1;
-        let etag = answer.lines().find_map(|it| it.strip_prefix("etag: "));
+        let etag = answer.lines().find_map(|line| line.strip_prefix("etag: "));
         etag.unwrap().to_owned()
     });
     for (headers, status) in [
@@ -178,7 +178,7 @@ fn a_download_is_resumed_only_if_the_snapshot_is_the_same() {
 fn an_answer_arrives_however_the_client_sends() {
     let cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
-    // It reads only when it has sent everything, and has closed its side.
+    // This client reads only after sending everything and closing its write side.
     let ask = |head: &str, body: &[u8]| {
         let mut stream = TcpStream::connect(cluster.addresses(1).1).unwrap();
         let length = body.len();

@@ -1,4 +1,4 @@
-//! Plans, histories, probations and both ways back from a bad upgrade.
+//! Tests upgrade plans, history, probation, and both rollback options.
 
 mod interruptions;
 mod moves;
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::probe::{self, call};
 
-/// Each snapshot would take the whole log away.
+/// Makes each snapshot compact the whole log.
 const SHORT_LOG: &str = "[snapshot]\nretained_entries = 0\n";
 
 /// Exit codes.
@@ -34,7 +34,7 @@ pub(crate) fn run_as(cluster: &Cluster, token: &str, line: &str) -> Output {
         .unwrap()
 }
 
-/// Runs a line that must end with this code and print all these parts. Returns what it has printed.
+/// Runs a CLI command that must end with this code and print all these parts. Returns what it has printed.
 pub(crate) fn expect(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
     let output = run_as(cluster, coracle_it::TOKEN, line);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -53,7 +53,7 @@ fn game(player: &str, points: u64) -> String {
     json!([player, points]).to_string()
 }
 
-/// Answers whether the command has succeeded.
+/// Returns whether the command has succeeded.
 fn play(cluster: &Cluster, fsm: &str, player: &str, points: u64) -> bool {
     cluster
         .run(cluster.client().apply(fsm, game(player, points).into()))
@@ -99,12 +99,12 @@ pub(crate) fn history_when(
 }
 
 fn kinds(history: &FsmHistory) -> Vec<&str> {
-    history.changes.iter().map(|it| &*it.kind).collect()
+    history.changes.iter().map(|change| &*change.kind).collect()
 }
 
 fn files(folder: &Path, part: &str) -> usize {
     let all = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    all.filter(|it| it.file_name().to_string_lossy().contains(part))
+    all.filter(|entry| entry.file_name().to_string_lossy().contains(part))
         .count()
 }
 
@@ -147,7 +147,9 @@ fn a_replay_gives_the_right_value_after_snapshots_and_restarts() {
     let in_session = |points| cluster.run(client.apply("s", game("di", points).into()));
     in_session(100).unwrap();
 
-    history_when(&cluster, "s", |it| it.ways.iter().all(|way| way.open));
+    history_when(&cluster, "s", |history| {
+        history.ways.iter().all(|way| way.open)
+    });
     expect(
         &cluster,
         "fsm history s",
@@ -170,8 +172,8 @@ fn a_replay_gives_the_right_value_after_snapshots_and_restarts() {
     let again = cluster.run(keyed()).unwrap();
     assert_eq!((again.replayed, again.reply), (true, first.reply));
     assert_eq!(&in_session(100).unwrap().reply[..], b"200");
-    history_when(&cluster, "s", |it| {
-        kinds(it) == ["upgrade", "rollback_replay"]
+    history_when(&cluster, "s", |history| {
+        kinds(history) == ["upgrade", "rollback_replay"]
     });
     expect(
         &cluster,
@@ -194,7 +196,7 @@ fn a_replay_follows_the_old_code_and_is_refused_if_commands_came_between() {
         cluster
             .run(client.roll_back("s", &order))
             .map(drop)
-            .map_err(|it| it.code())
+            .map_err(|error| error.code())
     };
     let plan = || cluster.run(client.plan_rollback("s", Way::Replay)).unwrap();
     assert_eq!(
@@ -255,7 +257,7 @@ fn a_replay_keeps_timers_and_random_numbers_repeats_no_event_and_resets_watchers
     upgrade_to_twin(&cluster, "probe");
     let mut totals = probe::watch(&cluster, &[1], "total", WatchFrom::Now);
     call(&cluster, "add", json!({"n": 5}));
-    // One entry, in which others stand before and between those that draw.
+    // One entry, with other commands before and between those that draw random numbers.
     let batch = "wait_for {\"total\":9}\nroll\ntrap\nroll\nrefuse_first\nroll\n";
     let head = "POST /v1/fsms/probe/apply\r\nContent-Type: application/x-ndjson";
     std::io::read_to_string(probe::send(&cluster, 1, head, batch)).unwrap();
@@ -320,7 +322,7 @@ fn a_plan_shows_fields_limits_and_other_answers_and_changes_nothing() {
         9,
         &["refused", "`players`"],
     );
-    history_when(&cluster, "s", |it| it.changes.is_empty());
+    history_when(&cluster, "s", |history| history.changes.is_empty());
     assert_eq!(total(&cluster, "s"), 4);
 }
 
@@ -379,14 +381,14 @@ fn a_probation_goes_back_once_for_traps_and_never_for_refusals() {
         let refused = cluster.run(cluster.client().apply("good", "nonsense".into()));
         assert_eq!(refused.unwrap_err().code(), Some(Code::Refused));
     }
-    history_when(&cluster, "good", |it| state(it) == "passed");
-    history_when(&cluster, "bad", |it| state(it) == "running");
+    history_when(&cluster, "good", |history| state(history) == "passed");
+    history_when(&cluster, "bad", |history| state(history) == "running");
 
     cluster.kill(cluster.wait_for_fsm_leader("bad"));
     cluster.wait_for_fsm_leader("bad");
     assert!(!play(&cluster, "bad", "ann", 0));
 
-    let history = history_when(&cluster, "bad", |it| state(it) == "rolled_back");
+    let history = history_when(&cluster, "bad", |history| state(history) == "rolled_back");
     assert_eq!(kinds(&history), ["upgrade", "rollback_code"]);
     expect(
         &cluster,
@@ -414,7 +416,7 @@ fn a_probation_is_refused_if_the_old_code_cannot_read_the_new_state() {
         1,
         &["rollback_ms"],
     );
-    history_when(&cluster, "kv", |it| it.changes.is_empty());
+    history_when(&cluster, "kv", |history| history.changes.is_empty());
 
     ok(&cluster, "upgrade kv @kv-v2");
     ok(&cluster, "apply kv put a one");
@@ -443,7 +445,9 @@ fn bytes_a_quota_and_a_restore_close_the_replay_and_leave_the_old_code() {
     expect(&cluster, "log big", 0, &["ann"]);
     assert!(play(&cluster, "big", &"x".repeat(20_000), 1));
 
-    history_when(&cluster, "shop/s", |it| it.kept.as_ref().unwrap().bytes > 0);
+    history_when(&cluster, "shop/s", |history| {
+        history.kept.as_ref().unwrap().bytes > 0
+    });
     let client = cluster.client();
     let limit = cluster.run(client.get_fsm("shop/s")).unwrap().limits["snapshot_bytes"];
     assert!(cluster.run(client.get_tenant("shop")).unwrap().used["snapshot_bytes"] > limit);
@@ -455,8 +459,8 @@ fn bytes_a_quota_and_a_restore_close_the_replay_and_leave_the_old_code() {
     for verb in ["save", "restore"] {
         cluster.coracle_ok(&["snapshot", verb, "restored", file.to_str().unwrap()]);
     }
-    history_when(&cluster, "restored", |it| {
-        kinds(it) == ["upgrade", "restore"] && it.changes[1].by == "admin"
+    history_when(&cluster, "restored", |history| {
+        kinds(history) == ["upgrade", "restore"] && history.changes[1].by == "admin"
     });
 
     wait_until_nothing_is_kept(&cluster);
@@ -479,8 +483,8 @@ fn bytes_a_quota_and_a_restore_close_the_replay_and_leave_the_old_code() {
 fn time_closes_both_ways() {
     let cluster = Cluster::start_with(1, "[snapshot]\nrollback_ms = 1000\n");
     spoil(&cluster, "s");
-    history_when(&cluster, "s", |it| {
-        it.kept.is_none() && kinds(it) == ["upgrade"]
+    history_when(&cluster, "s", |history| {
+        history.kept.is_none() && kinds(history) == ["upgrade"]
     });
     expect(&cluster, "fsm rollback s", CONFLICT, &["rollback_ms"]);
     wait_until_nothing_is_kept(&cluster);
@@ -512,7 +516,9 @@ fn readers_see_the_history_and_only_deployers_go_back() {
             "{line}"
         );
     }
-    history_when(&cluster, "shop/s", |it| it.changes[1].by == "dora");
+    history_when(&cluster, "shop/s", |history| {
+        history.changes[1].by == "dora"
+    });
 }
 
 #[test]
@@ -541,8 +547,8 @@ fn a_node_that_is_down_stops_no_upgrade_and_no_rollback() {
     cluster.converged_chain("s");
 
     // The node that is asked first has caught up by a snapshot.
-    history_when(&cluster, "s", |it| {
-        it.kept.as_ref().unwrap().nodes == [2, 3]
+    history_when(&cluster, "s", |history| {
+        history.kept.as_ref().unwrap().nodes == [2, 3]
     });
     ok(&cluster, "fsm rollback s --replay --yes");
     assert_eq!((total(&cluster, "first"), total(&cluster, "s")), (16, 2));
@@ -559,8 +565,8 @@ fn a_node_that_is_down_stops_no_upgrade_and_no_rollback() {
 #[test]
 fn a_kill_at_any_step_of_a_rollback_loses_nothing() {
     let mut cluster = Cluster::start_with(3, SHORT_LOG);
-    // Each step shows by a new file: the replay runs, its result is stored, it has travelled, the entry is being applied,
-    // it is applied and not yet in the history.
+    // A new file marks each step: the replay runs, its result is stored, the result is transferred, the entry is being
+    // applied, and the entry is applied but not yet in the history.
     let steps = [
         ("replay", 1, "rollback/scratch", ""),
         ("replay", 1, "snapshots", ".image"),
@@ -573,7 +579,7 @@ fn a_kill_at_any_step_of_a_rollback_loses_nothing() {
     for (step, (way, node, folder, part)) in steps.into_iter().enumerate() {
         let fsm = &format!("s{step}");
         spoil(&cluster, fsm);
-        // So that each step takes a while.
+        // A large state makes each step take a while.
         assert!(play(&cluster, fsm, &"x".repeat(900_000), 100));
         cluster.converged_chain(fsm);
         let group = cluster.run(cluster.client().get_fsm(fsm)).unwrap().group;
@@ -605,8 +611,8 @@ fn a_kill_at_any_step_of_a_rollback_loses_nothing() {
         println!("step {step}: {found}, then {said:.200}");
         assert!(again.status.success() || said.contains("rolled back already"));
         assert_eq!(total(&cluster, fsm), right);
-        let history = history_when(&cluster, fsm, |it| {
-            kinds(it) == ["upgrade", &format!("rollback_{way}")]
+        let history = history_when(&cluster, fsm, |history| {
+            kinds(history) == ["upgrade", &format!("rollback_{way}")]
         });
         assert_eq!(
             history.changes[1].from, history.changes[0].to,
@@ -630,7 +636,7 @@ fn neither_way_loses_a_write_of_clients_that_go_on() {
     ok(&cluster, "fsm rollback kv --code");
     load.wait_for(30);
 
-    // It may find a gap between two commands.
+    // The rollback may succeed in a gap between two commands.
     let raced = cluster.coracle(&["fsm", "rollback", "kv", "--replay"]);
     if !raced.status.success() {
         assert_eq!(raced.status.code(), Some(CONFLICT), "{raced:?}");
@@ -681,7 +687,7 @@ fn the_old_plugin_counts_in_the_quota_and_gives_way_only_after_the_probation() {
             .then_some(())
             .ok_or(format!("{output:?}"))
     });
-    history_when(&cluster, "shop/s", |it| {
-        it.ways.iter().all(|way| !way.open && !way.untried)
+    history_when(&cluster, "shop/s", |history| {
+        history.ways.iter().all(|way| !way.open && !way.untried)
     });
 }

@@ -1,4 +1,4 @@
-//! Files, variables and requests as people and their tools make them.
+//! Tests files, variables and requests in the encodings that editors and shells produce.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 const APPLY: &str = "/v1/fsms/kv/apply";
 
-/// As Windows PowerShell writes a file.
+/// Encodes text as UTF-16, as Windows PowerShell does.
 fn utf16(text: &str) -> Vec<u8> {
     let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
@@ -60,12 +60,15 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
-/// The status and the body of the answer to a request; by the admin, unless the first header names somebody.
+/// Sends a request and returns the status and body. Uses the admin token unless the first header is an authorization.
 fn send(cluster: &Cluster, path: &str, headers: &[&str], body: &[u8]) -> (u16, String) {
     let mut curl = Command::new("curl");
     curl.args(["-s", "-w", "%{http_code}", "--data-binary"]);
     curl.arg(format!("@{}", save(cluster, body)));
-    if !headers.first().is_some_and(|it| it.starts_with("Auth")) {
+    if !headers
+        .first()
+        .is_some_and(|header| header.starts_with("Auth"))
+    {
         curl.args(["-H", &format!("Authorization: Bearer {TOKEN}")]);
     }
     curl.args(headers.iter().flat_map(|header| ["-H", header]));
@@ -141,7 +144,10 @@ fn answers_in_json_name_their_lines_and_those_that_fail() {
     let output = cluster.coracle(&[&["apply", "kv", "--lines", &file], &options[..]].concat());
     assert_eq!(output.status.code(), Some(9));
     let answers = documents(&String::from_utf8(output.stdout).unwrap());
-    let lines: Vec<_> = answers.iter().map(|it| it["line"].as_u64()).collect();
+    let lines: Vec<_> = answers
+        .iter()
+        .map(|answer| answer["line"].as_u64())
+        .collect();
     assert_eq!(lines, [Some(1), Some(3), Some(4), None]);
     assert_eq!(answers[1]["problem"]["code"], "refused");
     assert_eq!(answers[2]["reply"], "1");

@@ -14,7 +14,7 @@ use crate::backups::ok;
 
 const FSM: &str = "shop/depot";
 
-/// `depot-v2` needs several seconds for this many rows, and no rehearsal converts them all.
+/// `depot-v2` needs several seconds for this many rows, and no dry run converts them all.
 const MANY: u64 = 3000;
 const FEW: u64 = 20;
 

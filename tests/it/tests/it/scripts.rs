@@ -1,4 +1,4 @@
-//! Scripts of `coracle test`: calls, kept answers, and what is said before anything is built.
+//! Tests `coracle test` scripts: calls, captured replies, and errors reported before the build.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ fn the_scripts_of_the_manual_pass_and_write_a_report() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/authors/scripts.md");
     let page = fs::read_to_string(page).unwrap();
     let blocks = page.split("```").skip(1).step_by(2);
-    let scripts = Vec::from_iter(blocks.filter_map(|it| it.strip_prefix("text\n")));
+    let scripts = Vec::from_iter(blocks.filter_map(|block| block.strip_prefix("text\n")));
     let [queue, lock, kv] = scripts[..] else {
         panic!("{scripts:?}");
     };

@@ -9,7 +9,7 @@ use coracle_it::{Cluster, TOKEN, eventually};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-/// Lines of which each succeeds only right behind the one before, and only once.
+/// Returns commands that each succeed only once, and only directly after their predecessor.
 fn chain(steps: Range<u64>) -> String {
     let line = |step| match step {
         0 => "put n 1\n".to_owned(),
@@ -29,13 +29,13 @@ fn wait_for_sessions(cluster: &Cluster, fsm: &str) {
     eventually("all nodes to be known to read sessions", || {
         let session = cluster.run(cluster.client().session(fsm, Default::default()));
         session
-            .map_err(|it| it.to_string())?
+            .map_err(|error| error.to_string())?
             .id()
             .ok_or_else(String::new)
     });
 }
 
-/// Waits until the chain has got at least so far, and says how far it is.
+/// Waits until the chain reaches at least `step`, and returns its position.
 fn reaches(cluster: &Cluster, step: u64) -> u64 {
     eventually("the chain to get on", || {
         let said = cluster.coracle(&["query", "kv", "get", "n"]).stdout;
@@ -95,7 +95,7 @@ fn feed(child: &mut Child, lines: &str) {
         .unwrap();
 }
 
-/// Its exit code, the JSON that it has printed, and all that it has said.
+/// Sends the last lines, and returns the process's exit code, JSON output and full output.
 fn finish(mut child: Child, lines: &str) -> (Option<i32>, Vec<Value>, String) {
     feed(&mut child, lines);
     let out = child.wait_with_output().unwrap();
@@ -115,7 +115,7 @@ fn a_load_loses_doubles_and_reorders_nothing_when_leaders_die() {
     let mut load = load(&cluster, &[]);
     for round in 0..2 {
         let leader = cluster.wait_for_fsm_leader("kv");
-        // More than the pipe and the window hold: when this returns, thousands are on their way.
+        // This exceeds the pipe and the window, so thousands of commands are in flight on return.
         feed(&mut load, &chain(round * 50_000..(round + 1) * 50_000));
         cluster.kill(leader);
         cluster.start_node(leader);
@@ -188,7 +188,7 @@ fn a_batch_over_http_answers_each_line_and_goes_on_at_any_node() {
         answers[1..=3000]
             .iter()
             .zip(3..)
-            .all(|(it, line)| it["line"] == line && it["reply"] == "ok")
+            .all(|(answer, line)| answer["line"] == line && answer["reply"] == "ok")
     );
     assert_eq!(answers[3001], json!({ "done": true, "answered": 3001 }));
     let session = said
@@ -200,7 +200,11 @@ fn a_batch_over_http_answers_each_line_and_goes_on_at_any_node() {
         curl(&cluster, 2, &["-H", session]),
         &(lines + &chain(3000..4000)),
     );
-    assert!(answers[1..=3000].iter().all(|it| it["replayed"] == true));
+    assert!(
+        answers[1..=3000]
+            .iter()
+            .all(|answer| answer["replayed"] == true)
+    );
     let rest = |omitted| {
         finish(
             curl(&cluster, 3, &["-H", session, "-H", omitted]),
@@ -262,7 +266,7 @@ fn tasks_share_entries_over_tls_and_each_gets_its_own_answer_until_the_token_is_
         cluster
             .run(client.apply(fsm, "1".into()))
             .err()
-            .and_then(|it| it.code())
+            .and_then(|error| error.code())
     };
     assert_eq!(code("other"), Some(Code::Forbidden));
     let list = cluster.coracle_ok(&["token", "list"]);
@@ -273,7 +277,7 @@ fn tasks_share_entries_over_tls_and_each_gets_its_own_answer_until_the_token_is_
     cluster.coracle_ok(&["token", "revoke", id.unwrap()]);
     eventually("the open connection to be of no use", || {
         code("c")
-            .filter(|it| *it == Code::Unauthorized)
+            .filter(|code| *code == Code::Unauthorized)
             .ok_or_else(String::new)
     });
 }
@@ -310,7 +314,10 @@ fn a_batch_loses_nothing_when_its_traps_suspend_the_fsm() {
     let lines = "panic\n".repeat(64) + &"ok\n".repeat(1000);
     let (_, answers, _) = finish(curl(&cluster, 1, &[]), &lines);
     assert_eq!(
-        answers.iter().filter(|it| it["reply"] == "ok").count(),
+        answers
+            .iter()
+            .filter(|answer| answer["reply"] == "ok")
+            .count(),
         1000
     );
 }

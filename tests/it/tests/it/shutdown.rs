@@ -1,4 +1,4 @@
-//! Nodes that are stopped on purpose hand over what they lead.
+//! Tests that a graceful shutdown transfers the node's leaderships.
 
 use coracle_it::{Cluster, Load, eventually};
 

@@ -70,7 +70,7 @@ fn a_running_cluster_goes_back_to_a_saved_snapshot_on_every_replica() {
     cluster.coracle_ok(&["apply", "kv", "put", "a", "new"]);
     let load = Load::start(&cluster, "kv");
     load.wait_for(50);
-    // One that is down has to catch up without the file.
+    // A node that is down must catch up without the file.
     let leader = cluster.wait_for_fsm_leader("kv");
     let down = cluster.ids().into_iter().rfind(|id| *id != leader).unwrap();
     cluster.kill(down);
@@ -80,14 +80,14 @@ fn a_running_cluster_goes_back_to_a_saved_snapshot_on_every_replica() {
     load.pause();
 
     assert_eq!(get(&cluster, "kv", "a"), "old");
-    // The remembered commands came back with the state.
+    // The idempotency records were restored with the state.
     let again = cluster.coracle_ok(&[
         "apply", "kv", "--key", "once", "put", "a", "old", "-o", "json",
     ]);
     assert!(again.contains("\"replayed\":true"), "{again}");
     cluster.start_node(down);
     cluster.converged_chain("kv");
-    // And after all nodes have started anew.
+    // And after all nodes have started again.
     for id in 1..=3 {
         cluster.kill(id);
     }
@@ -141,7 +141,7 @@ fn a_replica_starts_again_after_a_refused_restore_whose_file_is_gone() {
             before => Err(format!("{before} of {}", status.applied_index)),
         }
     });
-    // The log names it at the latest with the next acknowledged command.
+    // The log references the snapshot by the time the next command is acknowledged.
     cluster.coracle_ok(&["apply", "kv", "put", "a", "2"]);
 
     cluster.kill(1);

@@ -1,4 +1,4 @@
-//! The space that tables may take, and that which they give back.
+//! Tests the disk space limits of tables, and that space is reclaimed.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -57,13 +57,14 @@ fn a_snapshot_brings_its_limit_to_a_cluster_with_a_lower_default() {
 fn an_idle_fsm_frees_the_disk_of_a_cleared_table() {
     let cluster = filled("[snapshot]\nsleep_after_ms = 1000\n");
     let taken = || -> u64 {
-        let all = ["rows", "snapshots/rows"].map(|it| files(&cluster.data(1).join(it)));
+        let all =
+            ["rows", "snapshots/rows"].map(|directory| files(&cluster.data(1).join(directory)));
         all.iter()
             .flatten()
-            .filter_map(|it| Some(it.metadata().ok()?.len()))
+            .filter_map(|path| Some(path.metadata().ok()?.len()))
             .sum()
     };
-    // With a row left the tree stays, so it takes a merge.
+    // While a row remains the tree is kept, so only a merge frees the space.
     command(
         &cluster,
         "put",

@@ -1,4 +1,4 @@
-//! Tables on real processes, judged by their rows.
+//! Tests tables on real nodes by checking their rows.
 
 mod copies;
 mod inspection;
@@ -22,10 +22,10 @@ const FSM: &str = "rows";
 const TABLE: &str = "orders";
 const VALUE_BYTES: u64 = 1000;
 
-/// What a row counts toward `store_bytes`.
+/// The bytes that a row counts toward `store_bytes`.
 const ROW_BYTES: u64 = 10 + VALUE_BYTES + 32;
 
-/// So many rows cause a flush within the command that writes them.
+/// Enough rows to cause a flush within the command that writes them.
 const ROWS_PER_COMMAND: usize = 100;
 
 /// A cluster whose fsm has the rows `0..1000`.
@@ -98,7 +98,7 @@ fn read_on(
         ("keys", edge(true), json!(last)),
     ] {
         let found = cluster.run(fsm.query::<Value>(method, arguments, options));
-        let found = found.map_err(|it| it.to_string())?.value;
+        let found = found.map_err(|error| error.to_string())?.value;
         assert_eq!(found, wanted, "{method} of {rows:?} on n{node}");
     }
     Ok(())
@@ -114,7 +114,7 @@ fn assert_rows(cluster: &Cluster, rows: Range<u64>) {
     cluster.converged_chain(FSM);
 }
 
-/// Takes a snapshot, and waits until every node that runs has it. Answers its index.
+/// Takes a snapshot, and waits until every node that runs has it. Returns its index.
 fn checkpoint(cluster: &Cluster) -> u64 {
     let taken: u64 = ok(cluster, "snapshot rows").parse().unwrap();
     for node in cluster.running() {
@@ -132,9 +132,9 @@ fn checkpoint(cluster: &Cluster) -> u64 {
 fn row_files(cluster: &Cluster, node: u64) -> Vec<PathBuf> {
     let data = cluster.data(node);
     let mut all = files(&data);
-    all.retain(|it| {
-        it.is_file()
-            && it
+    all.retain(|path| {
+        path.is_file()
+            && path
                 .strip_prefix(&data)
                 .unwrap()
                 .iter()
@@ -248,7 +248,7 @@ fn few_rows_are_shown_and_kept_without_a_file() {
 #[test]
 fn a_removed_fsm_leaves_no_file_and_no_row() {
     let cluster = filled(1, "");
-    // The way back from an upgrade has links of its own.
+    // The rollback data of an upgrade has its own hard links.
     cluster.coracle_ok(&["upgrade", FSM, &twin_of(&cluster, "rows")]);
     fill(&cluster, 1000..1200);
     checkpoint(&cluster);

@@ -1,4 +1,4 @@
-//! Tenants on real nodes: what one has is out of reach for others, and nobody gets more than his part.
+//! Tests tenant isolation and quotas on real nodes.
 
 mod functions;
 mod ownership;
@@ -16,10 +16,10 @@ use coracle_client::{
 use coracle_it::{Cluster, eventually, plugin};
 use tokio::task::JoinSet;
 
-/// For a busy machine to answer.
+/// A response timeout that allows for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Exit codes: not allowed; something is in the way.
+/// The exit codes for permission denied and for a conflict.
 const DENIED: Option<i32> = Some(4);
 
 /// An admin of the tenant `name`, who can run commands.
@@ -127,7 +127,7 @@ fn nobody_gets_more_than_his_quotas_and_others_go_on() {
     let full = shop.run(&["fsm", "create", "shop/more", plugin("kv").to_str().unwrap()]);
     assert!(said(&full).contains("may have 1 fsms"), "{}", said(&full));
 
-    // Ten seconds' worth may come at once.
+    // The quota allows a burst of ten seconds' worth.
     let refused = eventually("the quota to be used up", || {
         let output = shop.run(&["apply", "--timeout", "400ms", &orders, "put", "a", "1"]);
         match output.status.success() {
@@ -165,7 +165,7 @@ fn a_ledger_lets_only_the_owner_pay_whatever_commands_claim_and_whoever_leads() 
             .success()
     );
     for id in cluster.ids() {
-        // Two of the three do not lead and pass it on.
+        // Two of the three nodes are followers and forward the request.
         let endpoint = cluster.http(id);
         let pay = [
             "apply",
@@ -186,7 +186,7 @@ fn a_ledger_lets_only_the_owner_pay_whatever_commands_claim_and_whoever_leads() 
         );
     }
 
-    // Commands of many at once come in one entry, and each keeps its name.
+    // Concurrent commands share an entry, and each keeps its own caller.
     thread::scope(|scope| {
         for _ in 0..10 {
             for (payer, payee) in [(&alice, "bob"), (&bob, "alice")] {
@@ -267,7 +267,7 @@ fn the_audit_trail_says_who_did_what_also_after_a_restart_and_tells_no_secrets()
         let trail = trail + &std::fs::read_to_string(shop).expect("a tenant has a file of its own");
         let removals = trail.lines().filter(|line| line.contains("removeFsm"));
         let ended: Vec<_> = removals.map(|line| line.contains("not-found")).collect();
-        // A node that learns of the beginning and the end at once writes only the end, which says all.
+        // A node that learns of the start and the end together writes only the end record, which is complete.
         assert!(matches!(ended[..], [false, true] | [true]), "{trail}");
         for secret in [token.as_str(), "a-secret-value"] {
             assert!(!trail.contains(secret), "{secret} is in {trail}");
@@ -364,7 +364,7 @@ async fn settle(cluster: Client, endpoints: Vec<Endpoint>, plugin: DigestHex, nu
     assert_eq!(denied.code(), Some(Code::Forbidden));
 }
 
-/// `CORACLE_TENANTS` chooses another number of them, for instance 1000.
+/// `CORACLE_TENANTS` overrides the number of tenants, for example with 1000.
 #[test]
 fn many_tenants_have_an_fsm_each() {
     const AT_A_TIME: usize = 16;

@@ -21,7 +21,7 @@ fn timers_come_once_and_in_order_when_the_leader_is_killed() {
         schedule(&cluster, "ring", id, ms);
     }
     call(&cluster, "unschedule", json!({"method": "ring", "id": 2}));
-    // Moved, each to a later time than the one before. The method traps if it comes early.
+    // Reschedule each timer later than the previous one. The method traps if it fires early.
     schedule(&cluster, "ring", 3, 1000);
     schedule(&cluster, "ring", 1, 1500);
     cluster.kill(cluster.wait_for_fsm_leader("probe"));
@@ -102,7 +102,9 @@ fn a_timer_that_fails_shows_in_the_status_and_stops_nothing() {
     until(&cluster, "rang", &json!([1]));
     let timers = cluster.run(probe(&cluster).timers()).unwrap();
     let failures = timers.failures.iter();
-    let failures: Vec<_> = failures.map(|it| (&*it.method, &*it.code)).collect();
+    let failures: Vec<_> = failures
+        .map(|failure| (&*failure.method, &*failure.code))
+        .collect();
     assert_eq!(failures, [("boom", "trap"), ("nope", "refused")]);
     assert_eq!((timers.pending, timers.dormant), (0, 1));
     eventually("the status to say so", || {
@@ -147,7 +149,7 @@ fn a_machine_is_told_of_its_members() {
     assert_eq!(next(&cluster, &mut members).data["voters"], json!([1]));
     cluster.join(MemberRole::Voter);
     let told = [(); 2].map(|()| next(&cluster, &mut members).data);
-    let told = told.map(|it| json!([it["voters"], it["learners"]]));
+    let told = told.map(|event| json!([event["voters"], event["learners"]]));
     assert_eq!(told, [json!([[1], [2]]), json!([[1, 2], []])]);
     cluster.converged_chain("probe");
 }

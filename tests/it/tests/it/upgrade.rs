@@ -1,4 +1,4 @@
-//! A running fsm gets another plugin.
+//! Tests upgrading the plugin of a running fsm.
 
 use coracle_it::{Cluster, Load, eventually, plugin};
 

@@ -1,4 +1,5 @@
-//! The host finds by itself that a state does not come back: before an export or an upgrade, and in the background.
+//! Tests that the host detects states that do not restore correctly: before an export or upgrade, and in the
+//! background.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use serde_json::Value;
 /// Checks in the background come as soon as they can.
 const OFTEN: &str = "[snapshot]\ncheck_interval_ms = 1";
 
-/// Runs a line, in which `@name` is a file. Answers the exit code, and all that was printed.
+/// Runs a CLI command, in which `@name` is a file. Returns the exit code, and all that was printed.
 fn run(cluster: &Cluster, line: &str) -> (i32, String) {
     let file = |word: &str| match word.strip_prefix('@') {
         Some(name) => cluster.folder().join(name).display().to_string(),
@@ -89,7 +90,7 @@ fn a_backup_is_verified_only_if_it_restores_and_force_saves_it_all_the_same() {
         assert!(!Path::exists(&cluster.folder().join(file)));
 
         expect(&cluster, &format!("{save} --force"), 0, "not verified");
-        // Now there is a snapshot, which is no better for that.
+        // The snapshot now exists, but must still fail verification.
         expect(&cluster, &format!("{save}2"), 9, words);
         expect(
             &cluster,
@@ -253,7 +254,7 @@ fn a_check_in_the_background_is_on_the_quota_of_its_tenant() {
         "tenant create rich",
         "fsm create poor/n @notebook",
         "fsm create rich/n @notebook",
-        // Its one command takes all that it has.
+        // A single command exhausts this quota.
         "tenant quota poor fuel_per_second=1",
         "apply poor/n #",
         "apply rich/n #",

@@ -165,7 +165,7 @@ fn a_query_waits_over_http_and_on_the_command_line_and_is_asked_again_only_after
         .unwrap();
     until_watchers(&cluster, 1, 3);
     call(&cluster, "add", json!({"n": 1}));
-    assert_eq!(waiters.map(|it| Answer::read(it).body), [2, 2]);
+    assert_eq!(waiters.map(|waiter| Answer::read(waiter).body), [2, 2]);
     assert_eq!(command.wait_with_output().unwrap().stdout, b"2\n");
 }
 

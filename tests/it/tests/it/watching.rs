@@ -1,4 +1,4 @@
-//! Events on real nodes: without a gap or a repeat, or the watcher is told.
+//! Tests that watchers receive events without gaps or duplicates, or else an error.
 
 use coracle_client::{Client, Code, FsmState, WatchFrom};
 use coracle_it::{Cluster, eventually};

@@ -1,5 +1,5 @@
-//! What Coracle is for, in one test: three real nodes keep a plugin's state through a kill and an
-//! upgrade. `cargo xtask test` ends with it.
+//! A smoke test: three real nodes keep a plugin's state through a kill and an upgrade. It is the last step of `cargo
+//! xtask test`.
 
 use coracle_it::{Cluster, Load, plugin};
 

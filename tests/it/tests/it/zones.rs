@@ -1,4 +1,4 @@
-//! Commits that wait for two zones, and the way out when one is lost.
+//! Tests commits that require two zones, and recovery from the loss of a zone.
 
 use coracle_it::{Cluster, TOKEN, eventually};
 

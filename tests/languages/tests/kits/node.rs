@@ -118,7 +118,7 @@ async fn call(client: &Client, fsm: &str, step: &Value, at: usize) -> Result<Val
     let text = |reply: &[u8]| Value::from(String::from_utf8_lossy(reply));
     let (methods, options) = (client.fsm(fsm), QueryOptions::default());
     Ok(
-        match ["apply", "query", "call", "ask"].map(|it| step[it].as_str().map(str::to_owned)) {
+        match ["apply", "query", "call", "ask"].map(|verb| step[verb].as_str().map(str::to_owned)) {
             [Some(command), ..] => text(&client.apply(fsm, command.into()).await?.reply),
             [_, Some(query), ..] => text(&client.query(fsm, query.into(), options).await?.reply),
             // With a key it goes by HTTP, where the node checks it against the schema too.
@@ -148,7 +148,7 @@ fn outcome_of(error: &ClientError) -> Value {
     }
 }
 
-/// Waits for as many events as a step wants, and for its counts of timers. An event too many shows in the next such step.
+/// Waits for the events and timer counts that a step expects. A surplus event is detected by the next such step.
 fn awaited(cluster: &Cluster, fsm: &str, watch: &mut Option<Watch>, wanted: &Value) -> Value {
     let fsm = cluster.client().fsm(fsm);
     let watch = watch.get_or_insert_with(|| {
@@ -163,9 +163,11 @@ fn awaited(cluster: &Cluster, fsm: &str, watch: &mut Option<Watch>, wanted: &Val
         json!([event.topic, event.data])
     }));
     eventually("the timers of the step", || {
-        let timers = cluster.run(fsm.timers()).map_err(|it| it.to_string())?;
+        let timers = cluster
+            .run(fsm.timers())
+            .map_err(|error| error.to_string())?;
         let seen = json!({"events": events, "pending": timers.pending, "dormant": timers.dormant});
-        match ["pending", "dormant"].map(|it| seen[it] == wanted[it]) {
+        match ["pending", "dormant"].map(|field| seen[field] == wanted[field]) {
             [true, true] => Ok(seen),
             _ => Err(seen.to_string()),
         }

@@ -1,5 +1,5 @@
-//! The columns of the matrix. Each test brings the asked node into a condition, shows that it is in it, fills a sheet,
-//! and ends the condition.
+//! The columns of the matrix. Each test puts the target node into a condition, verifies the condition, sends every
+//! row's request, and ends the condition.
 
 mod disks;
 mod healthy;

@@ -1,11 +1,11 @@
-//! The fsms and plugins of a stage. An operation that could disturb another has an fsm of its own.
+//! The fsms and plugins of the test cluster. Operations that could interfere with each other use separate fsms.
 
 use std::sync::LazyLock;
 
 use sha2::{Digest as _, Sha256};
 
 pub(crate) const COMMANDS: &str = "commands";
-/// The fsm that nothing changes while the node is asked.
+/// The fsm that no row modifies.
 pub(crate) const READS: &str = "reads";
 pub(crate) const TIMERS: &str = "timers";
 pub(crate) const TABLES: &str = "tables";
@@ -31,7 +31,7 @@ pub(crate) const LINKED: &str = "linked";
 pub(crate) const SENDER: &str = "sender";
 pub(crate) const RECEIVER: &str = "receiver";
 
-/// The asked node may have missed the creation, the removal and the upgrade of these three fsms.
+/// The target node may have missed the creation, the removal and the upgrade of these three fsms.
 pub(crate) const CREATED: &str = "created";
 pub(crate) const REMOVED: &str = "removed";
 /// The fsm that is upgraded from [`PLAIN`] to [`PROBE`].

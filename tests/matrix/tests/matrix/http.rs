@@ -1,4 +1,4 @@
-//! Plain HTTP/1.1. A client library would retry, or go to another node, and so hide what the asked one has said.
+//! A minimal HTTP/1.1 client. A client library would retry or fail over, and hide the target node's response.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -85,7 +85,7 @@ impl Request {
         }
         let bytes = [head.as_bytes(), b"\r\n", &self.body].concat();
         Pending(TcpStream::connect(address).inspect(|mut stream| {
-            // A node may answer before it has taken the body. If it has not, reading fails too.
+            // A node may respond before reading the body. Any other write error also makes the read fail.
             let _ = stream.write_all(&bytes);
         }))
     }
@@ -98,7 +98,7 @@ impl Pending {
         stream.set_read_timeout(Some(timeout))?;
         let mut stream = BufReader::new(stream);
         let first = line(&mut stream)?;
-        let status = first.split(' ').nth(1).and_then(|it| it.parse().ok());
+        let status = first.split(' ').nth(1).and_then(|code| code.parse().ok());
         let mut response = Response {
             status: status.ok_or_else(|| io::Error::other(first.clone()))?,
             ..Response::default()
@@ -125,7 +125,7 @@ impl Pending {
 }
 
 impl Response {
-    /// Returns the body as JSON, or `null` if it is none.
+    /// Returns the body as JSON, or `null` if it is not valid JSON.
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
@@ -142,7 +142,7 @@ impl Response {
 /// A body in the transfer encoding `chunked`.
 struct Chunks {
     stream: BufReader<TcpStream>,
-    /// Bytes of the present chunk.
+    /// The unread bytes of the current chunk.
     left: u64,
     has_ended: bool,
 }

@@ -1,31 +1,31 @@
-//! Whether a verdict is true. Every rule is from the manual.
+//! Checks a node's response against the actual state, using only rules from the manual.
 
 mod planted;
 
 use crate::manual::documented;
 use crate::verdict::{Outcome, Problem, Verdict};
 
-/// The name of the token with which the node is asked.
+/// The name of the token used for requests to the target node.
 pub(crate) const CALLER: &str = "ann";
 
-/// Each time that a request has had its effect, with the caller that was noted.
+/// The recorded caller for each time that a request took effect.
 pub(crate) type Traces = Vec<Option<String>>;
 
-/// One request through one node, and what came of it.
+/// The result of one request through one node.
 #[derive(Debug, Clone)]
 pub(crate) struct Cell {
     pub(crate) verdict: Verdict,
-    /// The exact code that a healthy leader answers, if that is no success.
+    /// The exact error code that a healthy leader returns, if the request should fail.
     pub(crate) refusal: Option<&'static str>,
-    /// Whether the node has to give the leader's answer, so that no error will do.
+    /// Whether the node must respond as the leader would, so that no other error is acceptable.
     pub(crate) must_serve: bool,
-    /// Exact codes that are not retryable, but true of this node.
+    /// Exact codes that are not retryable, but are correct in this node's condition.
     pub(crate) true_here: Vec<&'static str>,
     /// How the content of a success differs from the state.
     pub(crate) difference: Option<String>,
-    /// Whether the leader's answer goes with an effect.
+    /// Whether the request changes state when the leader handles it.
     pub(crate) has_effect: bool,
-    /// What the leader shows right after the verdict, and when the condition has ended.
+    /// The effects visible on the leader right after the response, and after the condition ended.
     pub(crate) traces: Vec<Traces>,
 }
 
@@ -35,14 +35,14 @@ pub(crate) enum Fault {
     /// The code, its status or `retryable` is not as in the table of errors.
     Undocumented,
     RetryAfterThoughItMayHaveRun,
-    /// An error that no retry mends, which the leader would not give.
+    /// A non-retryable error that the leader would not return.
     UntrueError,
     NotServed,
     SuccessInsteadOf(&'static str),
     Differs(String),
     SaidAppliedButWasNot,
     SaidNotAppliedButWas,
-    /// A refusal, a plan or a repetition has changed something.
+    /// A refusal, a dry run or a duplicate request changed the state.
     LeftATrace,
     AppliedTimes(usize),
     AppliedAndThenLost,
@@ -72,7 +72,7 @@ impl Cell {
                 instead.into_iter().chain(differs).collect()
             }
         };
-        faults.extend(self.traces.iter().find_map(|it| self.fault_in(it)));
+        faults.extend(self.traces.iter().find_map(|trace| self.fault_in(trace)));
         if !self.traces.is_sorted_by_key(Vec::len) {
             faults.push(Fault::AppliedAndThenLost);
         }
@@ -81,11 +81,11 @@ impl Cell {
 
     fn faults_of(&self, problem: &Problem) -> Vec<Fault> {
         let mut faults = Vec::new();
-        // What has run is not to be sent again, whatever its code.
+        // An applied request must not be retried, whatever its error code.
         let has_run = problem.outcome == Outcome::Applied;
-        let is_documented = documented(&problem.code).is_some_and(|it| {
-            u64::from(it.status) == problem.status
-                && problem.is_retryable == (it.is_retryable && !has_run)
+        let is_documented = documented(&problem.code).is_some_and(|entry| {
+            u64::from(entry.status) == problem.status
+                && problem.is_retryable == (entry.is_retryable && !has_run)
         });
         if !is_documented {
             faults.push(Fault::Undocumented);
@@ -97,11 +97,11 @@ impl Cell {
         if self.refusal == Some(code) {
             return faults;
         }
-        let is_passing = documented(&problem.code).is_some_and(|it| it.is_retryable);
+        let is_passing = documented(&problem.code).is_some_and(|entry| entry.is_retryable);
         if !is_passing && !self.true_here.contains(&code) {
             faults.push(Fault::UntrueError);
         } else if self.must_serve && problem.code != "outcome-unknown" {
-            // Any cluster may lose an answer in an election, so that one is let pass.
+            // An election can lose a response in any cluster, so that error is tolerated.
             faults.push(Fault::NotServed);
         }
         faults
@@ -128,7 +128,7 @@ impl Cell {
 /// How fresh the answer to a query has to be.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Freshness {
-    /// It reflects every acknowledged command.
+    /// The result reflects every acknowledged command.
     Latest,
     Stale,
 }
@@ -147,7 +147,7 @@ pub(crate) fn query(entries: u64, at: u64, all: &[u64], asked: Freshness) -> Res
     }
 }
 
-/// Checks the numbers of the events that a watch has given, which began behind the number `after`.
+/// Checks the event numbers received by a watch that started after event `after`.
 pub(crate) fn watch(numbers: &[u64], after: u64) -> Result<(), String> {
     let is_whole = numbers.iter().zip(after + 1..).all(|(is, due)| *is == due);
     let whole = is_whole.then_some(());

@@ -1,4 +1,4 @@
-//! A healthy node, through which the tests change the state and learn what is true.
+//! A client of a healthy node, through which tests change and inspect the actual state.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) fn transfer(id: &str) -> Value {
 }
 
 impl Leader {
-    /// The first answer that is not retryable. The request must bear repeating.
+    /// Retries an idempotent request, and returns the first response that is not retryable.
     pub(crate) fn ask(&self, request: Request) -> Response {
         let request = request.header_unless_set("Coracle-Timeout", "60s");
         eventually("the leader's answer", || {
@@ -59,13 +59,13 @@ impl Leader {
         self.must(Request::new(line).json(body)).json()
     }
 
-    /// Applies a command once. Its name is its key too.
+    /// Applies a command exactly once, using `name` as the idempotency key.
     pub(crate) fn apply(&self, fsm: &str, name: &str, command: &str) -> Response {
         let request = Request::new(&format!("POST /v1/fsms/{fsm}/apply"));
         self.ask(request.header("Idempotency-Key", name).bytes(command))
     }
 
-    /// Calls a command of the bank once; answers its entry in the journal.
+    /// Calls a bank command exactly once, and returns its journal entry.
     pub(crate) fn call(&self, fsm: &str, method: &str, arguments: &Value) -> Value {
         let name = format!("{:.64}", arguments["id"].as_str().unwrap());
         let response = self.apply(fsm, &name, &format!("{method} {arguments}"));
@@ -89,15 +89,15 @@ impl Leader {
         let journal = self.journal(fsm).into_iter();
         let entries = journal.filter(|entry| entry["id"] == id);
         entries
-            .map(|it| it["caller"].as_str().map(String::from))
+            .map(|entry| entry["caller"].as_str().map(String::from))
             .collect()
     }
 
-    /// The changes in an fsm's history whose kind begins so.
+    /// Returns the changes in an fsm's history whose kind starts with `kind`.
     pub(crate) fn changes(&self, fsm: &str, kind: &str) -> Vec<Value> {
         let history = self.get(&format!("/v1/fsms/{fsm}/history"));
         let mut changes = history["changes"].as_array().unwrap().clone();
-        changes.retain(|it| it["kind"].as_str().unwrap().starts_with(kind));
+        changes.retain(|change| change["kind"].as_str().unwrap().starts_with(kind));
         changes
     }
 
@@ -107,7 +107,7 @@ impl Leader {
         (response.status == 200).then(|| response.json())
     }
 
-    /// Who leads an fsm, or the directory.
+    /// Returns the leader of an fsm, or of the cluster directory for `None`.
     pub(crate) fn leader_of(&self, fsm: Option<&str>) -> Option<u64> {
         let verified = self.change("POST /v1/leader/verify", &json!({"fsm": fsm}));
         verified["leader"].as_u64()

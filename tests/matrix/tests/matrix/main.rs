@@ -1,7 +1,7 @@
-//! Each operation on an fsm, through a node in each condition: its verdict must agree with the state.
+//! Sends each fsm operation through a node in each condition, and checks that the response agrees with the state.
 //!
-//! A test of `conditions` sets up a `stage`, brings one node into its condition, and sends all `rows` through that node.
-//! Each answer is a cell, which the `judge` holds against the `manual` and against what the `leader` shows.
+//! A test in `conditions` starts a cluster (`stage`), puts the target node into a condition, and sends all requests
+//! (`rows`) through it. `judge` checks each response against the `manual` and the state on the `leader`.
 #![expect(clippy::unwrap_used, reason = "a step that fails fails its test")]
 
 mod conditions;

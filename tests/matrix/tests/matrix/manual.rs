@@ -14,7 +14,7 @@ pub(crate) fn documented(code: &str) -> Option<Documented> {
     errors.lines().find_map(|line| {
         let cells: Vec<&str> = line
             .split('|')
-            .map(|it| it.trim_matches([' ', '`']))
+            .map(|cell| cell.trim_matches([' ', '`']))
             .collect();
         match cells[..] {
             ["", name, status, _, retryable, ..] if name == code => Some(Documented {
@@ -28,7 +28,7 @@ pub(crate) fn documented(code: &str) -> Option<Documented> {
 
 #[test]
 fn the_table_of_errors_can_be_read() {
-    let row = |code| documented(code).map(|it| (it.status, it.is_retryable));
+    let row = |code| documented(code).map(|entry| (entry.status, entry.is_retryable));
     assert_eq!(row("timeout"), Some((504, true)));
     assert_eq!(row("not-found"), Some((404, false)));
     assert_eq!(row("sorry"), None);

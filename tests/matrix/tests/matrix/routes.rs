@@ -138,7 +138,7 @@ fn complaints(description: &Value) -> Vec<String> {
     }
     let mut known: BTreeSet<_> = rows::all()
         .iter()
-        .map(|it| it.operation.to_owned())
+        .map(|row| row.operation.to_owned())
         .collect();
     let mut complaints = Vec::new();
     for (reason, operations) in WITHOUT_A_ROW {
@@ -149,11 +149,11 @@ fn complaints(description: &Value) -> Vec<String> {
         }
     }
     let new = described.difference(&known);
-    complaints.extend(new.map(|it| format!("{it} has no row in tests/matrix")));
+    complaints.extend(new.map(|operation| format!("{operation} has no row in tests/matrix")));
     complaints.extend(
         known
             .difference(&described)
-            .map(|it| format!("{it} is gone")),
+            .map(|operation| format!("{operation} is gone")),
     );
     complaints
 }

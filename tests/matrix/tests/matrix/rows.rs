@@ -1,4 +1,4 @@
-//! The rows of the matrix: an operation, one way to use it, and what the manual promises of that.
+//! The rows of the matrix. Each row is one use of an operation, with the result that the manual guarantees.
 
 mod changes;
 mod commands;
@@ -11,30 +11,31 @@ use std::fmt;
 
 use crate::trial::{Answer, Trial};
 
-/// How much a node has to serve; each includes those before it. For the rest, a true error will do.
+/// The requests that a node must serve. Each level includes the previous ones. Other requests may fail with a correct
+/// error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Serves {
     Nothing,
     Commands,
     Queries,
-    /// All that needs no state on the asked node.
+    /// Requests that need no state on the target node.
     TheCluster,
-    /// Also what needs a replica there: stale queries, rehearsals, and verifying its leader.
+    /// Requests that need a local replica: stale queries, dry runs, and leader verification.
     ItsState,
-    /// Also the routes about its own files and its own log.
+    /// Requests for the node's own files and log.
     ItsFiles,
-    /// No node has to: even a healthy one may refuse such a row.
+    /// Requests that even a healthy node may reject.
     Everything,
 }
 
 #[derive(Debug)]
 pub(crate) struct Row {
-    /// As `/openapi.json` has it.
+    /// The operation, as listed in `/openapi.json`.
     pub(crate) operation: &'static str,
     pub(crate) case: &'static str,
     pub(crate) fsm: &'static str,
     pub(crate) needs: Serves,
-    /// A batch has an answer for each line.
+    /// Sends the request. A batch returns one result per line.
     pub(crate) send: fn(&Trial<'_>) -> Vec<Answer>,
 }
 

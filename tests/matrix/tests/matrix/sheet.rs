@@ -6,14 +6,14 @@ use crate::rows::{self, Row, Serves};
 use crate::stage::{Stage, each};
 use crate::trial::{Answer, Trial};
 
-/// What a node may say that lacks a file or an entry, on a route about its own.
+/// The errors allowed when a node lacks a requested local file or log entry.
 const NOT_HERE: &[&str] = &["not-found", "conflict"];
 
 #[must_use = "its cells are judged when the condition has ended"]
 pub(crate) struct Sheet(Vec<(&'static Row, Answer)>);
 
 impl Sheet {
-    /// Sends all rows at once. `true_here` are the errors that the condition makes true, beside the retryable ones.
+    /// Sends all rows concurrently. `true_here` lists the non-retryable errors that are correct in this condition.
     #[expect(
         clippy::print_stdout,
         reason = "the test's own output explains its failure"
@@ -40,7 +40,7 @@ impl Sheet {
             }
             answers
                 .into_iter()
-                .map(|it| (row, it, seconds))
+                .map(|answer| (row, answer, seconds))
                 .collect::<Vec<_>>()
         });
         let shown = cells.into_iter().flatten().map(|(row, answer, seconds)| {

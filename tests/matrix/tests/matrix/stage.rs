@@ -1,4 +1,4 @@
-//! A small cluster with all the fsms that the rows need. n1 leads and stays healthy; n3 is the one that is asked.
+//! A small cluster with the fsms that the rows need. n1 leads and stays healthy. n3 is the target of the requests.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -17,36 +17,42 @@ use crate::rows::links;
 pub(crate) const LEADER: u64 = 1;
 pub(crate) const ASKED: u64 = 3;
 
-/// The id of the command that each bank gets when the cluster moves on. No four of its bytes occur
-/// elsewhere, so it can be found in compressed memory too.
+/// The id of the command that `Stage::move_on` sends to each bank. No four-byte substring occurs elsewhere, so the id
+/// stays searchable in compressed memory.
 pub(crate) const LATEST: &str = "Qx7Zk2Wv9Jq4Xz";
 
 /// Leaders stay where a test has put them, and replicas stay awake.
 const SETTINGS: &str = "\n[raft]\nspread_after_ms = 0\n[snapshot]\nsleep_after_ms = 0\n";
 
-/// How long nothing must be applied before it is believed that no request is still on its way.
+/// How long nothing must be applied before the test assumes that no request is in flight.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// A new node compiles each plugin first, and its compiler gives way to the tests beside it.
+/// The timeout for catching up. A new node first compiles each plugin, at a lower priority than concurrent tests.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(crate) struct Stage {
     pub(crate) cluster: Cluster,
     pub(crate) asked: u64,
-    /// The way to n1, with the same token as the requests to the asked node.
+    /// A client of n1, with the same token as the requests to the target node.
     pub(crate) leader: Leader,
     /// Exports of the first state, by their fsm.
     pub(crate) saved: BTreeMap<&'static str, Saved>,
-    /// Watches and waits that began while the asked node was healthy, by their id.
+    /// Watches and waits that started while the target node was healthy, by id.
     pub(crate) listeners: Mutex<BTreeMap<&'static str, Pending>>,
 }
 
-/// Does the same for each item, all at once.
+/// Runs `work` on all items concurrently.
 pub(crate) fn each<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     std::thread::scope(|scope| {
-        let threads: Vec<_> = items.iter().map(|it| scope.spawn(|| work(it))).collect();
-        threads.into_iter().map(|it| it.join().unwrap()).collect()
+        let threads: Vec<_> = items
+            .iter()
+            .map(|item| scope.spawn(|| work(item)))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
     })
 }
 
@@ -55,7 +61,7 @@ impl Stage {
         Self::with(3, |cluster| cluster.start_node(ASKED))
     }
 
-    /// Founds a cluster of so many nodes. `start` starts the asked node, if that is among them.
+    /// Starts a cluster of `founders` nodes. `start` starts the target node, if it is a founder.
     pub(crate) fn with(founders: u64, start: impl FnOnce(&mut Cluster)) -> Self {
         let mut cluster = Cluster::init(founders);
         for node in cluster.ids() {
@@ -129,12 +135,13 @@ impl Stage {
         self.leader.change(&line, &json!({"to": fsms::RECEIVER}));
     }
 
-    /// Has a node lead the directory and the fsms. The one whose leadership a row moves stays with n1.
+    /// Transfers leadership of the cluster directory and the fsms to `node`. The fsm used by the leadership transfer
+    /// row stays on n1.
     pub(crate) fn let_lead(&self, node: u64) {
         let mut groups = vec![None];
         let listed = self.leader.get("/v1/fsms");
         let listed = listed["fsms"].as_array().unwrap().iter();
-        groups.extend(listed.map(|it| it["name"].as_str()));
+        groups.extend(listed.map(|fsm| fsm["name"].as_str()));
         each(&groups, |fsm| {
             let to = if *fsm == Some(fsms::TRANSFER) {
                 LEADER
@@ -150,7 +157,7 @@ impl Stage {
         });
     }
 
-    /// Changes each fsm through the leader, so that an answer from what the asked node knew before is wrong.
+    /// Changes each fsm through the leader, so that stale responses from the target node are detectably wrong.
     pub(crate) fn move_on(&self) {
         let leader = &self.leader;
         each(fsms::BANKS, |fsm| {
@@ -165,18 +172,18 @@ impl Stage {
         leader.call(fsms::TABLES, "put", &row);
         let limits = json!({"limits": {"log_bytes": 1000}});
         leader.change(&format!("PATCH /v1/fsms/{}/limits", fsms::READS), &limits);
-        // An upgrade may wait for a node that is unwell for most of its time. Here a second one does no harm.
+        // An upgrade may spend most of its timeout waiting for an unhealthy node. Repeating it is harmless here.
         let upgrade = Request::new(&format!("POST /v1/fsms/{}/upgrade", fsms::UPGRADED));
         let upgrade = upgrade.json(&json!({"plugin": PROBE.digest}));
         leader.must(upgrade.header("Coracle-Timeout", "8s"));
         leader.must(Request::new(&format!("DELETE /v1/fsms/{}", fsms::REMOVED)));
         self.create(fsms::CREATED, &BANK.digest);
         self.link(fsms::LINKED, links::LATEST);
-        // The first trials take longer than a node that is unwell is given for its answer.
+        // The first rollback dry runs take longer than the timeout of requests to an unhealthy node.
         eventually("the ways back to be tried", || {
             let history = leader.get(&format!("/v1/fsms/{}/history", fsms::UPGRADED));
             let mut ways = history["ways"].as_array().into_iter().flatten();
-            (ways.all(|it| it["untried"].is_null()))
+            (ways.all(|way| way["untried"].is_null()))
                 .then_some(())
                 .ok_or(history.to_string())
         });
@@ -188,7 +195,7 @@ impl Stage {
         });
     }
 
-    /// A node, to be asked about itself.
+    /// Returns a client for requests about a specific node.
     pub(crate) fn node(&self, node: u64) -> Leader {
         Leader {
             address: self.cluster.addresses(node).1,
@@ -204,34 +211,37 @@ impl Stage {
         }
     }
 
-    /// Waits until these fsms have a state on the asked node.
+    /// Waits until these fsms are in `state` on the target node.
     pub(crate) fn wait_for(&self, names: &[&str], state: FsmState) {
         eventually(&format!("fsms to be {state}"), || {
             let fsms = self.cluster.status(self.asked)?.fsms;
-            let has_it = |name: &str| fsms.iter().any(|it| it.name == name && it.state == state);
+            let has_it = |name: &str| {
+                fsms.iter()
+                    .any(|fsm| fsm.name == name && fsm.state == state)
+            };
             let others: Vec<_> = names.iter().filter(|name| !has_it(name)).collect();
-            let states: Vec<_> = fsms.iter().map(|it| (&it.name, it.state)).collect();
+            let states: Vec<_> = fsms.iter().map(|fsm| (&fsm.name, fsm.state)).collect();
             let all = others.is_empty().then_some(());
             all.ok_or_else(|| format!("{others:?} are not: {states:?}"))
         });
     }
 
-    /// Whether the asked node lacks entries of the fsm that no row changes.
+    /// Returns true if the target node lacks entries of the fsm that no row modifies.
     pub(crate) fn is_behind(&self) -> bool {
         let status = self.cluster.fsm_status(self.asked, fsms::READS).unwrap();
         status.applied_index < self.leader.last_index(fsms::READS)
     }
 
-    /// Waits until the asked node runs each of its replicas, and has applied what n1 has.
+    /// Waits until all replicas on the target node are running and have caught up with n1.
     pub(crate) fn wait_until_caught_up(&self) {
         eventually_for(CATCH_UP_TIMEOUT, "the asked node to catch up", || {
             let goals = self.cluster.status(LEADER)?.fsms;
             let own = self.cluster.status(self.asked)?.fsms;
             goals.iter().try_for_each(|goal| {
-                let own = own.iter().find(|it| it.name == goal.name);
-                let has_it = own.is_some_and(|it| {
-                    it.state == FsmState::Elsewhere
-                        || it.state == FsmState::Running && it.applied_index >= goal.applied_index
+                let own = own.iter().find(|fsm| fsm.name == goal.name);
+                let has_it = own.is_some_and(|fsm| {
+                    fsm.state == FsmState::Elsewhere
+                        || fsm.state == FsmState::Running && fsm.applied_index >= goal.applied_index
                 });
                 has_it
                     .then_some(())
@@ -240,12 +250,12 @@ impl Stage {
         });
     }
 
-    /// Waits until whatever the asked node had held back has arrived.
+    /// Waits until any requests delayed by the target node have been applied.
     pub(crate) fn settle(&self) {
         self.wait_until_caught_up();
         let applied = || {
             let fsms = self.cluster.status(LEADER).unwrap().fsms.into_iter();
-            fsms.map(|it| (it.name, it.applied_index))
+            fsms.map(|fsm| (fsm.name, fsm.applied_index))
                 .collect::<Vec<_>>()
         };
         eventually("the cluster to be quiet", || {

@@ -1,4 +1,4 @@
-//! What a row has at hand to send its request, and to say what it expects.
+//! Helpers with which a row sends its request and declares the expected result.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use crate::rows::Row;
 use crate::stage::Stage;
 use crate::verdict::Verdict;
 
-/// The deadline of a request that may fail: many do by running into it.
+/// The timeout of a request that may fail. It is short because many such requests time out.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The deadline of a request that has to succeed, on a machine that may be busy.
@@ -32,7 +32,7 @@ pub(crate) struct Trial<'a> {
     pub(crate) must_serve: bool,
 }
 
-/// Asks the leader for the traces of a request.
+/// A function that reads a request's effects from the leader.
 type Look = Box<dyn Fn(&Leader) -> Traces + Send>;
 
 type Check = Box<dyn FnOnce(&Leader) -> Result<(), String> + Send>;
@@ -61,7 +61,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Sends a request to the asked node, without waiting for the answer.
+    /// Sends a request to the target node, without waiting for the response.
     pub(crate) fn begin(&self, request: &Request) -> Pending {
         let (_, address) = self.stage.cluster.addresses(self.stage.asked);
         request.send(&address, &self.leader.token)
@@ -75,8 +75,8 @@ impl Trial<'_> {
         self.persist(|| self.send_once(request))
     }
 
-    /// Where the node has to serve, tries for as long as it invites that. If such an invitation was
-    /// untrue, the request has its effect twice.
+    /// If the node must serve, retries while the response says that retrying is safe. If that claim is false, the
+    /// request takes effect twice.
     pub(crate) fn persist(&self, mut attempt: impl FnMut() -> Answer) -> Answer {
         let began = Instant::now();
         loop {
@@ -89,7 +89,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Sends a request to the asked node and to the leader. These fields must be equal, or else all.
+    /// Compares the responses of the target node and the leader in `fields`, or entirely if `fields` is empty.
     pub(crate) fn compare(&self, request: Request, fields: &[&str]) -> Answer {
         self.send(&request).check(|response| {
             let (own, leaders) = (response.json(), self.leader.must(request).json());
@@ -97,7 +97,7 @@ impl Trial<'_> {
                 [] => equal(&own, &leaders),
                 _ => fields
                     .iter()
-                    .try_for_each(|it| equal(&own[it], &leaders[it])),
+                    .try_for_each(|field| equal(&own[field], &leaders[field])),
             }
         })
     }
@@ -133,7 +133,7 @@ impl Answer {
         self
     }
 
-    /// Checks a success when the condition has ended, for a check that needs the asked node's help.
+    /// Defers a check of a successful response until the condition has ended, because the check needs the target node.
     pub(crate) fn check_later(
         mut self,
         check: impl FnOnce(&Leader) -> Result<(), String> + Send + 'static,
@@ -151,20 +151,20 @@ impl Answer {
         }
     }
 
-    /// The leader would answer with this exact code.
+    /// Declares the exact error code that the leader would return.
     pub(crate) fn refused_with(mut self, code: &'static str) -> Self {
         self.cell.refusal = Some(code);
         self
     }
 
-    /// The request has an effect, which `look` finds.
+    /// Declares that the request has an effect, which `look` detects.
     pub(crate) fn leaves(mut self, look: impl Fn(&Leader) -> Traces + Send + 'static) -> Self {
         self.cell.has_effect = true;
         self.look = Some(Box::new(look));
         self
     }
 
-    /// The request has an effect that notes no caller and shows only once, which `is` finds.
+    /// Declares an effect that `is` detects, and that records neither a caller nor repetitions.
     pub(crate) fn makes_true(self, is: impl Fn(&Leader) -> bool + Send + 'static) -> Self {
         self.leaves(move |leader| vec![Some(CALLER.to_owned()); is(leader).into()])
     }

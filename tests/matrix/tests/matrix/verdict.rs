@@ -1,4 +1,4 @@
-//! What a node has said of a request.
+//! Classifies a node's response to a request.
 
 use std::{fmt, io};
 
@@ -10,7 +10,7 @@ use crate::http::Response;
 pub(crate) enum Verdict {
     Success,
     Problem(Problem),
-    /// Silence, a broken connection, or an error that is no problem document.
+    /// A timeout, a broken connection, or an error that is not a problem document.
     Missing(String),
 }
 
@@ -25,11 +25,11 @@ pub(crate) enum Outcome {
 pub(crate) struct Problem {
     pub(crate) status: u64,
     pub(crate) code: String,
-    /// The end of its `type`.
+    /// The last segment of the problem's `type`.
     pub(crate) exact_code: String,
     pub(crate) outcome: Outcome,
     pub(crate) is_retryable: bool,
-    /// The header, which promises that nothing was applied.
+    /// Whether `Retry-After` is present, which guarantees that nothing was applied.
     pub(crate) has_retry_after: bool,
     pub(crate) detail: String,
 }
@@ -58,7 +58,7 @@ impl Verdict {
         })
     }
 
-    /// A problem by itself, as a batch or a watch has it.
+    /// Parses a problem document without an HTTP response, as found in a batch or a watch.
     pub(crate) fn of_document(document: &Value) -> Self {
         let text = |field: &str| document[field].as_str();
         let read = || {

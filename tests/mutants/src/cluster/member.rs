@@ -1,4 +1,4 @@
-//! One replica: its core, its disk, and what is on its way there.
+//! A simulated replica: its Raft core, its disk, and its pending writes.
 
 use std::collections::VecDeque;
 
@@ -7,16 +7,16 @@ use coracle_proto::{
     LogId, PersistId, Raft, SnapshotMeta, Term,
 };
 
-/// A log, as it is on a disk or is going to be.
+/// The contents of a log, either durable or including pending writes.
 #[derive(Debug, Clone)]
 pub(super) struct Image {
     pub(super) hard_state: HardState,
-    /// The snapshot that the log stands on.
+    /// The snapshot that precedes the log.
     pub(super) floor: SnapshotMeta,
     pub(super) entries: Vec<Entry>,
 }
 
-/// A write on its way.
+/// A pending write.
 #[derive(Debug, Clone)]
 struct Write {
     id: PersistId,
@@ -38,11 +38,11 @@ pub(super) struct Written {
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) raft: Raft,
-    /// The disk does not finish what it has begun.
+    /// Whether the disk is stalled.
     pub(super) hangs: bool,
-    /// What a crash leaves.
+    /// The log that survives a crash.
     pub(super) durable: Image,
-    /// What the core takes its log to be.
+    /// The log as the core sees it, including pending writes.
     pub(super) asked: Image,
     config: Config,
     writes: VecDeque<Write>,
@@ -142,7 +142,7 @@ impl Member {
         self.raft = Raft::new(self.config.clone(), self.durable.initial(), now, 0);
     }
 
-    /// Takes the effects that write.
+    /// Queues the write that an effect requests.
     pub(super) fn take(&mut self, effect: Effect) {
         let write = match effect {
             Effect::Persist {

@@ -1,4 +1,4 @@
-//! What must never happen, whatever the story.
+//! The Raft invariants that are checked in every scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,13 @@ pub(super) struct Rules {
     broken: Option<String>,
     leaders: BTreeMap<Term, ReplicaId>,
     votes: BTreeMap<(ReplicaId, Term), ReplicaId>,
-    /// How up to date a candidate said that it is.
+    /// The last log position that each candidate claimed.
     candidates: BTreeMap<(ReplicaId, Term), LogId>,
     committed: BTreeMap<Index, (Term, Bytes)>,
     /// Per read that is not answered, what was committed when it began.
     reads: BTreeMap<ReadId, Index>,
     commits: BTreeMap<ReplicaId, Index>,
-    /// What each replica counted by when it moved last.
+    /// Each replica's configuration after its latest step.
     configurations: BTreeMap<ReplicaId, Configuration>,
 }
 
@@ -114,7 +114,7 @@ impl Rules {
         }
     }
 
-    /// A vote or a pre-vote goes only to who is up to date, and is of this time.
+    /// Checks that a vote or pre-vote goes only to a candidate whose log and term are up to date.
     fn grant(&mut self, voter: &Member, envelope: &Envelope) {
         let Envelope { from, to, term, .. } = envelope;
         let (own, last) = (voter.asked.hard_state.term, voter.asked.last());
@@ -160,7 +160,7 @@ impl Rules {
         }
     }
 
-    /// Looks at the replica that has just moved.
+    /// Checks the replica that has just taken a step.
     pub(super) fn after(&mut self, members: &BTreeMap<u64, Member>, node: u64) {
         let member = &members[&node];
         let status = member.raft.status();
@@ -209,7 +209,7 @@ impl Rules {
         }
     }
 
-    /// What a leader takes for the match of a peer is one.
+    /// Checks that each peer's log matches the leader's up to the recorded match index.
     fn matches(&mut self, members: &BTreeMap<u64, Member>, leader: &Member) {
         for peer in leader.raft.status().peers {
             let Some(member) = members.get(&peer.id.node.0) else {
@@ -243,7 +243,8 @@ impl Rules {
         };
         let holds = |id: &ReplicaId| {
             let member = members.get(&id.node.0);
-            member.is_some_and(|it| it.raft.status().id == *id && it.durable.holds(entry))
+            member
+                .is_some_and(|member| member.raft.status().id == *id && member.durable.holds(entry))
         };
         // A change counts from its append, that is, from the next step on.
         let now = leader.raft.status().configuration;

@@ -1,4 +1,4 @@
-//! State machines, sessions, waiters.
+//! Scenarios for mutants of the apply loop, sessions and waiters.
 
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Answer, NotApplied};
@@ -122,7 +122,7 @@ pub(super) fn waiter_by_index_alone() -> Outcome {
     )
 }
 
-/// Two traps: the second rebuild passes over the first.
+/// Two commands trap. The second rebuild must skip the first trapping command.
 pub(super) fn detours_forgotten() -> Outcome {
     let mut rig = Rig::new()?;
     for body in ["append l a;", "trap", "append l b;", "trap"] {
@@ -149,7 +149,7 @@ pub(super) fn trap_keeps_instance() -> Outcome {
     )
 }
 
-/// A read point is granted before this replica has come so far.
+/// A read index is granted before this replica has applied that far.
 pub(super) fn read_before_applied() -> Outcome {
     let mut rig = Rig::new()?;
     let last = rig.command("append l a;", 0);

@@ -1,4 +1,4 @@
-//! The directory: who may join, and what is wanted.
+//! Scenarios for mutants of the cluster directory: joins and desired membership.
 
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{
@@ -17,14 +17,14 @@ const PLUGIN: Digest = Digest([3; 32]);
 const TOKEN: u64 = 5;
 const EXPIRES: u64 = 1000;
 
-/// A directory, and what was broken first.
+/// A cluster directory and the first violation found.
 pub(super) struct Directory {
     pub(super) state: DirectoryState,
     pub(super) index: Index,
 }
 
 impl Directory {
-    /// Of a cluster of these voters.
+    /// Creates the directory of a cluster with `nodes` voters.
     pub(super) fn of(nodes: u64) -> Self {
         let mut directory = Self {
             state: DirectoryState::default(),
@@ -34,7 +34,7 @@ impl Directory {
         directory
     }
 
-    /// Applies a command at this time. Whether it was taken.
+    /// Applies a command at `time`, and returns whether it was accepted.
     pub(super) fn apply(&mut self, time: u64, command: DirectoryCommand) -> bool {
         self.index += 1;
         self.state.apply(self.index, time, command).is_ok()
@@ -59,7 +59,7 @@ impl Directory {
         self.apply(0, DirectoryCommand::CreateFsm(new));
     }
 
-    /// The directory hears that the group has these members since entry `index` of its log.
+    /// Reports that the group has had these voters since entry `index` of its log.
     pub(super) fn reports(&mut self, group: GroupId, index: Index, voters: &[u64]) {
         let voters = voters.iter().copied().map(replica).collect();
         let members = GroupMembers {
@@ -172,7 +172,7 @@ fn rule(holds: bool, broken: &str) -> Outcome {
     }
 }
 
-/// Two machines come with a token for one.
+/// Two nodes try to join with a single-use token.
 pub(super) fn token_used_again() -> Outcome {
     let mut directory = Directory::of(3);
     directory.apply(0, token());
@@ -181,7 +181,7 @@ pub(super) fn token_used_again() -> Outcome {
     rule(!again, "a token for one node lets two in")
 }
 
-/// A machine comes when its token has expired.
+/// A node tries to join with an expired token.
 pub(super) fn token_never_expires() -> Outcome {
     let mut directory = Directory::of(3);
     directory.apply(0, token());
@@ -203,7 +203,7 @@ pub(super) fn node_id_reused() -> Outcome {
     )
 }
 
-/// A machine is quicker than the first leader.
+/// A node tries to join before the first leader has registered the founders.
 pub(super) fn join_before_founders() -> Outcome {
     let mut directory = Directory::of(0);
     directory.apply(0, token());

@@ -1,4 +1,4 @@
-//! Votes, leaders, transfers of leadership.
+//! Scenarios for mutants of elections and leadership transfer.
 
 use coracle_proto::{
     Change, Config, Configuration, LogId, Message, NodeId, ReadMode, TimeoutKind, Transition,
@@ -82,7 +82,7 @@ pub(super) fn pre_vote_of_old_term() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader has a lease, another replica is impatient, and writes; the leader reads.
+/// While a leader holds a lease, another replica campaigns and writes. The leader then serves a read.
 pub(super) fn promise_broken() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -97,7 +97,7 @@ pub(super) fn promise_broken() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader hears nobody for three election timeouts.
+/// A leader receives no messages for three election timeouts.
 pub(super) fn check_quorum_never() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -111,7 +111,7 @@ pub(super) fn check_quorum_never() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader of term 1 told node 2 to campaign; the word arrives in term 2, after a restart.
+/// A request to campaign from the leader of term 1 reaches node 2 in term 2, after a restart.
 pub(super) fn timeout_now_of_old_term() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -124,7 +124,7 @@ pub(super) fn timeout_now_of_old_term() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader hears of a term in which nobody has elected it.
+/// A leader learns of a later term in which it was not elected.
 pub(super) fn leads_on_in_next_term() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -166,7 +166,7 @@ pub(super) fn refusal_term_ignored() -> Outcome {
     cluster.verdict()
 }
 
-/// A learner was promoted and has not heard of it; now its vote is needed.
+/// The vote of a promoted learner is needed before it has learned of its promotion.
 pub(super) fn learner_gives_no_vote() -> Outcome {
     let mut configuration = Configuration::initial([1, 2].map(NodeId));
     configuration.learners = [replica(3)].into();
@@ -183,7 +183,7 @@ pub(super) fn learner_gives_no_vote() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader that everybody hears hands over.
+/// A leader that is connected to all replicas transfers leadership.
 pub(super) fn transfer_asks_first() -> Outcome {
     let mut cluster = with_pre_vote();
     cluster.elect(1);

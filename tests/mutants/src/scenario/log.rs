@@ -1,4 +1,4 @@
-//! The durable log.
+//! Scenarios for mutants of the durable log.
 
 use coracle_driver::WriteKind;
 use coracle_proto::{GroupId, LogId};
@@ -29,7 +29,7 @@ fn restart(mut rig: Rig) -> Outcome {
     rig.start()
 }
 
-/// A bit of an entry turns that is not in the last commit, which the anchor would vouch for.
+/// A bit flips in an entry before the last commit, which the anchor does not cover.
 pub(super) fn record_checksum_skipped() -> Outcome {
     let mut rig = hosted()?;
     rig.commit(&[append(ONE, 1, 1, 8, false)])?;
@@ -107,7 +107,7 @@ pub(super) fn snapshot_keeps_tail() -> Outcome {
     restart(rig)
 }
 
-/// Group 1 stands still while group 2 writes and compacts.
+/// Group 1 is idle while group 2 writes and compacts.
 pub(super) fn rows_deleted_too_early() -> Outcome {
     let mut rig = hosted()?;
     rig.commit(&[append(ONE, 1, 1, 5, true), host(TWO, 0)])?;
@@ -119,7 +119,7 @@ pub(super) fn rows_deleted_too_early() -> Outcome {
     restart(rig)
 }
 
-/// The power goes right after a commit.
+/// Power fails right after a commit.
 pub(super) fn sync_skipped() -> Outcome {
     let mut rig = hosted()?;
     for index in 1..=4 {

@@ -1,4 +1,4 @@
-//! Changes of members.
+//! Scenarios for mutants of membership changes.
 
 use coracle_proto::{Change, Configuration, Message, NodeId, TimeoutKind, Transition};
 
@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, ELECTION, born, replica};
 
 const AUTO: Transition = Transition::Auto;
 
-/// A leader that nobody hears removes both others, one after the other.
+/// An isolated leader removes both other members in turn.
 pub(super) fn two_changes_in_flight() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -43,7 +43,7 @@ pub(super) fn change_before_own_commit() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader changes two of three members, and hears only the new ones.
+/// A leader replaces two of three members, and can reach only the new ones.
 pub(super) fn joint_incoming_only() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -57,7 +57,7 @@ pub(super) fn joint_incoming_only() -> Outcome {
     cluster.verdict()
 }
 
-/// Of three voters and two learners, the leader hears only the learners.
+/// Of three voters and two learners, the leader can reach only the learners.
 pub(super) fn learner_counted() -> Outcome {
     let mut configuration = Configuration::initial([1, 2, 3].map(NodeId));
     configuration.learners = [replica(4), replica(5)].into();

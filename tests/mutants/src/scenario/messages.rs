@@ -1,4 +1,4 @@
-//! Stories of transfers between fsms and to hooks, under the rules of the simulator.
+//! Scenarios for messages between fsms and to webhooks, checked by the simulator's invariants.
 
 use coracle_driver::links::Drain::Graceful;
 use coracle_driver::links::Resumption::{Exact, GiveUp};
@@ -31,7 +31,7 @@ pub(super) fn story(mutant: Mutant) -> Outcome {
         M::RepeatApplied => &[DELIVERED, &[Round(Lost)]],
         M::OutcomesNotSaved => &[DELIVERED, &[Checkpoint(1), GO, Crash(1, 0)]],
         M::QueueNotSaved => &[&[PAY, Checkpoint(0), GO, Crash(0, 0)]],
-        // The second parcel overtakes the receipt of the first, which is lost with its leader.
+        // The second batch overtakes the acknowledgement of the first, which is lost with its leader.
         M::AcknowledgedUnsettled => &[&[PAY, GO], DELIVERED, &[Move(0, Fine), Elect(0, 1)]],
         M::NeverAcknowledged => &[DELIVERED, &[GO, GO, Crash(0, 0)]],
         M::RefusedAnswerVanishes => &[&[Gate(0, false), Transfer(0, Gated)], &[GO; 4]],
@@ -67,5 +67,5 @@ pub(super) fn story(mutant: Mutant) -> Outcome {
         M::RestoreKeepsLinks => &[&[Save(0), Save(1), Save(2), PAY, GO, Restore]],
         other => return Err(format!("{} has no story of messages", other.name())),
     };
-    play(&parts.concat()).map_err(|it| it.to_string())
+    play(&parts.concat()).map_err(|error| error.to_string())
 }

@@ -76,12 +76,12 @@ pub(super) fn dormant() -> Outcome {
     )?;
     let page = rig.events(Start::Now);
     rule(
-        page.is_ok_and(|it| it.stirred > 0),
+        page.is_ok_and(|page| page.stirred > 0),
         "waiting: an upgrade wakes nobody",
     )
 }
 
-/// One timer more than there is room for.
+/// Sets one timer more than the limit allows.
 pub(super) fn room() -> Outcome {
     let mut rig = Rig::with_methods(&[])?;
     rig.batch(&["at 1 a;at 1 b;at 1 c;at 1 d;at 1 e;at 1 f;at 1 g"]);
@@ -89,7 +89,7 @@ pub(super) fn room() -> Outcome {
     rule(failed, "timers: they grow beyond their limit")
 }
 
-/// A watcher that comes from a query, first in time and then too late.
+/// A watch starts from a query's index, first in time and then too late.
 pub(super) fn watch() -> Outcome {
     let mut rig = Rig::with_methods(&[])?;
     let first = rig.batch(&["emit a 1"]);
@@ -100,7 +100,7 @@ pub(super) fn watch() -> Outcome {
     )?;
     let page = rig.events(Start::Now);
     rule(
-        page.is_ok_and(|it| it.next.index() == second),
+        page.is_ok_and(|page| page.next.index() == second),
         "watch: a heartbeat is ahead",
     )?;
     rig.batch(&["emit c 1"; 1000]);
@@ -110,7 +110,7 @@ pub(super) fn watch() -> Outcome {
     )
 }
 
-/// Many events behind the last snapshot, a sleep, and a watcher.
+/// An fsm emits many events after its last snapshot, sleeps, and is then watched.
 pub(super) fn sleep() -> Outcome {
     let mut rig = Rig::with_methods(&[])?;
     rig.checkpoint();
@@ -151,7 +151,7 @@ pub(super) fn wakeups() -> Outcome {
     )
 }
 
-/// A change of members by way of a joint configuration.
+/// A change of members through a joint configuration.
 pub(super) fn members() -> Outcome {
     let mut rig = Rig::with_methods(&[("hooks", "")])?;
     let index = rig.fire(3000);

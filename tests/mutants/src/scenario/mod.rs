@@ -1,4 +1,4 @@
-//! Directed scenarios: for each mutant a story of a few steps that leads straight to it.
+//! Directed scenarios: for each mutant, a short sequence of steps that exposes it.
 
 mod apply;
 mod directory;
@@ -21,13 +21,13 @@ mod worker;
 
 use crate::{Mutant, access, shares};
 
-/// The first seeds of the simulated schedules. Each takes milliseconds, and together they meet every fault.
+/// The number of seeds of the backup simulation. Each takes milliseconds, and together they cover every fault.
 const STORIES_OF_BACKUPS: u64 = 20;
 
-/// What came of a story: the rule that was broken, if one was.
+/// The result of a scenario. The error describes the violated rule.
 pub type Outcome = Result<(), String>;
 
-/// Plays the story of a mutant, whichever is on.
+/// Runs the scenario for `mutant`, regardless of which mutant is enabled.
 pub fn play(mutant: Mutant) -> Outcome {
     match mutant {
         Mutant::VoteTwice => election::vote_twice(),
@@ -74,7 +74,7 @@ pub fn play(mutant: Mutant) -> Outcome {
         Mutant::ConfigurationNotRolledBack => membership::configuration_not_rolled_back(),
         Mutant::RemovedLeaderStays => membership::removed_leader_stays(),
         Mutant::JointOfAnotherKept => membership::joint_of_another_kept(),
-        // The same story: what it asks is where the configuration stands.
+        // The same scenario applies, because it checks the configuration's index.
         Mutant::SnapshotMovesConfiguration => snapshot::snapshot_keeps_configuration(),
         Mutant::SnapshotForMembersOnly => snapshot::snapshot_for_members_only(),
         Mutant::SnapshotOfferedOnce => snapshot::snapshot_offered_once(),
@@ -212,7 +212,7 @@ pub fn play(mutant: Mutant) -> Outcome {
         Mutant::BalanceOvershoots => placement::balance_overshoots(),
         Mutant::ZoneStaysLost => placement::zone_stays_lost(),
         Mutant::LateMoveCounts => placement::late_move_counts(),
-        // One story, in which everybody tries everything.
+        // One scenario covers all access mutants.
         Mutant::RoleIgnored
         | Mutant::TenantIgnored
         | Mutant::OutlivesMaker

@@ -30,14 +30,17 @@ impl Rig {
         }
     }
 
-    /// At this second, these nodes answer.
+    /// Runs the placer at time `second`, with the nodes `up` reachable.
     fn turn(&mut self, second: u64, up: &[u64]) {
         let report = |node| NodeReport {
             zone: Some(if matches!(node, 3 | 5) { "b" } else { "a" }.into()),
             sizes: vec![(self.group, LOAD_BYTES)],
             ..NodeReport::default()
         };
-        let reports = up.iter().map(|it| (NodeId(*it), report(*it))).collect();
+        let reports = up
+            .iter()
+            .map(|node| (NodeId(*node), report(*node)))
+            .collect();
         let now = Instant(second * SECOND);
         self.placer.observe(now, &self.directory.state, &reports);
         for command in self.placer.turn(now, &self.directory.state) {
@@ -54,7 +57,7 @@ impl Rig {
     }
 }
 
-/// A node is down for a second less than it may be, and then for that second too.
+/// A node is down for one second less than the replacement delay, and then for the full delay.
 pub(super) fn replaced_at_once() -> Outcome {
     let mut rig = Rig::new();
     let step = PlacementStep::SetClusterRule {
@@ -89,7 +92,7 @@ pub(super) fn zone_stays_lost() -> Outcome {
     rig.expect("a move ends in one zone", [1, 2, 5])
 }
 
-/// Two nodes are empty, and any move would leave two others so.
+/// Two nodes are empty, and any move would leave two other nodes empty.
 pub(super) fn balance_overshoots() -> Outcome {
     let mut rig = Rig::new();
     rig.turn(0, &[1, 2, 3, 4, 5]);

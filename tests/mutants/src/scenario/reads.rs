@@ -13,7 +13,7 @@ fn deposed_unawares(cluster: &mut Cluster) {
     cluster.settle();
 }
 
-/// A deposed leader that does not know it is asked.
+/// A read reaches a leader that does not know that it was deposed.
 pub(super) fn read_without_round() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -23,7 +23,7 @@ pub(super) fn read_without_round() -> Outcome {
     cluster.verdict()
 }
 
-/// The answer to a heartbeat of long ago reaches a deposed leader after it was asked.
+/// An old heartbeat response reaches a deposed leader after a read has started.
 pub(super) fn read_stale_echo() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -54,7 +54,7 @@ pub(super) fn read_before_own_commit() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader with a lease stands still until the lease is over and somebody else leads.
+/// A leader is suspended until its lease has expired and another node leads.
 pub(super) fn lease_of_paused_clock() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -65,7 +65,7 @@ pub(super) fn lease_of_paused_clock() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader with a lease hands over, and hears no more of it.
+/// A leader with a lease transfers leadership, and never learns the result.
 pub(super) fn lease_kept_on_transfer() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);
@@ -81,7 +81,7 @@ pub(super) fn lease_kept_on_transfer() -> Outcome {
     cluster.verdict()
 }
 
-/// A leader that is asked and cannot make sure hears of the next one.
+/// A leader with an unconfirmed read learns of its successor.
 pub(super) fn read_refusal_dropped() -> Outcome {
     let mut cluster = Cluster::of(3);
     cluster.elect(1);

@@ -1,4 +1,4 @@
-//! The log from leader to follower, and what is committed.
+//! Scenarios for mutants of log replication and commitment.
 
 use coracle_proto::{
     AppendOutcome, Config, Configuration, LogId, Message, NodeId, TimeoutKind, Zones,
@@ -80,7 +80,7 @@ pub(super) fn second_zone_is_away(witnessed: bool) -> Outcome {
     let zones = [(1, "a"), (2, "a"), (3, "b"), (4, "b")];
     cluster.set_zones(
         1,
-        Zones::new(2, zones.map(|(node, it)| (NodeId(node), it.into()))),
+        Zones::new(2, zones.map(|(node, zone)| (NodeId(node), zone.into()))),
     );
     cluster.elect(1);
     cluster.isolate(3);
@@ -242,7 +242,7 @@ pub(super) fn probe_as_match() -> Outcome {
     cluster.verdict()
 }
 
-/// Of two full voters and a witness, only the witness hears the leader, whose disk hangs.
+/// With two full voters and a witness, the leader reaches only the witness, and the leader's disk hangs.
 pub(super) fn witness_first() -> Outcome {
     let mut configuration = Configuration::initial([1, 2, 3].map(NodeId));
     configuration.witnesses = [replica(3)].into();

@@ -1,4 +1,4 @@
-//! Stories of upgrades that go wrong, under the rules of the simulator.
+//! Scenarios of failing upgrades, checked by the simulator's invariants.
 
 use coracle_driver::rollback::RollbackOption;
 use coracle_sim::rollbacks::Luck::{Fine, Lost};
@@ -81,5 +81,5 @@ pub(super) fn story(mutant: Mutant) -> Outcome {
         other => return Err(format!("{} has no story of rollbacks", other.name())),
     };
     let upgrade = [Ask(Request::Upgrade(plugin, Some(probation), false))];
-    play(&[&upgrade[..], &THROUGH, &steps].concat()).map_err(|it| it.to_string())
+    play(&[&upgrade[..], &THROUGH, &steps].concat()).map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Machines with rows, above a store in which each write flushes the one before it.
+//! Scenarios for tables, using a store in which each write flushes the previous write.
 
 use coracle_driver::payload::Body;
 use coracle_driver::rollback::{Rollback, StateAfter};
@@ -28,7 +28,8 @@ pub(super) fn scans() -> Outcome {
         let is_right = Rig::with_rows()?.outcome(command, 0) == Some((list(result), false));
         rule(is_right, "rows: a scan does not give what was written")
     })?;
-    // Only behind the flush of an image does a write flush nothing, so that the deletion flushes its own row.
+    // Only the first write after an image flush triggers no flush, so the deletion then flushes the row that it
+    // deletes.
     let mut rig = Rig::with_rows()?;
     rig.batch(&["count t a 1"]);
     rig.checkpoint();
@@ -36,7 +37,7 @@ pub(super) fn scans() -> Outcome {
     rule(has_first_row(&mut rig), "rows: a deleted one returns")
 }
 
-/// More rows than there is room for.
+/// Writes more rows than the limit allows.
 pub(super) fn room() -> Outcome {
     let outcome = Rig::with_rows()?.outcome("fill t 100", 0);
     let has_failed = matches!(outcome, Some((Ended::Failed(_), _)));
@@ -68,7 +69,7 @@ pub(super) fn snapshots() -> Outcome {
     rule(has_first_row(&mut rig), "rows: an upgrade loses them")
 }
 
-/// A restore and a rollback by replay, each behind a further row.
+/// A restore and a rollback by replay, each after writing another row.
 pub(super) fn uploads() -> Outcome {
     let mut rig = Rig::with_rows()?;
     rig.batch(&["count t a 1"]);

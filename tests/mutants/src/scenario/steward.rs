@@ -1,4 +1,4 @@
-//! The steward: what a node makes of the directory and of its groups.
+//! Scenarios for mutants of the reconciler, which aligns a node's groups with the cluster directory.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use coracle_proto::{
 use super::Outcome;
 use super::directory::{Directory, remove, replica};
 
-/// The node whose steward is asked.
+/// The node whose reconciler is tested.
 const OWN: u64 = 1;
 
 const LAST: Index = 100;
@@ -38,7 +38,7 @@ impl Rig {
         rig
     }
 
-    /// With an fsm, and its group.
+    /// Creates a fixture with one fsm, and returns it with the fsm's group.
     fn with_fsm() -> (Self, GroupId) {
         let mut rig = Self::new();
         rig.directory.create("kv");
@@ -69,7 +69,7 @@ impl Rig {
         rig.directory.wants(group, goal);
         rig.directory.reports(group, 6, &[1, 2, 3]);
         rig.hosts(group, WorkerState::Running).configuration.index = 6;
-        rig.view.peers = [2, 3, 4].map(|it| (NodeId(it), Peer::Connected)).into();
+        rig.view.peers = [2, 3, 4].map(|node| (NodeId(node), Peer::Connected)).into();
         (rig, group)
     }
 
@@ -195,7 +195,7 @@ pub(super) fn retiring_not_hosted() -> Outcome {
     }
 }
 
-/// This node was removed from a group and added again, of which the directory has not heard.
+/// This node was removed from a group and added again, which the cluster directory does not know yet.
 pub(super) fn old_report_deletes() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
     rig.directory.reports(group, 6, &[2, 3]);
@@ -218,7 +218,7 @@ pub(super) fn retiring_deleted() -> Outcome {
     rig.deletes_nothing("a replica is deleted while its log goes on")
 }
 
-/// The same: the directory must not forget it.
+/// The cluster directory must keep an fsm whose log has not yet recorded its removal.
 pub(super) fn forgotten_too_early() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
     rig.hosts(group, WorkerState::Running);
@@ -231,7 +231,7 @@ pub(super) fn forgotten_too_early() -> Outcome {
     })
 }
 
-/// The leader has removed a member, and nobody else has heard of it.
+/// The leader has removed a member, but has not replicated the change.
 pub(super) fn reports_uncommitted() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
     let raft = rig.hosts(group, WorkerState::Running);
@@ -288,14 +288,14 @@ pub(super) fn goes_before_successor() -> Outcome {
     rig.keeps_members(group, "a voter goes before its successor votes")
 }
 
-/// The fsm is to do without node 3, and then node 2 goes down.
+/// Node 3 is to be removed from the fsm, and then node 2 goes down.
 pub(super) fn current_copy_goes() -> Outcome {
     let (mut rig, group) = Rig::moving(&[1, 2]);
     rig.view.peers.insert(NodeId(2), Peer::Away);
     rig.keeps_members(group, "one of two current copies goes")
 }
 
-/// The fsm has grown from two replicas to three, of which this node's directory has not heard.
+/// The fsm has grown from two replicas to three, but this node's copy of the cluster directory is stale.
 pub(super) fn old_goal_takes_votes() -> Outcome {
     let (mut rig, group) = Rig::moving(&[1, 2]);
     rig.hosts(group, WorkerState::Running).configuration.index = 8;

@@ -1,4 +1,4 @@
-//! What goes over the wire.
+//! Scenarios for mutants of the transport.
 
 use coracle_proto::{AppendOutcome, Envelope, GroupId, Message, NodeId, ReplicaId};
 
@@ -19,7 +19,7 @@ fn envelope(group: u64, to: u64, term: u64) -> Envelope {
     }
 }
 
-/// A node speaks in the name of another one.
+/// A node sends a message with another node's id.
 pub(super) fn sender_not_checked() -> Outcome {
     foreign_sender(3)
 }
@@ -39,7 +39,7 @@ pub(super) fn previous_not_followed() -> Outcome {
     round_trip(&[envelope(1, 2, 3), envelope(5, 3, 4), envelope(6, 3, 4)])
 }
 
-/// A transfer that goes on in the middle.
+/// A transfer resumes from an offset.
 pub(super) fn bulk_offset_ignored() -> Outcome {
     resumed_transfer(100_000, 60_000)
 }

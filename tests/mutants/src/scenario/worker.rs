@@ -1,4 +1,4 @@
-//! A worker with a log in memory and real snapshot files: what stories about applying play on.
+//! The fixture for apply scenarios: a worker with an in-memory log and real snapshot files.
 
 use std::error::Error;
 use std::path::Path;
@@ -49,7 +49,7 @@ pub(super) struct Rig {
     answers: Vec<(WaiterId, Answer)>,
     snapshot: Option<SnapshotRef>,
     waiters: u64,
-    /// What the node was last told of the next timer.
+    /// The due time of the next timer, as last reported by the worker.
     pub(super) next_timer: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ fn spec() -> MachineSpec {
     }
 }
 
-/// A machine with methods and these settings, and room for seven timers and some hundred events.
+/// Returns the spec of a state machine with methods, limited to seven timers and a few hundred events.
 pub(super) fn with_methods(config: &[(&str, &str)]) -> MachineSpec {
     let config = config.iter().chain(&[("methods", "")]);
     let mut spec = spec();
@@ -82,7 +82,9 @@ pub(super) fn with_rows() -> MachineSpec {
 
 fn floor(snapshot: Option<SnapshotRef>) -> Floor {
     Floor {
-        last: snapshot.as_ref().map_or(LogId::default(), |it| it.last),
+        last: snapshot
+            .as_ref()
+            .map_or(LogId::default(), |snapshot| snapshot.last),
         configuration: Configuration::initial([NodeId(1)]),
         snapshot,
     }
@@ -94,7 +96,7 @@ impl Rig {
         Self::of(spec(), NativeKvs::new())
     }
 
-    /// The same for an imaged machine [with methods](with_methods).
+    /// Creates a replica [with methods](with_methods) that uses memory images.
     pub(super) fn with_methods(config: &[(&str, &str)]) -> Result<Self, String> {
         let machines = NativeKvs::new();
         machines.set_imaged(true);
@@ -170,7 +172,7 @@ impl Rig {
         self.push(1, encode_host(1000, [1; 32], entry))
     }
 
-    /// Appends a command; `key`: zero is none.
+    /// Appends a command. A `key` of zero means no idempotency key.
     pub(super) fn command(&mut self, body: &'static str, key: u8) -> LogId {
         self.command_of(1, body, key)
     }
@@ -229,7 +231,7 @@ impl Rig {
         }
     }
 
-    /// Appends a command, applies everything, and answers what came out of it.
+    /// Appends a command, applies the whole log, and returns the command's outcome.
     pub(super) fn outcome(&mut self, body: &'static str, key: u8) -> Option<(Outcome, bool)> {
         let position = self.command(body, key);
         let waiter = self.expect(position);
@@ -242,14 +244,14 @@ impl Rig {
         }
     }
 
-    /// Applies an entry with this payload. Answers its index.
+    /// Applies an entry with this payload. Returns its index.
     fn apply_payload(&mut self, payload: Bytes) -> Index {
         let index = self.push(1, payload).index;
         self.apply(index);
         index
     }
 
-    /// Applies a batch of commands without keys. Answers its index.
+    /// Applies a batch of commands without keys. Returns its index.
     pub(super) fn batch(&mut self, bodies: &[&'static str]) -> Index {
         let commands: Vec<_> = bodies.iter().map(|body| command(body, 0)).collect();
         self.apply_payload(encode_commands(2000, [2; 32], &commands))
@@ -260,7 +262,7 @@ impl Rig {
         self.apply_payload(encode_proposals(2000, [2; 32], &proposals));
     }
 
-    /// Fires the timers that are due at this time. Answers the index of that entry.
+    /// Fires the timers that are due at this time. Returns the index of that entry.
     pub(super) fn fire(&mut self, time: u64) -> Index {
         let founders = vec![NodeId(1)];
         self.apply_payload(encode_host(time, [3; 32], &Body::Timers { founders }))
@@ -279,10 +281,10 @@ impl Rig {
         self.worker.published().feed().read(start, &[])
     }
 
-    /// The topics of the events behind an entry, one after the other.
+    /// Returns the concatenated topics of the events after `index`.
     pub(super) fn topics(&self, index: Index) -> Result<String, FeedError> {
         let page = self.events(Start::Index(index))?;
-        Ok(page.events.iter().map(|(_, it)| &*it.topic).collect())
+        Ok(page.events.iter().map(|(_, event)| &*event.topic).collect())
     }
 
     /// Takes a checkpoint.
@@ -291,7 +293,7 @@ impl Rig {
         self.apply(position.index);
     }
 
-    /// A snapshot that a user takes away and brings back.
+    /// Exports a snapshot and uploads it again, as a user would.
     pub(super) fn export(&mut self) -> Result<Digest, Box<dyn Error>> {
         let position = self.host(&Body::Export);
         self.apply(position.index);
@@ -316,13 +318,13 @@ impl Rig {
         (status.applied, status.chain)
     }
 
-    /// Whether it applies.
+    /// Returns true if the replica is applying entries.
     pub(super) fn is_running(&self) -> bool {
         self.worker.status().state == WorkerState::Running
     }
 }
 
-/// `key`: zero is none.
+/// Builds a command. A `key` of zero means no idempotency key.
 fn command(body: &'static str, key: u8) -> Command {
     Command {
         body: Bytes::from_static(body.as_bytes()),

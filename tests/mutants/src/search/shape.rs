@@ -1,21 +1,21 @@
-//! Plans of the simulator, bent towards what a kind of bug needs: a coincidence that is one in ten
-//! thousand under any faults is one in ten under the right ones.
+//! Biases simulator plans towards the faults that expose a class of bug. This can raise the chance of the necessary
+//! coincidence from one in ten thousand to one in ten.
 
 use coracle_sim::Plan;
 use coracle_sim::plan::{Faults, MS, Storage};
 
-/// What the faults of a simulation are chosen for.
+/// The bias of a simulation's faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shape {
-    /// As the seed means them.
+    /// The seed's own faults.
     Any,
-    /// As the seed means them, and leaders that die as soon as they lead.
+    /// The seed's own faults, plus leaders that crash as soon as they are elected.
     Hunt,
     /// Logs that fork: leaders that die or are cut off, messages that come late or twice.
     Forks,
     /// Leaders that are deposed without noticing.
     Deposed,
-    /// The same with reads by lease, and leadership that is handed over.
+    /// Deposed leaders, with lease reads and leadership transfers.
     Leases,
     /// Members that change while leaders do.
     Members,
@@ -36,14 +36,14 @@ pub enum Shape {
 /// Long enough for dozens of faults, nanoseconds.
 const SAFETY: u64 = 20_000 * MS;
 
-/// Election timeout of the bent plans, milliseconds.
+/// The election timeout of biased plans, in milliseconds.
 const ELECTION: u64 = 150;
 
-/// Mean time between two faults: long enough for a new leader under the one before.
+/// The mean time between faults, long enough to elect a leader in between.
 const INTERVAL: u64 = 3 * ELECTION * MS;
 
 impl Shape {
-    /// What a seed means in this shape.
+    /// Returns the plan for a seed with this bias.
     pub(super) fn plan(self, seed: u64) -> Plan {
         let plan = Plan::of(seed);
         match self {

@@ -1,4 +1,4 @@
-//! What should be in a log, in the plainest form.
+//! A simple reference model of the log's contents.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,12 @@ struct Replica {
     applied: Index,
 }
 
-/// All of them.
+/// The expected logs of all replicas.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     replicas: BTreeMap<GroupId, Replica>,
     removed: BTreeMap<GroupId, Index>,
-    /// Something was written in this life that must never be forgotten.
+    /// Whether anything that must never be lost was written since the last start.
     vital: bool,
 }
 
@@ -100,7 +100,7 @@ impl Replica {
 }
 
 impl Model {
-    /// Writes that are allowed now.
+    /// Generates random writes that are valid in the current state.
     pub(crate) fn draw(&self, random: &mut Random) -> Vec<Write> {
         let groups = GROUPS.iter().filter(|_| random.below(3) > 0);
         let groups: Vec<_> = groups.copied().collect();
@@ -142,7 +142,7 @@ impl Model {
         }
     }
 
-    /// A write was acknowledged.
+    /// Applies an acknowledged write to the model.
     pub(crate) fn take(&mut self, written: &Write) {
         let group = written.group;
         let vital = matches!(
@@ -212,7 +212,7 @@ impl Model {
         }
     }
 
-    /// A start finds all of this and nothing else.
+    /// Checks that the recovered log equals the model.
     pub(crate) fn check(&self, found: &Recovered, reader: &Reader) -> Result<(), String> {
         let hosted: Vec<_> = self.replicas.keys().collect();
         if found.groups.keys().collect::<Vec<_>>() != hosted {
@@ -224,7 +224,7 @@ impl Model {
         self.check_entries(reader)
     }
 
-    /// What a start finds of the logs that are there is true; entries may be in error.
+    /// Checks that all recovered data is correct, while tolerating errors when reading entries.
     pub(crate) fn check_truth(&self, found: &Recovered, reader: &Reader) -> Result<(), String> {
         for (group, replica) in &self.replicas {
             let Some(found) = found.groups.get(group) else {

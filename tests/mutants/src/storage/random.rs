@@ -1,4 +1,4 @@
-//! Numbers from a seed.
+//! A seeded random number generator.
 
 /// A sequence that its seed determines (SplitMix64).
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// Below `bound`, which is not zero, or zero.
+    /// Returns a number below `bound`, or zero if `bound` is zero.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next().checked_rem(bound).unwrap_or(0)
     }

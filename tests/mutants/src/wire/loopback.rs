@@ -15,13 +15,13 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// Far above what anything here takes.
+/// A timeout far above the expected duration of any operation.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-/// What a node was told.
+/// The events that a node received.
 #[derive(Debug, Default)]
 struct Seen {
     received: Mutex<Vec<Envelope>>,
@@ -35,7 +35,7 @@ struct Node {
     seen: Arc<Seen>,
 }
 
-/// Gives `length` bytes that differ from place to place, `length` being what is asked for.
+/// Serves the requested number of bytes, with values that depend on their offset.
 struct Giver(Arc<Seen>);
 
 impl Handler for Giver {
@@ -69,7 +69,7 @@ impl Handler for Giver {
     ) -> BoxFuture<Result<Box<dyn BulkSource>, String>> {
         let length = std::str::from_utf8(&header)
             .ok()
-            .and_then(|it| it.parse().ok());
+            .and_then(|text| text.parse().ok());
         let source = length.map(|length| Box::new(BytesSource::new(pattern(length))) as Box<_>);
         Box::pin(std::future::ready(source.ok_or("no number".into())))
     }
@@ -166,7 +166,7 @@ pub(crate) fn foreign_sender(claimed: u64) -> Result<(), String> {
     })
 }
 
-/// Node 1 fetches data of which it has the beginning.
+/// Node 1 resumes a transfer at `offset`.
 pub(crate) fn resumed_transfer(length: usize, offset: u64) -> Result<(), String> {
     let runtime = Runtime::new().map_err(words)?;
     runtime.block_on(async {

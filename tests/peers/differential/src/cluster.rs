@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Members, Replica, Sends};
 
-/// Rounds after which a network that has not come to rest never will.
+/// The maximum number of rounds for the network to become idle.
 const MAX_ROUNDS: usize = 500;
 
-/// What the outside can see of a replica.
+/// The externally visible state of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
-    /// Whether it leads.
+    /// Whether the replica is a leader.
     pub leads: bool,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// Its members.
+    /// The current configuration.
     pub members: Members,
-    /// What it has committed.
+    /// The committed payloads.
     pub committed: Vec<u64>,
 }
 
@@ -29,9 +29,9 @@ struct Letter<M> {
 /// Replicas in one process.
 pub struct Cluster<R: Replica> {
     replicas: BTreeMap<u64, R>,
-    /// Those that are down.
+    /// The crashed nodes.
     down: BTreeSet<u64>,
-    /// Pairs that cannot speak, either way.
+    /// The pairs of nodes that are disconnected in both directions.
     cut: BTreeSet<(u64, u64)>,
     under_way: Vec<Letter<R::Message>>,
 }
@@ -66,7 +66,7 @@ impl<R: Replica> Cluster<R> {
         self.under_way.extend(letters);
     }
 
-    /// Those that lead, the one of the highest term last.
+    /// Returns the leaders in ascending order of term.
     pub fn leaders(&self) -> Vec<u64> {
         let up = self
             .replicas
@@ -80,7 +80,7 @@ impl<R: Replica> Cluster<R> {
         leaders.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Everything that is under way arrives, or is lost where the link is cut.
+    /// Delivers all messages in flight, dropping those on cut links.
     pub fn round(&mut self) {
         let mut letters = std::mem::take(&mut self.under_way);
         letters.sort_by_key(|letter| (letter.from, letter.to));
@@ -93,8 +93,7 @@ impl<R: Replica> Cluster<R> {
         }
     }
 
-    /// Rounds until nothing is under way. Leaders send heartbeats in between, so that what was
-    /// lost is found out; that has to come to rest as well.
+    /// Runs rounds until no message is in flight. Leaders send heartbeats in between to detect lost messages.
     pub fn settle(&mut self) {
         for _ in 0..4 {
             self.run();
@@ -115,12 +114,12 @@ impl<R: Replica> Cluster<R> {
         panic!("the network does not come to rest within {MAX_ROUNDS} rounds");
     }
 
-    /// Everything under way is lost.
+    /// Drops all messages in flight.
     pub fn lose(&mut self) {
         self.under_way.clear();
     }
 
-    /// Only nodes on the same side can speak from now on.
+    /// Partitions `side` from the other nodes.
     pub fn partition(&mut self, side: &BTreeSet<u64>) {
         let ids: Vec<u64> = self.replicas.keys().copied().collect();
         self.cut = ids
@@ -130,17 +129,17 @@ impl<R: Replica> Cluster<R> {
             .collect();
     }
 
-    /// Everybody can speak to everybody.
+    /// Removes the partition.
     pub fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// The process of `node` ends.
+    /// Crashes a node.
     pub fn crash(&mut self, node: u64) {
         self.down.insert(node);
     }
 
-    /// It is started again.
+    /// Restarts a crashed node.
     pub fn restart(&mut self, node: u64) {
         if self.down.remove(&node)
             && let Some(replica) = self.replicas.get_mut(&node)
@@ -149,7 +148,7 @@ impl<R: Replica> Cluster<R> {
         }
     }
 
-    /// Everybody, as seen from outside.
+    /// Returns the visible state of every replica.
     pub fn view(&self) -> BTreeMap<u64, View> {
         let view = |(id, replica): (&u64, &R)| {
             let view = View {

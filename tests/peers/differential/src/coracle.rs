@@ -31,7 +31,7 @@ fn raft(id: u64, born: Index, initial: Initial) -> Raft {
     };
     let config = Config {
         election_timeout: Duration::from_secs(1),
-        // Elections are the schedule's matter.
+        // The schedule controls elections.
         pre_vote: false,
         check_quorum: false,
         max_append_entries: 1 << 10,
@@ -184,7 +184,7 @@ impl Replica for Coracle {
     }
 
     fn receive(&mut self, _: u64, message: Envelope, sends: &mut Sends<Envelope>) {
-        // A node that is added is another replica than before, if it ever was one.
+        // A node that is added again gets a new replica identity.
         if message.to.born > self.born {
             self.born = message.to.born;
             self.log.clear();

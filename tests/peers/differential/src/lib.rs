@@ -1,10 +1,9 @@
-//! One schedule, two implementations of Raft: Coracle's core and the `raft` crate. Whatever the
-//! schedule says - elections, proposals, partitions, lost messages, crashes, transfers, changes of
-//! members - both must commit the same entries in the same order.
+//! Differential tests of Coracle's Raft core against the `raft` crate. Both run the same schedule of elections,
+//! proposals, partitions, message loss, crashes, transfers and membership changes, and must commit the same entries in
+//! the same order.
 //!
-//! The network is in lockstep rounds, so that "the same schedule" has a meaning although the two
-//! speak different messages: in a round everything that is under way arrives, in the order of
-//! (sender, addressee, sending).
+//! The implementations use different messages, so the network runs in lockstep rounds to make schedules comparable.
+//! Each round delivers all messages in flight, ordered by sender, receiver and send order.
 
 mod cluster;
 mod coracle;

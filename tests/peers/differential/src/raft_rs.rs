@@ -33,7 +33,7 @@ fn node(id: u64, applied: u64, storage: MemStorage) -> RawNode<MemStorage> {
 }
 
 impl RaftRs {
-    /// Does what the node wants done, until it wants nothing.
+    /// Processes the node's ready states until none is left.
     fn drain(&mut self, sends: &mut Sends<Message>) {
         while self.node.has_ready() {
             let mut ready = self.node.ready();
@@ -57,8 +57,8 @@ impl RaftRs {
         }
     }
 
-    /// The crate tells a stale leader or candidate so only with check-quorum or pre-vote, which
-    /// would bring clocks into the schedule.
+    /// Rejects a message with a stale term. The crate does so only with check-quorum or pre-vote, which would make the
+    /// schedule depend on clocks.
     fn answer_stale(&self, message: &Message) -> Option<Message> {
         if message.term == 0 || message.term >= self.term() {
             return None;
@@ -126,7 +126,7 @@ impl Replica for RaftRs {
 
     fn campaign(&mut self, sends: &mut Sends<Message>) {
         if self.node.raft.promotable() {
-            // Refused where it cannot be; the schedule does not care.
+            // A node that cannot campaign returns an error, which the schedule ignores.
             let _ = self.node.campaign();
             self.drain(sends);
         }

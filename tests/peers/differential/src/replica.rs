@@ -1,11 +1,11 @@
-//! What both implementations can do.
+//! The interface that both Raft implementations provide.
 
 use std::collections::BTreeSet;
 
 /// Messages to send, each with its addressee.
 pub type Sends<M> = Vec<(u64, M)>;
 
-/// Who votes and who learns, by node.
+/// The voters and learners of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Members {
     /// Voters.
@@ -16,20 +16,19 @@ pub struct Members {
 
 /// One replica with a disk that never fails and is never slow.
 pub trait Replica: Sized {
-    /// What one replica says to another.
+    /// A message between replicas.
     type Message;
 
-    /// A replica of a group whose first voters are these. It may be none of them: then it waits
-    /// to be added.
+    /// Starts a replica of a group with these initial voters. A replica that is not among them waits to be added.
     fn start(id: u64, voters: &[u64]) -> Self;
 
-    /// The process ends and begins anew with what is on the disk.
+    /// Restarts the replica from its durable state.
     fn restart(&mut self);
 
     /// Campaigns as if the election timer had run out.
     fn campaign(&mut self, sends: &mut Sends<Self::Message>);
 
-    /// A leader's heartbeat timer runs out; nothing on others.
+    /// Fires the heartbeat timer. Does nothing unless the replica leads.
     fn heartbeat(&mut self, sends: &mut Sends<Self::Message>);
 
     /// Proposes an entry; nothing on a replica that does not lead.
@@ -45,13 +44,13 @@ pub trait Replica: Sized {
     /// A message arrives.
     fn receive(&mut self, from: u64, message: Self::Message, sends: &mut Sends<Self::Message>);
 
-    /// Whether it leads.
+    /// Returns true if the replica is a leader.
     fn leads(&self) -> bool;
 
-    /// Its term.
+    /// Returns the current term.
     fn term(&self) -> u64;
 
-    /// Its members as of its log.
+    /// Returns the configuration according to the replica's log.
     fn members(&self) -> Members;
 
     /// The payloads of its log, as far as it knows them to be committed.

@@ -1,4 +1,4 @@
-//! What happens, in an order that both implementations go through.
+//! Schedules of events that both implementations execute.
 
 use std::collections::BTreeSet;
 
@@ -6,32 +6,31 @@ use crate::{Cluster, Members, Replica};
 
 /// One step of a schedule. Nodes are numbered from 1.
 ///
-/// After whatever loses messages the network comes to rest: how soon a leader sends again what was
-/// lost is its own matter, and an entry that is not committed when its leader is deposed may
-/// survive in one implementation and not in the other.
+/// The network settles after each step that loses messages. The implementations retransmit at different times, so an
+/// entry that is uncommitted when its leader is deposed could otherwise survive in only one of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Act {
     /// This node campaigns.
     Campaign(u64),
     /// The network comes to rest; then nodes campaign in turn until one leads.
     Elect,
-    /// Whoever leads the highest term is given so many proposals.
+    /// Gives this many proposals to the leader with the highest term.
     Propose(u8),
-    /// Everybody who believes to lead is given a proposal.
+    /// Gives a proposal to every node that considers itself leader.
     ProposeEverywhere,
-    /// So many rounds of the network.
+    /// Runs this many network rounds.
     Rounds(u8),
-    /// Rounds until it is at rest.
+    /// Runs rounds until the network is idle.
     Settle,
-    /// Everything under way is lost.
+    /// Drops all messages in flight.
     Lose,
     /// These nodes on one side, the rest on the other.
     Partition(BTreeSet<u64>),
-    /// One network again.
+    /// Removes the partition.
     Heal,
-    /// This process ends.
+    /// Crashes this node.
     Crash(u64),
-    /// It is started again.
+    /// Restarts this node.
     Restart(u64),
     /// Whoever leads the highest term hands over to this node, if it can be reached, with the
     /// network at rest before and after.

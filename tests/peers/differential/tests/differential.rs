@@ -12,7 +12,7 @@ fn end_of<R: Replica>(voters: u64, schedule: &[Act]) -> BTreeMap<u64, View> {
     let mut cluster = Cluster::<R>::new(NODES, voters);
     play(&mut cluster, schedule);
     let mut view = cluster.view();
-    // Whether a removed node learns of its removal is not agreed upon.
+    // The implementations differ in whether a removed node learns of its removal.
     if let Some(leader) = cluster.leaders().last() {
         let members = view[leader].members.clone();
         view.retain(|id, _| members.voters.contains(id) || members.learners.contains(id));

@@ -1,4 +1,4 @@
-//! The table: medians, and how they stand to one another.
+//! Formats the median rates and their ratios as a table.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -24,7 +24,7 @@ const READS: usize = 20_000;
 /// Scans that pass over deleted rows, or over rows that are newer than their view.
 const SLOW_SCANS: usize = 20;
 
-/// A queue's rate is shown for so many parts of its jobs.
+/// The number of intervals for which a queue's rate is reported.
 const PARTS: usize = 5;
 
 const JOB_BYTES: usize = 128;
@@ -32,7 +32,7 @@ const JOB_BYTES: usize = 128;
 fn main() -> Result<()> {
     let mut words = std::env::args().skip(1);
     let trial = words.next().unwrap_or_default();
-    let numbers = words.map(|it| it.parse().map(NonZeroUsize::get));
+    let numbers = words.map(|word| word.parse().map(NonZeroUsize::get));
     let numbers: Vec<_> = numbers.collect::<Result<_, _>>().context(USAGE)?;
     let folder = tempfile::tempdir()?;
     match (trial.as_str(), &numbers[..]) {
@@ -63,7 +63,7 @@ fn rows(folder: &Path, count: usize, row_bytes: usize, updates: usize) -> Result
     tree.settle()?;
     let (mut old, links, mut linked) = (model.clone(), folder.join("links"), None);
     meter.measure("link and open", 1, |_| {
-        tree.link(&links).map(|it| linked = Some(it))
+        tree.link(&links).map(|opened| linked = Some(opened))
     })?;
     let linked = linked.expect("the step has run once");
     meter.measure("update beside links", updates.div_ceil(4), |_| {

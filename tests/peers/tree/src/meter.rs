@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use lsm_tree::file::TABLES_FOLDER;
 
 pub(crate) struct Meter<'a> {
-    /// Has a folder for each tree.
+    /// Has a directory for each tree.
     folder: &'a Path,
 }
 

@@ -1,4 +1,4 @@
-//! What a tree must answer. It takes one byte for each row, so that it fits beside any tree.
+//! A reference model of a tree's contents. It uses one byte per row, so it fits in memory for any tree.
 
 use anyhow::{Result, ensure};
 use fastrand::Rng;

@@ -1,4 +1,4 @@
-//! The data folder and the backups of 0.3.0 open and continue. `642a4fd/make-folder.sh` describes their contents.
+//! The data directory and the backups of 0.3.0 open and continue. `642a4fd/make-folder.sh` describes their contents.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What 944e5cb has stored and saved opens, whole. `944e5cb/make-folder.sh` says what is in it.
+//! Tests that all data stored by 944e5cb still opens. `944e5cb/make-folder.sh` describes the contents.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,7 +45,7 @@ fn old_cluster() -> Cluster {
     cluster
 }
 
-/// Puts the saved files and the plugins into the folder of a cluster.
+/// Puts the saved files and the plugins into the directory of a cluster.
 fn add_saved_files(cluster: &Cluster) {
     let saved = cluster.folder().join("saved");
     fs::create_dir(&saved).unwrap();

@@ -1,4 +1,4 @@
-//! The folder and the backups of 0.2.0 open, whole. `bb35cae/make-folder.sh` says what is in them.
+//! Tests that the data directory and backups of 0.2.0 still open. `bb35cae/make-folder.sh` describes the contents.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -34,12 +34,12 @@ impl Saved {
     }
 }
 
-/// Starts the nodes as they were left. Their schedule finds the backup `plain` in its folder.
+/// Starts the nodes as they were left. Their schedule finds the backup `plain` in its directory.
 fn old_cluster(saved: &Saved) -> Cluster {
     let mut cluster = unpack_release("bb35cae");
     fs::rename(saved.path("plain"), saved.path("scheduled")).unwrap();
     for id in cluster.ids() {
-        // The schedule writes below the folder in which a node runs.
+        // The schedule writes below the directory in which a node runs.
         let mut node = Command::new(binary());
         node.stderr(File::create(cluster.log_path(id)).unwrap());
         node.current_dir(saved.0.path());
@@ -57,12 +57,12 @@ fn documents(text: &str) -> Vec<Value> {
 /// Whether today's value has all that the released one had. Objects may have gained members.
 fn includes(today: &Value, released: &Value) -> bool {
     match (today, released) {
-        (Value::Object(_), Value::Object(released)) => {
-            released.iter().all(|(name, it)| includes(&today[name], it))
-        }
+        (Value::Object(_), Value::Object(released)) => released
+            .iter()
+            .all(|(name, value)| includes(&today[name], value)),
         (Value::Array(today), Value::Array(released)) => {
             let mut pairs = today.iter().zip(released);
-            today.len() == released.len() && pairs.all(|(today, it)| includes(today, it))
+            today.len() == released.len() && pairs.all(|(today, value)| includes(today, value))
         }
         _ => today == released,
     }
@@ -75,7 +75,7 @@ fn assert_prints(cluster: &Cluster, line: &str, released: Vec<Value>) {
     assert!(includes(&today, &released), "{today}\nwas {released}");
 }
 
-/// What both the folder and the backups hold.
+/// Checks the states and timers that both the data directory and the backups contain.
 fn check_states_and_timers(cluster: &Cluster) {
     check_answers(cluster, &file("answers.txt"));
     assert!(ok(cluster, "fsm show jobs").contains("timers: 2"));
@@ -115,9 +115,9 @@ fn the_folder_opens_with_its_timers_events_history_and_schedule() {
     assert_eq!(again, r#"{"job":"overdue","ticket":2,"tries":2}"#);
 
     let mut history = documents(&saved.text("history.json"));
-    // The log behind the upgrade is measured anew.
+    // The size of the log after the upgrade is measured again.
     history[0]["kept"].as_object_mut().unwrap().remove("bytes");
-    // 0.2.0 called this way open untried, but the old plugin cannot read the state.
+    // 0.2.0 reported this rollback option as available without trying it, but the old plugin cannot read the state.
     history[0]["ways"][0]["open"] = false.into();
     eventually("the replay to be tried", || {
         let today = Value::from(documents(&ok(&cluster, "fsm history up -o json")));
@@ -135,7 +135,7 @@ fn the_folder_opens_with_its_timers_events_history_and_schedule() {
 
     let scheduled = saved.path("scheduled");
     eventually("a backup by the schedule", || {
-        // It is refused while a run that was overdue goes on.
+        // The command is rejected while an overdue run is in progress.
         cluster.coracle(&["backup", "schedule", "--now"]);
         // The kept backup lacks this fsm.
         let verified = cluster.coracle(&["backup", "verify", &scheduled, "--fsm", "late"]);

@@ -1,4 +1,4 @@
-//! The flags of 461fb13 that have become arguments do what they did.
+//! Tests that the flags of 461fb13 that became positional arguments still work.
 
 use std::fs;
 use std::process::{Child, Output, Stdio};
@@ -7,7 +7,7 @@ use coracle_client::MemberRole;
 use coracle_it::{Cluster, eventually, plugin};
 use serde_json::Value;
 
-/// Each with a command line that gives the same once more, as it is done today.
+/// Each former flag, with a command line that also passes the same value in the current form.
 const FORMER: [(&str, &str); 13] = [
     ("demo --plugin", "demo p --plugin p"),
     ("init --dir", "init d --dir d"),
@@ -24,7 +24,7 @@ const FORMER: [(&str, &str); 13] = [
     ("bench groups --plugin", "bench groups p --plugin p"),
 ];
 
-/// Runs a command line in the folder of the cluster.
+/// Runs a command line in the directory of the cluster.
 fn run(cluster: &Cluster, line: &str) -> Output {
     let mut command = cluster.command(&line.split(' ').collect::<Vec<_>>());
     command.current_dir(cluster.folder()).output().unwrap()
@@ -108,7 +108,7 @@ fn a_script_of_then_lays_out_starts_grows_and_recovers_a_cluster() {
     let configs = "recover --config old/n1/coracle.toml --config node2/coracle.toml";
     for report in [by_folders, json(&cluster, configs)] {
         let folders = report["folders"].as_array().unwrap();
-        let nodes: Vec<_> = folders.iter().map(|it| &it["node"]).collect();
+        let nodes: Vec<_> = folders.iter().map(|directory| &directory["node"]).collect();
         assert_eq!(nodes, [1, 2]);
     }
     let mixed = run(
@@ -116,7 +116,11 @@ fn a_script_of_then_lays_out_starts_grows_and_recovers_a_cluster() {
         &format!("{configs} --config cluster/n1/coracle.toml"),
     );
     assert_eq!(mixed.status.code(), Some(2));
-    assert!(said(&mixed).contains("different clusters"), "{}", said(&mixed));
+    assert!(
+        said(&mixed).contains("different clusters"),
+        "{}",
+        said(&mixed)
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What was renamed works under today's name, and under that of 944e5cb.
+//! Tests that renamed items work under both their current name and their name in 944e5cb.
 
 use std::fs;
 

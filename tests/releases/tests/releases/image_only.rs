@@ -1,4 +1,5 @@
-//! A file that has only an image restores into an fsm with another plugin, as long as its own is known.
+//! Tests that an image-only snapshot restores into an fsm with another plugin, provided the snapshot's plugin is
+//! available.
 
 use std::fs;
 use std::process::Output;
@@ -6,7 +7,7 @@ use std::process::Output;
 use coracle_it::{Cluster, TOKEN, plugin};
 use coracle_releases::http::ask;
 
-/// Somebody with a token, in the folder of a cluster that has the example plugins.
+/// Somebody with a token, in the directory of a cluster that has the example plugins.
 struct User<'a> {
     cluster: &'a Cluster,
     token: String,
@@ -43,7 +44,7 @@ impl<'a> User<'a> {
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    /// What is said by a command that ends with this code.
+    /// Asserts that a command exits with `code`, and returns its message.
     fn fails(&self, line: &str, code: i32) -> String {
         let output = self.run(line);
         let said = String::from_utf8(output.stderr).unwrap();
@@ -51,7 +52,7 @@ impl<'a> User<'a> {
         said
     }
 
-    /// Saves the image of an fsm in the file `image`; answers the digest of its plugin.
+    /// Saves the image of an fsm in the file `image`, and returns the digest of its plugin.
     fn save_image(&self, fsm: &str) -> String {
         self.ok(&format!("snapshot take {fsm}"));
         self.ok(&format!("barrier {fsm}"));

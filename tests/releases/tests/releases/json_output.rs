@@ -75,7 +75,7 @@ impl Session {
         Self { cluster, previous }
     }
 
-    /// Runs a line, and returns its exit code and the fields of the documents on both of its output streams.
+    /// Runs a CLI command, and returns its exit code and the fields of the documents on both of its output streams.
     fn fields_of(&mut self, line: &str) -> BTreeSet<String> {
         let resolve = |word: &str| match word.strip_prefix('@') {
             Some(pointer) => self

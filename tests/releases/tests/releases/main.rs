@@ -1,4 +1,4 @@
-//! The two promises: data keeps opening, and programs keep working.
+//! Compatibility tests: data from earlier releases still opens, and programs written for them still work.
 
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 #![allow(clippy::print_stdout, reason = "steps explain a failure")]

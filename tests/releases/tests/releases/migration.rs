@@ -1,4 +1,4 @@
-//! What 461fb13 has stored opens, whole; what a newer release has stored is left alone.
+//! Tests that all data stored by 461fb13 opens, and that data from a newer release is left untouched.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use coracle_it::{Cluster, eventually};
 use coracle_releases::folder::{check_answers, unpack};
 use coracle_releases::kept;
 
-/// The fsms of the kept folder that run on all voters.
+/// The fsms of the kept directory that run on all voters.
 const FSMS: [&str; 7] = ["kv", "up", "back", "counter", "hostile", "unsaved", "late"];
 
 fn old(file: &str) -> String {
@@ -44,17 +44,20 @@ fn wait_for_equal_chains(cluster: &Cluster, fsm: &str) {
         let status = |id| {
             cluster
                 .fsm_status(id, fsm)
-                .map(|it| (it.applied_index, it.chain))
+                .map(|status| (status.applied_index, status.chain))
         };
         let all = [status(1)?, status(2)?, status(3)?];
-        let are_equal = all.iter().all(|it| *it == all[0]);
+        let are_equal = all.iter().all(|position| *position == all[0]);
         are_equal.then_some(()).ok_or(format!("{all:?}"))
     });
 }
 
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
-    for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+    for path in fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
         match path.is_dir() {
             true => all.extend(files(&path).into_iter().chain([(path, Vec::new())])),
             false => all.extend([(path.clone(), fs::read(path).unwrap())]),
@@ -188,7 +191,7 @@ fn saved_snapshots_of_461fb13_restore_with_their_keys() {
     cluster.coracle_ok(&["replay", &counter, "--plugin", &old("plugins/counter.wasm")]);
 }
 
-/// Gives a format that stands at `at` another number, and the checksum of `bytes[..covered]` to match.
+/// Changes the format number at offset `at`, and updates the checksum of `bytes[..covered]`.
 fn renumber(bytes: &mut [u8], at: usize, covered: usize) {
     bytes[at] = 7;
     let checksum = crc32c::crc32c(&bytes[..covered]);
@@ -239,13 +242,14 @@ fn a_folder_of_a_newer_format_is_named_as_such_and_left_untouched() {
     type Change = fn(&mut [u8]);
     let changes: [(PathBuf, Change); 5] = [
         (data.join("log/anchor"), newer_anchor),
-        (data.join("log/anchor"), |it| {
-            it.chunks_mut(2048)
-                .for_each(|it| it[8..100].copy_from_slice(&[&[7][..], &[0; 91]].concat()))
+        (data.join("log/anchor"), |bytes| {
+            bytes
+                .chunks_mut(2048)
+                .for_each(|slot| slot[8..100].copy_from_slice(&[&[7][..], &[0; 91]].concat()))
         }),
         (data.join("log/log.redb"), newer_table),
-        (snapshot.clone(), |it| newer_snapshot(it, 8)),
-        (snapshot, |it| newer_snapshot(it, 40)),
+        (snapshot.clone(), |bytes| newer_snapshot(bytes, 8)),
+        (snapshot, |bytes| newer_snapshot(bytes, 40)),
     ];
 
     let node = data.parent().unwrap();

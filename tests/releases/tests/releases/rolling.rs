@@ -28,7 +28,7 @@ use load::{COUNTERS, Load};
 const SNAPSHOT_ENTRIES: u64 = 32;
 const RETAINED_ENTRIES: u64 = 4;
 
-/// For a node that compiles all plugins, as one does that is new or has another engine.
+/// The timeout for a node that must compile all plugins, because it is new or has a different engine.
 const COMPILING: Duration = Duration::from_secs(300);
 
 fn previous() -> PathBuf {
@@ -44,7 +44,7 @@ fn previous() -> PathBuf {
     path
 }
 
-/// Three nodes of the previous release, in folders that it has made.
+/// Three nodes of the previous release, in directories that it has made.
 fn old_cluster() -> Cluster {
     let mut cluster = Cluster::init_from(&previous(), 3, &[]);
     for id in cluster.ids() {
@@ -76,7 +76,7 @@ fn wait_until_ready(cluster: &Cluster, id: u64) {
         // The cluster that has no tokens refuses this one, and has no fsms.
         let status = cluster.run(client.list_fsms());
         let all_run = match &status {
-            Ok(list) => list.fsms.iter().all(|it| it.state == FsmState::Running),
+            Ok(list) => list.fsms.iter().all(|fsm| fsm.state == FsmState::Running),
             Err(error) => error.code() == Some(Code::Unauthorized),
         };
         (probe.ok && all_run)
@@ -94,8 +94,8 @@ fn admin(cluster: &Cluster) -> Client {
     load::client(cluster, TOKEN).build().unwrap()
 }
 
-/// An operator's request. The client does not repeat these if their answer is lost, as it is when a busy machine drops a
-/// connection between nodes, so this does. Any other error fails the test.
+/// Sends an administrative request, and retries if the response is lost, which the client does not do for these
+/// requests. A busy machine can drop connections between nodes. Any other error fails the test.
 fn order<T>(cluster: &Cluster, ask: impl AsyncFn() -> Result<T, ClientError>) -> T {
     eventually_for(COMPILING, "an answer", || match cluster.run(ask()) {
         Err(error) if error.outcome() == Outcome::Unknown => Err(error.to_string()),
@@ -164,7 +164,7 @@ fn lead(cluster: &Cluster, id: u64) {
     }
 }
 
-/// Creates and upgrades an fsm by way of a node that does not lead.
+/// Creates and upgrades an fsm through a node that does not lead.
 fn deploy(cluster: &Cluster, load: &Load, leader: u64, asked: u64, next: &Path) {
     println!("n{leader} leads, n{asked} is asked");
     lead(cluster, leader);
@@ -230,7 +230,7 @@ fn join(cluster: &mut Cluster, load: &Load, program: &Path) {
     wait_until_ready(cluster, id);
     eventually_for(COMPILING, "the new node to vote in every group", || {
         let list = cluster.members()?;
-        let votes = |it: &MemberInfo| it.node == id && it.role == MemberRole::Voter;
+        let votes = |member: &MemberInfo| member.node == id && member.role == MemberRole::Voter;
         let done = list.pending.is_empty() && list.members.iter().any(votes);
         done.then_some(()).ok_or_else(|| format!("{list:?}"))
     });
@@ -263,7 +263,7 @@ fn loaded() -> (Cluster, Load) {
     order(&cluster, async || client.snapshot("by-http").await);
     eventually("an image", || {
         let snapshots = cluster.run(client.snapshots("by-http")).unwrap().snapshots;
-        let is_imaged = snapshots.iter().any(|it| it.image_only);
+        let is_imaged = snapshots.iter().any(|snapshot| snapshot.image_only);
         is_imaged
             .then_some(())
             .ok_or_else(|| format!("{snapshots:?}"))

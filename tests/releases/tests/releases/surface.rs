@@ -22,7 +22,10 @@ fn list(release: &str, name: &str) -> Vec<String> {
 
 /// The lines of all releases for which `is_there` does not hold.
 fn gone(name: &str, is_there: impl Fn(&str) -> bool) -> Vec<String> {
-    let lines: BTreeSet<_> = RELEASES.iter().flat_map(|it| list(it, name)).collect();
+    let lines: BTreeSet<_> = RELEASES
+        .iter()
+        .flat_map(|release| list(release, name))
+        .collect();
     lines.into_iter().filter(|line| !is_there(line)).collect()
 }
 
@@ -42,7 +45,8 @@ fn every_command_flag_and_variable_is_still_understood() {
                 let parsed = help(command, &[flag, "1"]);
                 // A flag without a value would leave the 1 to an argument.
                 let lacking = help(command, &[flag]);
-                let refuses = |it: &Output, why| String::from_utf8_lossy(&it.stderr).contains(why);
+                let refuses =
+                    |output: &Output, why| String::from_utf8_lossy(&output.stderr).contains(why);
                 (parsed.status.success() || refuses(&parsed, "invalid value"))
                     && refuses(&lacking, "a value is required")
             }
@@ -67,8 +71,8 @@ fn every_route_and_every_field_of_a_body_is_still_there() {
     let takes = |template: &str, word: &str| {
         let parameters = &description["paths"][template]["post"]["parameters"];
         let patterns = parameters.as_array().unwrap().iter();
-        let mut patterns = patterns.filter_map(|it| it["schema"]["pattern"].as_str());
-        patterns.any(|pattern| pattern.split(['(', '|', ')']).any(|it| it == word))
+        let mut patterns = patterns.filter_map(|parameter| parameter["schema"]["pattern"].as_str());
+        patterns.any(|pattern| pattern.split(['(', '|', ')']).any(|choice| choice == word))
     };
     let is_there = |line: &str| {
         let (path, method) = line.split_once(' ').unwrap();
@@ -81,13 +85,13 @@ fn every_route_and_every_field_of_a_body_is_still_there() {
             ("/v1/members/{node}", word) => takes("/v1/members/{node}/{operation}", word),
             _ => true,
         };
-        has_word && allowed.split(',').any(|it| it == method)
+        has_word && allowed.split(',').any(|verb| verb == method)
     };
     assert_eq!(gone("routes.txt", is_there), [""; 0]);
 
     // 461fb13 had no description of its bodies.
     let mut fields = ["944e5cb", "bb35cae", "642a4fd"]
-        .map(|it| list(it, "fields.txt"))
+        .map(|release| list(release, "fields.txt"))
         .concat();
     fields.retain(|line| {
         let (body, field) = line.split_once('.').unwrap();
@@ -100,10 +104,10 @@ fn every_route_and_every_field_of_a_body_is_still_there() {
 fn a_node_starts_with_every_setting_and_those_that_were_hot_still_are() {
     for release in RELEASES {
         let lines = list(release, "settings.txt");
-        let settings: Vec<Vec<&str>> = lines.iter().map(|it| it.split(' ').collect()).collect();
+        let settings: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
         let mut cluster = Cluster::init(1);
         let mut file = fs::read_to_string(cluster.config(1)).unwrap();
-        for setting in settings.iter().filter(|it| it[1] != "own") {
+        for setting in settings.iter().filter(|setting| setting[1] != "own") {
             file = with_setting(&file, setting[0], setting[1]);
         }
         fs::write(cluster.config(1), file).unwrap();
@@ -115,10 +119,10 @@ fn a_node_starts_with_every_setting_and_those_that_were_hot_still_are() {
         for setting in settings {
             let (key, value) = (setting[0], setting[1]);
             let mut all = shown["settings"].as_array().unwrap().iter();
-            let today = all.find(|it| it["key"] == key);
+            let today = all.find(|setting| setting["key"] == key);
             let today = today.unwrap_or_else(|| panic!("{key} of {release} is gone"));
             assert!(today["hot"] == true || setting.len() == 2, "{key} was hot");
-            // A path is shown with the folder of the file.
+            // A path is shown with the directory of the file.
             if value != "own" && key != "tls.ca_key" {
                 let value: Value = serde_json::from_str(value).unwrap();
                 assert_eq!(today["value"], value, "{key} of {release}");
@@ -147,7 +151,7 @@ fn every_metric_is_still_there_with_its_type_and_its_labels() {
     for command in ["apply kv put a 1", "query kv get a", "snapshot take kv"] {
         cluster.coracle_ok(&command.split(' ').collect::<Vec<_>>());
     }
-    // Only a node that has missed another counts why.
+    // This metric appears only after a node has failed to reach a peer.
     cluster.stop(3);
     eventually("all metrics", || {
         let of = |id| ask(cluster.http(id), "GET /metrics", &[], b"").text();
@@ -155,12 +159,12 @@ fn every_metric_is_still_there_with_its_type_and_its_labels() {
         let is_there = |line: &str| {
             let words: Vec<&str> = line.split(' ').collect();
             let (name, kind, labels) = (words[0], words[1], &words[2..]);
-            let mut samples = text.lines().filter(|it| it.starts_with(name));
+            let mut samples = text.lines().filter(|line| line.starts_with(name));
             text.contains(&format!("# TYPE {name} {kind}\n"))
-                && samples.any(|it| {
+                && samples.any(|sample| {
                     labels
                         .iter()
-                        .all(|label| it.contains(&format!("{label}=\"")))
+                        .all(|label| sample.contains(&format!("{label}=\"")))
                 })
         };
         let gone = gone("metrics.txt", is_there);
@@ -172,7 +176,7 @@ fn every_metric_is_still_there_with_its_type_and_its_labels() {
 fn the_golden_files_of_a_release_never_change() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut changed = ["944e5cb", "bb35cae", "642a4fd"]
-        .map(|it| list(it, "golden.sha256"))
+        .map(|release| list(release, "golden.sha256"))
         .concat();
     changed.retain(|line| {
         let (digest, path) = line.split_once("  ").unwrap();

@@ -7,7 +7,7 @@ use std::fs;
 use coracle_it::release::{V0_2_0, V0_3_0, export};
 use coracle_languages::{Project, succeed};
 
-/// Returns the language's folder in `guest-sdk`, and the path of the machine in a project.
+/// Returns the language's directory in `guest-sdk`, and the path of the machine in a project.
 fn machine_files(language: &str) -> (&str, String) {
     match language {
         "rust" => ("rust", "src/lib.rs".into()),

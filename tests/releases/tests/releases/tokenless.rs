@@ -1,6 +1,6 @@
 //! A migrated cluster serves its own machine without a token, and no other cluster ever does.
 //!
-//! The folders here are fresh ones with the marker that a migration leaves.
+//! The directories here are fresh ones with the marker that a migration leaves.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 /// What `printf %s $TOKEN | sha256sum` prints for the token of test clusters.
 const DIGEST: &str = "5085798c5617533f9aa42ded88f7bafcfac0d8329506e0cc0bbb176f8940bb5f";
 
-/// Nodes without `[access]`, of which `marked` came by migration. None is started.
+/// Initializes nodes without `[access]`, and marks those in `marked` as migrated. No node is started.
 fn laid_out(count: u64, marked: &[u64]) -> Cluster {
     let cluster = Cluster::init(count);
     fs::remove_file(cluster.folder().join("contexts.toml")).expect("init made it");
@@ -106,7 +106,7 @@ fn until_answers(cluster: &Cluster, id: u64, wanted: u16) {
     });
 }
 
-/// Waits for this answer, and nobody gets in before.
+/// Waits for the expected response, and asserts that no request is admitted meanwhile.
 fn stays_closed_until(cluster: &Cluster, id: u64, wanted: &[u16]) {
     eventually("a refusal", || match status_of(cluster, id)? {
         200 => panic!("n{id} serves without a token"),
@@ -238,7 +238,7 @@ fn a_node_that_missed_the_first_token_lets_nobody_in() {
     cluster.start_node(3);
     stays_closed_until(&cluster, 3, &[503, 504]);
 
-    // Nor does it when it is made the whole cluster by force.
+    // A forced recovery to this single node does not open the cluster either.
     cluster.kill(3);
     let folder = cluster.config(3).to_str().expect("a plain path");
     coracle_ok(&cluster, &["recover", folder, "--yes"]);
@@ -297,7 +297,10 @@ fn markers_on_a_cluster_with_tokens_open_nothing_and_write_nothing() {
     let releases = cluster.run(cluster.client().releases()).expect("an answer");
     assert!(!releases.tokenless);
     // A new cluster takes up other features by itself, sooner or later.
-    let feature = releases.features.iter().find(|it| it.name == "tokenless");
+    let feature = releases
+        .features
+        .iter()
+        .find(|feature| feature.name == "tokenless");
     assert!(!feature.expect("the feature is listed").in_use);
 }
 

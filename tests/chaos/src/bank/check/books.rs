@@ -1,4 +1,4 @@
-//! The journals themselves: money is kept, and each entry has an order that may have made it.
+//! Checks the bank's journals: money is conserved, and each entry stems from an order that may have been applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use super::eras::{Era, Eras};
 use super::{Findings, Promise, Told, named};
 use crate::bank::notes::{Answer, Balances, Command, Entry};
 
-/// Methods that never succeed, or that only such a one sets as a timer.
+/// Methods that always fail, or that only a failing method schedules as a timer.
 const ALWAYS_UNDONE: &[&str] = &["crash", "bounce", "stray"];
 
 pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
@@ -14,17 +14,19 @@ pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
     for entry in paged.chain(told.news().map(|(_, entry)| entry)) {
         alone(entry, findings);
     }
-    let first = told.commands.iter().filter(|it| !it.again);
-    let orders: BTreeMap<&str, &Command> = first.map(|it| (it.order.id.as_str(), *it)).collect();
+    let first = told.commands.iter().filter(|command| !command.again);
+    let orders: BTreeMap<&str, &Command> = first
+        .map(|command| (command.order.id.as_str(), *command))
+        .collect();
     for (number, era) in eras.all().iter().enumerate() {
         adds_up(era, findings);
         let mut applied = BTreeSet::new();
-        for entry in era.entries.iter().filter(|it| it.due.is_none()) {
+        for entry in era.entries.iter().filter(|entry| entry.due.is_none()) {
             if !applied.insert(&entry.id) {
                 findings.add(Promise::Once, format!("{} is a repeat", named(entry)));
             }
             match orders.get(entry.id.as_str()) {
-                // A key is forgotten with the state that knew it, and its command may then be refused.
+                // Replacing the state discards its idempotency keys, so a retry may then be refused.
                 Some(command) => ordered(entry, command, |at| eras.number(at) <= number, findings),
                 None => findings.add(Promise::Once, format!("nobody ordered {}", named(entry))),
             }
@@ -32,7 +34,7 @@ pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
     }
 }
 
-/// What needs no other entry to be seen.
+/// Checks the properties of an entry that do not depend on other entries.
 fn alone(entry: &Entry, findings: &mut Findings) {
     if entry.balances.iter().sum::<i64>() != 0 {
         let what = format!("{} has the balances {:?}", named(entry), entry.balances);
@@ -69,7 +71,7 @@ fn adds_up(era: &Era<'_>, findings: &mut Findings) {
     }
 }
 
-/// `counts`: whether a refusal at an index speaks of this journal.
+/// Checks an entry against its command. `counts` returns whether a refusal at an index applies to this journal.
 fn ordered(
     entry: &Entry,
     command: &Command,

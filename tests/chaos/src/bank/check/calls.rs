@@ -1,4 +1,4 @@
-//! What commands, waiters and operators were told is true.
+//! Checks that the responses to commands, waits and operator requests were true.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use super::eras::{Eras, balances};
 use super::{Findings, Promise, Told, named, same};
 use crate::bank::notes::{Answer, Command, Heard};
 
-/// What an account may lose by transfers.
+/// The maximum net amount that an account may lose through transfers.
 const CREDIT: i64 = 100;
 
-/// Errors that say the call itself is wrong, which none of these clients' is.
+/// Error codes that mean a request is invalid. The bank's clients send only valid requests.
 const DENIALS: &[&str] = &[
     "unauthorized",
     "forbidden",
@@ -21,8 +21,8 @@ const DENIALS: &[&str] = &[
     "key-reused",
 ];
 
-/// Nanoseconds after which a node that says "nothing has happened" must know better. One that is behind
-/// has "seconds" to send its waiters elsewhere.
+/// The nanoseconds after a cheque from which "not yet" is a violation. The manual gives a lagging node "seconds" to
+/// redirect its waiters.
 pub(super) const WOKEN_WITHIN: u64 = 10_000_000_000;
 
 pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
@@ -60,7 +60,7 @@ fn may_fail(command: &Command, eras: &Eras<'_>) -> bool {
             else {
                 return true;
             };
-            // It had its turn somewhere among the commands of that index.
+            // The command may have run at any position in the batch at that index.
             let order = &command.order;
             (before.len()..=after.len()).any(|count| {
                 let balances = balances(&after[..count]);
@@ -76,15 +76,15 @@ fn may_fail(command: &Command, eras: &Eras<'_>) -> bool {
 
 fn denials(told: &Told<'_>, findings: &mut Findings) {
     let commands = told.commands.iter();
-    let commands = commands.map(|it| (&it.client, it.end, it.answer.code()));
+    let commands = commands.map(|command| (&command.client, command.end, command.answer.code()));
     let queries = told.queries.iter();
-    let queries = queries.map(|it| (&it.client, it.end, it.answer.code()));
-    let watches = told.watched.iter().map(|it| match &it.heard {
-        Heard::Failed { code } => (&it.client, it.at, Some(code.as_str())),
-        _ => (&it.client, it.at, None),
+    let queries = queries.map(|query| (&query.client, query.end, query.answer.code()));
+    let watches = told.watched.iter().map(|step| match &step.heard {
+        Heard::Failed { code } => (&step.client, step.at, Some(code.as_str())),
+        _ => (&step.client, step.at, None),
     });
     let asked = told.asked.iter();
-    let asked = asked.map(|it| (&it.by, it.end, it.answer.code()));
+    let asked = asked.map(|attempt| (&attempt.by, attempt.end, attempt.answer.code()));
     for (client, at, code) in commands.chain(queries).chain(watches).chain(asked) {
         if let Some(code) = code.filter(|code| DENIALS.contains(code)) {
             let what = format!("{client} was told {code} at {} ms", at / 1_000_000);
@@ -95,19 +95,23 @@ fn denials(told: &Told<'_>, findings: &mut Findings) {
 
 /// A wait may end with an error, but not with "not yet" long after its cheque.
 fn waiters(told: &Told<'_>, findings: &mut Findings) {
-    let sent = told.commands.iter().filter(|it| it.answer.done().is_some());
+    let sent = told
+        .commands
+        .iter()
+        .filter(|command| command.answer.done().is_some());
     let sent: BTreeMap<&String, u64> = sent
-        .filter_map(|it| Some((it.order.cheque.as_ref()?, it.end)))
+        .filter_map(|command| Some((command.order.cheque.as_ref()?, command.end)))
         .collect();
     let in_vain = told.commands.iter();
-    for wait in in_vain.filter(|it| matches!(it.answer, Answer::NotYet { .. })) {
+    for wait in in_vain.filter(|command| matches!(command.answer, Answer::NotYet { .. })) {
         let Some(sent) = sent.get(&wait.order.id) else {
             continue;
         };
-        // The cheque may be gone again.
-        let mut restores = told.asked.iter().filter(|it| it.saved.is_some());
-        let restored = restores.any(|it| it.begin <= wait.end && it.end >= wait.begin);
-        // A process that has stood still may find the time over before it hears any news.
+        // A restore may have removed the cheque.
+        let mut restores = told.asked.iter().filter(|attempt| attempt.saved.is_some());
+        let restored =
+            restores.any(|restore| restore.begin <= wait.end && restore.end >= wait.begin);
+        // A resumed process may time the wait out before it receives newer entries.
         let since = told.resumed.iter().filter(|at| **at <= wait.end);
         let since = since.fold(*sent, |since, at| since.max(*at));
         if !restored && wait.end >= since + WOKEN_WITHIN {
@@ -118,11 +122,11 @@ fn waiters(told: &Told<'_>, findings: &mut Findings) {
     }
 }
 
-/// The history lists what operators were told.
+/// Checks that the fsm's history agrees with the responses that operators received.
 fn operators(told: &Told<'_>, findings: &mut Findings) {
     for asked in &told.asked {
-        let changes = told.changes.values().filter(|it| it.by == asked.by);
-        let indexes: Vec<u64> = changes.map(|it| it.index).collect();
+        let changes = told.changes.values().filter(|change| change.by == asked.by);
+        let indexes: Vec<u64> = changes.map(|change| change.index).collect();
         let broken = match &asked.answer {
             Answer::Done { index, .. } => (indexes != [*index]).then_some(Promise::Changes),
             Answer::Unknown { .. } => (indexes.len() > 1).then_some(Promise::Changes),
@@ -135,7 +139,7 @@ fn operators(told: &Told<'_>, findings: &mut Findings) {
         }
     }
     for change in told.changes.values() {
-        if !told.asked.iter().any(|it| it.by == change.by) {
+        if !told.asked.iter().any(|attempt| attempt.by == change.by) {
             findings.add(Promise::Caller, format!("nobody asked for {change:?}"));
         }
     }

@@ -1,5 +1,5 @@
-//! The journals that there have been. A restore or a replay replaces the state, and so begins an *era*;
-//! the log index goes on, and says to which era an answer belongs.
+//! Reconstructs each version of the bank's journal. A restore or a replay replaces the state and begins a new *era*.
+//! The log index keeps growing, so it identifies the era of a response.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use crate::bank::notes::{Balances, Entry, Page};
 const RESTORE: &str = "restore";
 const REPLAY: &str = "rollback_replay";
 
-/// One journal, as far as it is known. The end of one that was replaced may have been seen by nobody.
+/// The known part of one era's journal. No client may have observed the last entries of a replaced journal.
 #[derive(Debug, Default)]
 pub(super) struct Era<'a> {
-    /// The index of the change that began it.
+    /// The index of the change that began the era.
     pub(super) begin: u64,
     pub(super) entries: Vec<&'a Entry>,
     /// No entry up to this index is missing.
@@ -20,13 +20,13 @@ pub(super) struct Era<'a> {
 }
 
 impl<'a> Era<'a> {
-    /// The entries that there were at an index, if that is known.
+    /// Returns the journal as of `index`, if known.
     pub(super) fn at(&self, index: u64) -> Option<&[&'a Entry]> {
         (index <= self.through).then(|| self.until(index))
     }
 
     fn until(&self, index: u64) -> &[&'a Entry] {
-        &self.entries[..self.entries.partition_point(|it| it.index <= index)]
+        &self.entries[..self.entries.partition_point(|entry| entry.index <= index)]
     }
 
     /// Returns true if the journal has this entry, or may have it in its unknown end.
@@ -39,7 +39,7 @@ impl<'a> Era<'a> {
 
     fn read(&mut self, page: &'a Page, findings: &mut Findings) {
         if page.after > self.entries.len() {
-            // The pages before it are of another era.
+            // The preceding pages belong to another era.
             return;
         }
         for (at, entry) in (page.after..).zip(&page.entries) {
@@ -57,7 +57,7 @@ impl<'a> Era<'a> {
         }
     }
 
-    /// Adds what only answers and events tell of, as far as it has no gap.
+    /// Appends entries known only from responses and events, up to the first gap.
     fn extend(&mut self, news: &BTreeMap<usize, &'a Entry>) {
         while let Some(next) = news.get(&(self.entries.len() + 1))
             && next.index > self.through
@@ -69,9 +69,12 @@ impl<'a> Era<'a> {
     }
 }
 
-/// The balances behind these entries.
+/// Returns the balances after these entries.
 pub(super) fn balances(entries: &[&Entry]) -> Balances {
-    entries.last().map(|it| it.balances).unwrap_or_default()
+    entries
+        .last()
+        .map(|entry| entry.balances)
+        .unwrap_or_default()
 }
 
 #[derive(Debug)]
@@ -110,7 +113,7 @@ impl<'a> Eras<'a> {
         &self.0
     }
 
-    /// Which of them an index belongs to.
+    /// Returns the number of the era that contains `index`.
     pub(super) fn number(&self, index: u64) -> usize {
         self.0.partition_point(|era| era.begin <= index) - 1
     }
@@ -126,7 +129,9 @@ impl<'a> Eras<'a> {
         };
         let source = self.of_index(from);
         let lost = source.until(from).get(got.len());
-        let foreign = got.iter().find(|it| it.index > from || !source.allows(it));
+        let foreign = got
+            .iter()
+            .find(|entry| entry.index > from || !source.allows(entry));
         for (entry, verb) in [(lost, "lost"), (foreign, "made")] {
             if let Some(entry) = entry {
                 let what = format!("the change at index {index} has {verb} {}", named(entry));
@@ -136,19 +141,20 @@ impl<'a> Eras<'a> {
     }
 }
 
-/// The indexes at which the state was replaced, each with that of the state that it must be then.
+/// Maps each index at which the state was replaced to the index of the state that must have replaced it.
 fn replacements(told: &Told<'_>) -> BTreeMap<u64, Option<u64>> {
     let listed = told.changes.values().filter_map(|change| {
-        let asked = told.asked.iter().find(|it| it.by == change.by);
+        let asked = told.asked.iter().find(|attempt| attempt.by == change.by);
         match change.kind.as_str() {
-            RESTORE => Some((change.index, asked.and_then(|it| it.saved))),
-            // Both plugins book alike, so it changes nothing.
+            RESTORE => Some((change.index, asked.and_then(|attempt| attempt.saved))),
+            // Both plugins write the same entries, so a replay leaves the journal unchanged.
             REPLAY => Some((change.index, change.index.checked_sub(1))),
             _ => None,
         }
     });
-    // A restore that the history lacks is one fault, and not one of every answer since.
-    let restores = told.asked.iter().filter(|it| it.saved.is_some());
-    let acknowledged = restores.filter_map(|it| Some((it.answer.done()?.0, it.saved)));
+    // Report a restore that is missing from the history once, instead of for every later response.
+    let restores = told.asked.iter().filter(|attempt| attempt.saved.is_some());
+    let acknowledged =
+        restores.filter_map(|restore| Some((restore.answer.done()?.0, restore.saved)));
     listed.chain(acknowledged).collect()
 }

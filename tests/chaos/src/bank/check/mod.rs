@@ -1,5 +1,5 @@
-//! Holds the notes of the bank's clients against the manual, and against nothing else: when the
-//! node and this check differ, it is the manual that says who is right.
+//! Checks the responses that the bank's clients recorded against the guarantees in the manual. If the node and this
+//! checker disagree, the manual decides.
 
 mod books; // money, and what commands have left
 mod calls; // what commands, waiters and operators were told
@@ -17,7 +17,7 @@ use serde::Serialize;
 use self::eras::Eras;
 use super::notes::{Answer, Asked, Change, Command, Entry, Heard, Note, Page, Query, Watched};
 
-/// Violations of one promise that are spelled out; one fault often makes hundreds.
+/// The maximum number of violations printed per guarantee. One bug often causes hundreds.
 const MAX_SHOWN: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +62,7 @@ impl Promise {
     }
 }
 
-/// What is wrong, by promise. Journals share their beginnings, so the same may be found again.
+/// Violations by guarantee, deduplicated because journals share prefixes.
 #[derive(Debug, Default)]
 struct Findings(BTreeMap<Promise, (Vec<String>, BTreeSet<String>)>);
 
@@ -83,7 +83,7 @@ impl Findings {
     }
 }
 
-/// How much there was to check.
+/// Counts of the operations that were checked.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
     /// Commands that were acknowledged.
@@ -92,7 +92,7 @@ pub struct Report {
     pub refusals: usize,
     /// Commands that trapped.
     pub traps: usize,
-    /// Commands of which nobody knows the outcome.
+    /// Commands with an unknown outcome.
     pub unknown: usize,
     /// Waits that got their cheque.
     pub waits: usize,
@@ -102,18 +102,18 @@ pub struct Report {
     pub timers: usize,
     /// Timers that were so late that the timer they set was due already.
     pub overdue: usize,
-    /// Events that watchers have heard.
+    /// Events that watchers received.
     pub events: usize,
     /// Watches that have ended.
     pub resets: usize,
     /// Upgrades, rollbacks and restores.
     pub changes: usize,
-    /// Whether the run came to its last command.
+    /// Whether the run reached its final command.
     pub closed: bool,
 }
 
 impl Report {
-    /// What a run that came to its end cannot be without.
+    /// Lists the kinds of operation that a completed run must contain, but this run lacks.
     pub(crate) fn lacks(&self) -> Vec<String> {
         let counts = [
             ("command", self.commands),
@@ -131,7 +131,7 @@ impl Report {
     }
 }
 
-/// The notes by their kind, each in the order in which they were written.
+/// The clients' records, grouped by kind, in recording order.
 #[derive(Debug, Default)]
 struct Told<'a> {
     commands: Vec<&'a Command>,
@@ -163,19 +163,19 @@ impl<'a> Told<'a> {
         told
     }
 
-    /// The entries of answers and events, with the time at which each was told.
+    /// Returns the entries from responses and events, each with the time at which it was received.
     fn news(&self) -> impl Iterator<Item = (u64, &'a Entry)> {
         let answers = self.commands.iter().copied();
-        let answers = answers.filter_map(|it| Some((it.end, it.answer.done()?.1)));
+        let answers = answers.filter_map(|command| Some((command.end, command.answer.done()?.1)));
         let events = self.watched.iter().copied();
-        answers.chain(events.filter_map(|it| match &it.heard {
-            Heard::Event { entry, .. } => Some((it.at, entry)),
+        answers.chain(events.filter_map(|step| match &step.heard {
+            Heard::Event { entry, .. } => Some((step.at, entry)),
             _ => None,
         }))
     }
 }
 
-/// What the notes hold, and the promises that they show to be broken.
+/// Checks the records, and returns the operation counts and the violations.
 pub(crate) fn check(notes: &[Note]) -> (Report, Vec<String>) {
     let (report, findings) = judge(notes);
     (report, findings.lines())
@@ -194,29 +194,33 @@ fn judge(notes: &[Note]) -> (Report, Findings) {
 }
 
 fn report(told: &Told<'_>, eras: &Eras<'_>) -> Report {
-    let commands = |is: fn(&Command) -> bool| told.commands.iter().filter(|it| is(it)).count();
-    let heard = |is: fn(&Heard) -> bool| told.watched.iter().filter(|it| is(&it.heard)).count();
+    let commands =
+        |is: fn(&Command) -> bool| told.commands.iter().filter(|command| is(command)).count();
+    let heard = |is: fn(&Heard) -> bool| told.watched.iter().filter(|step| is(&step.heard)).count();
     let journal = eras.all().last().map_or(&[][..], |era| &era.entries);
     let lateness = journal.iter();
-    let lateness = lateness.filter_map(|it| Some(it.time.saturating_sub(it.due?)));
-    let answered = told.queries.iter().filter(|it| it.answer.done().is_some());
+    let lateness = lateness.filter_map(|entry| Some(entry.time.saturating_sub(entry.due?)));
+    let answered = told
+        .queries
+        .iter()
+        .filter(|query| query.answer.done().is_some());
     Report {
-        commands: commands(|it| it.answer.done().is_some()),
-        refusals: commands(|it| matches!(it.answer, Answer::Refused { .. })),
-        traps: commands(|it| it.answer.code() == Some("trap")),
-        unknown: commands(|it| matches!(it.answer, Answer::Unknown { .. })),
-        waits: commands(|it| it.method == "collect" && it.answer.done().is_some()),
+        commands: commands(|command| command.answer.done().is_some()),
+        refusals: commands(|command| matches!(command.answer, Answer::Refused { .. })),
+        traps: commands(|command| command.answer.code() == Some("trap")),
+        unknown: commands(|command| matches!(command.answer, Answer::Unknown { .. })),
+        waits: commands(|command| command.method == "collect" && command.answer.done().is_some()),
         queries: answered.count(),
         timers: lateness.clone().count(),
         overdue: lateness.filter(|late| *late >= timers::PERIOD).count(),
-        events: heard(|it| matches!(it, Heard::Event { .. })),
-        resets: heard(|it| matches!(it, Heard::Ended { .. })),
+        events: heard(|heard| matches!(heard, Heard::Event { .. })),
+        resets: heard(|heard| matches!(heard, Heard::Ended { .. })),
         changes: told.changes.len(),
         closed: told.closed.is_some(),
     }
 }
 
-/// An entry, for people.
+/// Describes an entry for a violation message.
 fn named(entry: &Entry) -> String {
     let Entry {
         number,

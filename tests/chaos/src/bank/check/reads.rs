@@ -1,12 +1,12 @@
-//! A query shows the state of its index, and no answer is older than one that came before its call.
+//! Checks that a query returns the state at its index, and is no older than any response that preceded the query.
 
 use super::eras::{Eras, balances};
 use super::{Findings, Promise, Told, named};
 use crate::bank::BANK;
 use crate::bank::notes::{Freshness, Query, Statement};
 
-/// How far the bank has come: the index of its last change, then its entries. Unlike the index, it stays while nothing
-/// happens that a client could see.
+/// The index of the bank's last change, and its number of entries. Unlike the log index, this advances only when
+/// clients can observe a difference.
 type Progress = (u64, usize);
 
 pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
@@ -17,7 +17,10 @@ pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
     }
     for page in &told.pages {
         let there = eras.of_index(page.index).at(page.index);
-        if let Some(there) = there.map(<[_]>::len).filter(|it| *it != page.length) {
+        if let Some(there) = there
+            .map(<[_]>::len)
+            .filter(|length| *length != page.length)
+        {
             let (length, index) = (page.length, page.index);
             let what = format!("a journal at index {index} has {length} entries for {there}");
             findings.add(Promise::Fresh, what);
@@ -86,14 +89,15 @@ fn in_real_time(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
     };
     let entries = told
         .news()
-        .map(|(at, it)| (at, progress(it.index, it.number)));
+        .map(|(at, entry)| (at, progress(entry.index, entry.number)));
     let reads = told
         .queries
         .iter()
-        .filter_map(|it| Some((it.end, read(it)?)));
+        .filter_map(|query| Some((query.end, read(query)?)));
     let asked = told.asked.iter();
-    let changes = asked.filter_map(|it| Some((it.end, progress(it.answer.done()?.0, 0))));
-    // The furthest that anybody knew of, from each time on.
+    let changes =
+        asked.filter_map(|attempt| Some((attempt.end, progress(attempt.answer.done()?.0, 0))));
+    // The greatest progress that any client had observed by each point in time.
     let mut known: Vec<(u64, Progress)> = entries.chain(reads).chain(changes).collect();
     known.sort_unstable();
     let mut furthest = Progress::default();
@@ -103,7 +107,10 @@ fn in_real_time(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
     }
     let before = |time: u64| {
         let earlier = &known[..known.partition_point(|(at, _)| *at < time)];
-        earlier.last().map(|(_, it)| *it).unwrap_or_default()
+        earlier
+            .last()
+            .map(|(_, progress)| *progress)
+            .unwrap_or_default()
     };
     for query in &told.queries {
         let (known, stale) = (
@@ -117,7 +124,7 @@ fn in_real_time(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
             findings.add(Promise::Fresh, what);
         }
     }
-    for command in told.commands.iter().filter(|it| !it.again) {
+    for command in told.commands.iter().filter(|command| !command.again) {
         if let Some((index, entry)) = command.answer.done()
             && progress(index, entry.number) <= before(command.begin)
         {

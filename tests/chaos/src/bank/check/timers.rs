@@ -1,4 +1,4 @@
-//! Keeps the timers that the entries of a journal have set, and sees each fire in its turn.
+//! Tracks the timers set by journal entries, and checks that they fire in order.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A watcher hears exactly the entries that its query has not seen, until the state is replaced.
+//! Checks that a watcher receives exactly the entries after its initial query, until the state is replaced.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use super::eras::Eras;
 use super::{Findings, Promise, Told, named};
 use crate::bank::notes::Heard;
 
-/// No watcher of the bank falls megabytes behind, so `compacted` is never true.
+/// Error codes that report missed events. No watcher lags by megabytes, so `compacted` is always a violation.
 const GAPS: &[&str] = &["reset", "compacted"];
 
-/// Where a watcher is.
+/// A watcher's position in the journal.
 #[derive(Debug, Clone, Copy, Default)]
 struct Place {
     index: u64,
@@ -41,7 +41,7 @@ pub(super) fn check(told: &Told<'_>, eras: &Eras<'_>, findings: &mut Findings) {
                     entries: entry.number,
                 };
             }
-            // A watch may fail to begin for want of a node.
+            // A watch may fail to start because no node is available.
             Heard::Failed { code } if !GAPS.contains(&code.as_str()) => {}
             Heard::Failed { code } | Heard::Ended { code } => {
                 let replaced = eras.number(index) + 1 < eras.all().len();

@@ -1,6 +1,6 @@
-//! The places at which a node can be made to fail, and what leads to each of them.
+//! The list of failpoints, with the action that triggers each.
 
-/// Who passes a place when it is led to.
+/// The Raft roles in which a node can reach a failpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Roles {
     Both,
@@ -8,10 +8,10 @@ pub(super) enum Roles {
     Follower,
 }
 
-/// What leads to a place, for sure.
+/// An action that reliably reaches a failpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
-    /// Nothing but the clients.
+    /// The normal workload.
     Load,
     /// Leadership is handed over.
     Transfer,
@@ -19,11 +19,11 @@ pub(super) enum Way {
     Members,
     /// A checkpoint is asked for.
     Checkpoint,
-    /// The log is cut past what a node has that was away.
+    /// The log is compacted past the last entry of an absent node.
     FallBehind,
-    /// An fsm is created, of a plugin that nobody has yet.
+    /// An fsm is created from a plugin that no node has yet.
     Create,
-    /// The fsm of the clients gets another plugin, which nobody has yet.
+    /// The workload's fsm is upgraded to a plugin that no node has yet.
     Upgrade,
     /// A node joins, by the leader of group 0.
     Join,
@@ -33,13 +33,13 @@ pub(super) enum Way {
     Stop,
 }
 
-/// A place of `host/crates/node/src/server/failpoints`.
+/// A failpoint defined in `host/crates/node/src/server/failpoints`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     pub(super) name: &'static str,
     pub(super) way: Way,
     pub(super) roles: Roles,
-    /// Whether a node must stop after an error there: it is of the log.
+    /// Whether an error at this failpoint is a log error, which must stop the node.
     pub(super) stops: bool,
 }
 
@@ -59,7 +59,7 @@ const fn of_the_log(name: &'static str, way: Way, roles: Roles) -> Place {
     }
 }
 
-/// All of them. A node that names another set fails the scenario.
+/// All failpoints. The scenario fails if a node reports a different set.
 pub(super) const PLACES: &[Place] = &[
     of_the_log("before-hard-state", Way::Transfer, Roles::Both),
     of_the_log("after-hard-state", Way::Transfer, Roles::Both),
@@ -109,7 +109,7 @@ pub(super) const PLACES: &[Place] = &[
     place("before-admission", Way::Join, Roles::Leader),
 ];
 
-/// What fails there.
+/// The actions that a failpoint can perform.
 pub(super) const ACTIONS: &[&str] = &["exit", "panic", "sleep", "error"];
 
 /// One failure.
@@ -142,7 +142,7 @@ impl Point {
         if self.leads { "leader" } else { "follower" }
     }
 
-    /// Whether the node must have stopped after it.
+    /// Returns true if this failure must stop the node.
     pub(super) fn stops(&self) -> bool {
         match self.action {
             "exit" => true,

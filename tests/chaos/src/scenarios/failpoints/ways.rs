@@ -1,4 +1,4 @@
-//! What leads a node to a place in its code.
+//! Performs the actions that make a node reach its failpoints.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,11 +13,11 @@ use crate::failure::Failure;
 use crate::load::FSM;
 use crate::run::Run;
 
-/// Time for a command that leads to a place. It ends before if the place was passed: what it waits for
-/// may need the node that just failed.
+/// The timeout of a triggering command. The command is killed once the failpoint fires, because it may be waiting for
+/// the failed node.
 const MOMENT: Duration = Duration::from_secs(20);
 
-/// Between two looks at it.
+/// The polling interval for a triggering command.
 const LOOK: Duration = Duration::from_millis(25);
 
 /// Time for a request of the harness itself.
@@ -26,24 +26,24 @@ const REQUEST: Duration = Duration::from_secs(4);
 /// The fsm whose sessions expire; nobody else uses it.
 pub(super) const FORGETFUL: &str = "forgetful";
 
-/// Its one large value, in bytes: a command may have a MiB.
+/// The size of the large value, just below the command limit of 1 MiB.
 const LARGE: usize = 1_000_000;
 
-/// Keyed reads of it: more than 16 MiB of outcomes.
+/// The number of reads of the large value with idempotency keys. Their outcomes exceed 16 MiB.
 const KEYED: u64 = 20;
 
 /// Addresses of nodes that only try to join begin after this one.
 const STRANGERS: u64 = 100;
 
-/// Hours are not needed.
+/// The lifetime of a join ticket.
 const TICKET_SECONDS: u64 = 600;
 
-/// What was made on the way to places, and goes again.
+/// Tracks the resources created to reach failpoints, for cleanup.
 #[derive(Debug, Default)]
 pub(super) struct Ways {
-    /// Plugins that nobody had.
+    /// The number of unique plugins generated.
     salted: u64,
-    /// The last of them, as long as it may be asked for again.
+    /// The latest unique plugin, while it can be reused.
     plugin: Option<String>,
     joined: u64,
     extra: Vec<String>,
@@ -51,7 +51,7 @@ pub(super) struct Ways {
 }
 
 impl Ways {
-    /// Does what leads to the place once more; whether it works is not the point.
+    /// Performs the triggering action once. The action itself need not succeed.
     pub(super) fn lead(
         &mut self,
         run: &mut Run,
@@ -82,7 +82,7 @@ impl Ways {
         Ok(())
     }
 
-    /// Takes back what was made.
+    /// Removes the resources that the triggering actions created.
     pub(super) fn undo(&mut self, run: &mut Run) -> Result<(), Failure> {
         self.plugin = None;
         if let Some(demoted) = self.demoted.take() {
@@ -98,7 +98,7 @@ impl Ways {
         }
         if self.joined > 0 {
             for mut stranger in run.errands.drain(..) {
-                // It may have ended long ago.
+                // The process may already have exited.
                 let _ended = stranger.kill().and_then(|()| stranger.wait());
             }
             for node in strangers(run)? {
@@ -113,8 +113,8 @@ impl Ways {
         Ok(())
     }
 
-    /// The component kv with a few bytes more, which mean nothing: a plugin that nobody has. The same
-    /// again until the place is done with, for compiling takes a while.
+    /// Returns the kv plugin with a unique custom section, so that no node has it yet. The plugin is reused for the
+    /// current failpoint, because compiling is slow.
     fn salted(&mut self, run: &mut Run) -> Result<String, Failure> {
         if let Some(plugin) = &self.plugin {
             return Ok(plugin.clone());
@@ -196,7 +196,7 @@ impl Ways {
     }
 }
 
-/// Nodes that were not there in the beginning.
+/// Returns the nodes that are not founders.
 fn strangers(run: &mut Run) -> Result<Vec<u64>, Failure> {
     let own = run.cluster.ids();
     let members = run.eventually("the list of members", |run| {
@@ -221,7 +221,7 @@ fn ask(run: &mut Run, words: &[&str], fired: &dyn Fn() -> bool) -> Result<(), Fa
     Ok(())
 }
 
-/// Runs the command line until it has worked, or says that it has worked before.
+/// Retries a CLI command until it succeeds or reports that an earlier attempt did.
 fn done(run: &mut Run, words: &[&str], before: &[&str]) -> Result<(), Failure> {
     let what = words.join(" ");
     run.eventually(&what, |run| match run.cluster.coracle(words) {
@@ -252,7 +252,7 @@ fn fall_behind(
     })?;
     run.may_end.entry(behind).or_insert(End::Failure);
     run.kill(behind)?;
-    // The other voter must not fail before the log is cut: what is armed waits for a snapshot.
+    // The other voter must not fail before compaction, because the armed failpoint needs a snapshot.
     run.eventually("the log to be cut past what it has", |run| {
         if fired() {
             return Ok(());
@@ -282,7 +282,7 @@ fn forget(run: &mut Run, fired: &dyn Fn() -> bool) {
         if fired() {
             return;
         }
-        // It may be the one that nobody is left to answer.
+        // This request may get no response because the node has failed.
         let key = coracle_client::random_key().unwrap_or_default();
         let _whatever = run
             .runtime

@@ -1,5 +1,5 @@
-//! Lives in which fsyncs are counted from the end of the opening of the log on. The thread that opens
-//! it has a few of its own, behind which strace would hide as many of the log writer's.
+//! Counts fsync calls only after the log is open. strace counts per thread, so the calls of the opening thread would
+//! otherwise mask the log writer's first calls.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -11,11 +11,10 @@ use crate::failure::Failure;
 use crate::program;
 use crate::run::Run;
 
-/// The `fsync` that ends the opening: of the folder that holds the log.
+/// The number of the `fsync` that completes opening the log: the sync of the log's directory.
 const OPENED: u64 = 2;
 
-/// Starts a node; once it has opened its log, this happens to it. Answers how many fsyncs of files were
-/// hidden.
+/// Starts a node and arms the fault once its log is open. Returns the number of file syncs that were not counted.
 ///
 /// # Errors
 /// If it cannot be started or traced.
@@ -44,7 +43,7 @@ pub(super) fn start(
             (made, threads) => Err(format!("{made} fsyncs, {threads:?}")),
         }
     })?;
-    // What a signal has stopped stays so without its tracer.
+    // A process stopped by a signal stays stopped when its tracer exits.
     program::line(&format!("kill -9 {tracer}"))?;
     run.eventually(&format!("n{id} to stand still"), |_| {
         let threads = traced(&tasks);
@@ -54,7 +53,7 @@ pub(super) fn start(
             false => Err(format!("{threads:?}")),
         }
     })?;
-    // Of a process that it attaches to, strace finds the threads in `/proc`.
+    // When strace attaches to a process, it looks up the threads in `/proc`.
     let mut strace = Command::new("unshare");
     let mount = "mount -t proc proc /proc && exec \"$@\"";
     strace.args(["--mount", "--", "sh", "-c", mount, "sh", "strace", "-f"]);
@@ -88,7 +87,7 @@ enum Stop {
     Nothing,
 }
 
-/// Of each thread of a process, what has stopped it, and the process that traces it.
+/// Returns the stop reason and the tracer's process id for each thread of a process.
 fn traced(tasks: &Path) -> Vec<(Stop, u32)> {
     let Ok(threads) = std::fs::read_dir(tasks) else {
         return Vec::new();

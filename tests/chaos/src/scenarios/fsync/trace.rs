@@ -1,4 +1,4 @@
-//! What strace wrote of a life: which thread has made how many fsyncs, and what each has come to.
+//! Parses strace output into each thread's fsync calls and their results.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,17 +10,17 @@ use super::{At, Kind, Point};
 struct Call<'a> {
     kind: Kind,
     file: Option<PathBuf>,
-    /// What it has come to, as strace puts it; nothing if the thread has ended in it.
+    /// The result as printed by strace. Empty if the thread ended during the call.
     end: &'a str,
 }
 
-/// The fsyncs of one life.
+/// The fsync calls of one process, by thread.
 #[derive(Debug, Default)]
 pub(super) struct Trace<'a>(BTreeMap<&'a str, Vec<Call<'a>>>);
 
 impl<'a> Trace<'a> {
-    /// A call during which another thread had one is written in two lines, of which only the first
-    /// names the file and only the second what it came to.
+    /// Parses a trace. strace splits a call that overlaps with another thread's call into two lines: the first names
+    /// the file, and the second has the result.
     pub(super) fn read(text: &'a str) -> Self {
         let mut threads: BTreeMap<&str, Vec<Call<'_>>> = BTreeMap::new();
         for line in text.lines() {
@@ -48,10 +48,10 @@ impl<'a> Trace<'a> {
         Self(threads)
     }
 
-    /// Whether it was at this fsync of a thread that it happened.
+    /// Checks that the fault hit `point` in some thread.
     ///
     /// # Errors
-    /// How many fsyncs there were.
+    /// If it did not, with the number of calls observed.
     pub(super) fn happened(&self, at: At, point: Point) -> Result<(), String> {
         let exact = |calls: &Vec<Call<'_>>| {
             let of_kind: Vec<usize> = (0..calls.len())
@@ -73,13 +73,13 @@ impl<'a> Trace<'a> {
         }
     }
 
-    /// What there was, where one of these was wanted.
+    /// Describes the observed calls, for an error about missing `wanted`.
     pub(super) fn said(&self, wanted: &[Point]) -> String {
         let made = [Kind::Data, Kind::All].map(|kind| (kind.name(), self.counts(kind)));
         format!("wanted {wanted:?}; the threads have made {made:?}")
     }
 
-    /// Whether strace has done something to a call.
+    /// Returns true if strace injected a fault into any call.
     pub(super) fn injected(&self) -> bool {
         let mut calls = self.0.values().flatten();
         calls.any(|call| call.end.ends_with(INJECTED) || call.end.ends_with(DELAYED))
@@ -90,7 +90,7 @@ impl<'a> Trace<'a> {
         self.counts(kind).into_iter().max().unwrap_or(0)
     }
 
-    /// How many fsyncs have come to something.
+    /// Returns the number of completed calls.
     pub(super) fn done(&self) -> usize {
         let calls = self.0.values().flatten();
         calls.filter(|call| !call.end.is_empty()).count()
@@ -121,7 +121,7 @@ fn begun(line: &str) -> Option<(Kind, &str)> {
     named.next().map(|kind| (kind, rest))
 }
 
-/// What strace adds where it has let a call fail, or held it up.
+/// The markers that strace adds to a call that it failed or delayed.
 const INJECTED: &str = "(INJECTED)";
 const DELAYED: &str = "(DELAYED)";
 
@@ -177,7 +177,7 @@ mod tests {
                       8 fsync(4</d/y>)  = 0\n\
                       7 <... fsync resumed>)  = ?\n";
         assert!(at(beside, 1));
-        // Somebody else has killed it, between two of them.
+        // The process was killed externally, between two calls.
         assert!(!at(
             "7 fsync(3</d/x>) = 0\n7 +++ killed by SIGKILL +++\n",
             1

@@ -1,4 +1,4 @@
-//! Where the money of all branches is, by their machines and their links.
+//! Accounts for the money of all branches, from their states and their links.
 
 use coracle_client::{Client, QueryOptions};
 use serde_json::Value;
@@ -27,7 +27,10 @@ impl Books {
     pub(super) async fn read(client: &Client) -> Result<Self, String> {
         let mut sums = Self::default();
         for branch in BRANCHES {
-            let links = client.links(branch).await.map_err(|it| it.to_string())?;
+            let links = client
+                .links(branch)
+                .await
+                .map_err(|error| error.to_string())?;
             let (next, billing) = links
                 .link(NEXT)
                 .zip(links.link(BILLING))
@@ -41,7 +44,7 @@ impl Books {
             let books = fsm
                 .query::<Value>("books", (), QueryOptions::default())
                 .await;
-            let books = books.map_err(|it| it.to_string())?.value;
+            let books = books.map_err(|error| error.to_string())?.value;
             let sum = |name: &str| books[name].as_u64().ok_or(format!("no {name} in {books}"));
             sums.balances += sum("total")?;
             sums.received += sum("received")?;
@@ -66,7 +69,7 @@ impl Books {
         )
     }
 
-    /// `taken`: the different charges that the hook's server has taken.
+    /// Checks the final totals. `taken` is the number of distinct charges that the webhook server accepted.
     pub(super) fn check_end(&self, taken: u64) -> Result<(), String> {
         self.check()?;
         self.holds(
@@ -103,12 +106,12 @@ mod tests {
         };
         assert_eq!(sound.check_end(2), Ok(()));
         let faults: [fn(&mut Books); 6] = [
-            |it| it.balances += 1,
-            |it| it.received += 1,
-            |it| it.unsettled += 1,
-            |it| it.refunded = 0,
-            |it| (it.balances, it.spent) = (it.balances + 1, 1),
-            |it| (it.balances, it.pending_answers) = (it.balances - 1, 1),
+            |books| books.balances += 1,
+            |books| books.received += 1,
+            |books| books.unsettled += 1,
+            |books| books.refunded = 0,
+            |books| (books.balances, books.spent) = (books.balances + 1, 1),
+            |books| (books.balances, books.pending_answers) = (books.balances - 1, 1),
         ];
         for plant in faults {
             let mut books = sound;

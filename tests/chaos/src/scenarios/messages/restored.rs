@@ -1,4 +1,4 @@
-//! A backup that runs as a cluster of one node, beside the cluster that it was taken of.
+//! Restores a backup into a single-node cluster that runs alongside the original cluster.
 
 use std::process::Child;
 
@@ -33,13 +33,13 @@ impl Restored {
         let node = &told["nodes"][0];
         let endpoint = node["http"]
             .as_str()
-            .and_then(|it| it.parse::<Endpoint>().ok());
+            .and_then(|address| address.parse::<Endpoint>().ok());
         let Some((endpoint, config)) = endpoint.zip(node["config"].as_str()) else {
             return Err(Failure::harness("find the restored node", said));
         };
         let client = Client::builder(vec![endpoint]).token(TOKEN).build();
         Ok(Self {
-            client: client.map_err(|it| Failure::harness("make a client", it))?,
+            client: client.map_err(|error| Failure::harness("make a client", error))?,
             node: run.cluster.beside(&["start", config])?,
             _ports: ports,
         })
@@ -48,7 +48,7 @@ impl Restored {
 
 impl Drop for Restored {
     fn drop(&mut self) {
-        // What cannot be killed ends with the run's process ids.
+        // A process that survives is killed when the PID namespace ends.
         let _ended = self.node.kill().and_then(|()| self.node.wait());
     }
 }

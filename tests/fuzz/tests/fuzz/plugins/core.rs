@@ -5,10 +5,10 @@ use coracle_fuzz::Tape;
 
 use super::holes::Holes;
 
-/// Places of the table that is shared.
+/// The number of slots in the shared table.
 const SLOTS: usize = 8;
 
-/// A type of WebAssembly's own.
+/// A core WebAssembly value type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Core {
     I32,
@@ -54,7 +54,7 @@ impl Core {
         format!("({}.const {value})", self.name())
     }
 
-    /// Makes one of an `i64`.
+    /// Returns an expression that converts an `i64` to this type.
     fn of_i64(self, value: &str) -> String {
         match self {
             Self::I32 => format!("(i32.wrap_i64 {value})"),
@@ -64,7 +64,7 @@ impl Core {
         }
     }
 
-    /// Makes an `i64` of the one on the stack.
+    /// Returns the instructions that convert a stack value of this type to `i64`.
     fn to_i64(self) -> &'static str {
         match self {
             Self::I32 => "i64.extend_i32_s",
@@ -95,7 +95,7 @@ impl Signature {
         let names = |types: &[Core]| {
             types
                 .iter()
-                .map(|it| it.name())
+                .map(|core_type| core_type.name())
                 .collect::<Vec<_>>()
                 .join(" ")
         };
@@ -153,11 +153,11 @@ pub(super) fn modules(tape: &mut Tape<'_>, holes: &mut Holes) -> Modules {
         definitions,
         functions: all
             .iter()
-            .map(|it| (it.name.clone(), it.signature.text()))
+            .map(|function| (function.name.clone(), function.signature.text()))
             .collect(),
         calls: all
             .iter()
-            .map(|it| it.signature.call(tape, &it.name))
+            .map(|function| function.signature.call(tape, &function.name))
             .collect(),
     }
 }
@@ -216,10 +216,10 @@ fn module(
     };
     let aliases: String = own
         .iter()
-        .map(|it| {
+        .map(|function| {
             format!(
                 "(alias core export $m{nth} \"{0}\" (core func ${0}))\n",
-                it.name
+                function.name
             )
         })
         .collect();
@@ -248,9 +248,12 @@ fn filled(all: &[&Function], modules: usize) -> String {
             format!("(import \"m{module}\" \"{name}\" (func ${name} {ty}))\n")
         })
         .collect();
-    let names: String = shared.iter().map(|it| format!("${} ", it.name)).collect();
+    let names: String = shared
+        .iter()
+        .map(|function| format!("${} ", function.name))
+        .collect();
     let given: String = (0..modules)
-        .map(|it| format!("(with \"m{it}\" (instance $m{it}))"))
+        .map(|module| format!("(with \"m{module}\" (instance $m{module}))"))
         .collect();
     format!(
         r#"(core module $Fill (import "table" "t" (table {SLOTS} funcref)) {imports}
@@ -281,7 +284,7 @@ fn body(
     let work = scope.work();
     let mut call = scope.call(own, before, all);
     if scope.tape.byte() < 80 {
-        // Not for ever: it can succeed.
+        // Bound the recursion, so that the call can succeed.
         call = format!(
             "global.get $left if global.get $left i32.const 1 i32.sub global.set $left {call} end"
         );
@@ -298,7 +301,7 @@ fn body(
     )
 }
 
-/// What expressions can name: the locals behind the parameters.
+/// The locals, after the parameters, that expressions may use.
 struct Scope<'a, 'b> {
     tape: &'a mut Tape<'b>,
     first: usize,
@@ -325,7 +328,7 @@ impl Scope<'_, '_> {
         let operator = *self.tape.pick(&OPERATORS);
         let (left, mut right) = (self.value(depth - 1), self.value(depth - 1));
         if operator.contains('_') {
-            // Mostly not by zero.
+            // Usually avoid a division by zero.
             right = format!("(i64.or {right} (i64.const 1))");
         }
         format!("(i64.{operator} {left} {right})")

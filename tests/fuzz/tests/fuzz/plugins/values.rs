@@ -1,4 +1,4 @@
-//! Components beside the machine: what they pass to each other, and functions that take and return it.
+//! Generates library components, with the types and functions through which the plugin calls them.
 
 use coracle_fuzz::Tape;
 
@@ -30,13 +30,13 @@ pub(super) struct Interface {
 
 impl Type {
     fn new(text: impl Into<String>, flat: &[Core]) -> Self {
-        // More than the limit is as good as the limit.
+        // All counts above the limit behave alike.
         let flat = flat[..flat.len().min(FLAT_PARAMETERS + 1)].to_vec();
         let text = text.into();
         Self { text, flat }
     }
 
-    /// One that needs no definition, or one of those defined before.
+    /// Picks a primitive type or a previously defined type.
     fn drawn(tape: &mut Tape<'_>, defined: &[Self]) -> Self {
         use Core::{F32, F64, I32, I64};
         let plain: [(&str, &[Core]); 12] = [
@@ -54,7 +54,7 @@ impl Type {
             ("(own $r)", &[I32]),
         ];
         if tape.byte() < 3 {
-            // Which is refused.
+            // The runtime rejects this type.
             return Self::new("string", &[I32, I32]);
         }
         match tape.flag() && !defined.is_empty() {
@@ -69,7 +69,7 @@ impl Type {
         }
     }
 
-    /// One that has to have a name.
+    /// Generates a type that needs a named definition.
     fn definition(tape: &mut Tape<'_>, defined: &[Self]) -> Self {
         let many = match tape.byte() {
             0..6 => 300,
@@ -79,7 +79,7 @@ impl Type {
         let mut parts =
             || -> Vec<Self> { (0..count).map(|_| Self::drawn(tape, defined)).collect() };
         let listed = |parts: &[Self], word: &str| -> String {
-            let part = |(nth, it): (usize, &Self)| format!("({word} \"p{nth}\" {})", it.text);
+            let part = |(nth, part): (usize, &Self)| format!("({word} \"p{nth}\" {})", part.text);
             parts.iter().enumerate().map(part).collect()
         };
         match kind {
@@ -87,7 +87,7 @@ impl Type {
                 let fields = parts();
                 let flat = fields
                     .iter()
-                    .flat_map(|it| it.flat.clone())
+                    .flat_map(|field| field.flat.clone())
                     .collect::<Vec<_>>();
                 Self::new(format!("(record {})", listed(&fields, "field")), &flat)
             }
@@ -110,9 +110,9 @@ impl Type {
 
 /// The core values of a variant with such cases: its number, and values that can be those of any case.
 fn joined(cases: &[Type]) -> Vec<Core> {
-    let longest = cases.iter().map(|it| it.flat.len()).max().unwrap_or(0);
+    let longest = cases.iter().map(|case| case.flat.len()).max().unwrap_or(0);
     let join = |at: usize| {
-        let all = cases.iter().filter_map(|it| it.flat.get(at).copied());
+        let all = cases.iter().filter_map(|case| case.flat.get(at).copied());
         all.reduce(|one, other| match (one, other) {
             _ if one == other => one,
             (Core::I32 | Core::F32, Core::I32 | Core::F32) => Core::I32,
@@ -144,12 +144,12 @@ impl Function {
         format!("{parameters} {result}")
     }
 
-    /// The core function that stands for it: on the side of the caller, or of the callee.
+    /// Returns the core signature on the caller's or the callee's side.
     fn signature(&self, caller: bool) -> Signature {
         let flat: Vec<Core> = self
             .parameters
             .iter()
-            .flat_map(|it| it.flat.clone())
+            .flat_map(|parameter| parameter.flat.clone())
             .collect();
         let mut parameters = match flat.len() > FLAT_PARAMETERS {
             true => vec![Core::I32],
@@ -158,7 +158,7 @@ impl Function {
         let mut results = self
             .result
             .as_ref()
-            .map(|it| it.flat.clone())
+            .map(|result| result.flat.clone())
             .unwrap_or_default();
         if results.len() > FLAT_RESULTS {
             results = vec![Core::I32];
@@ -185,7 +185,7 @@ impl Interface {
         Self { types, functions }
     }
 
-    /// As whoever imports it has to write it.
+    /// Returns the interface as an importer declares it.
     fn imported(&self) -> String {
         let mut text = "(export \"r\" (type $r (sub resource)))\n".to_owned();
         for (nth, ty) in self.types.iter().enumerate() {
@@ -202,7 +202,7 @@ impl Interface {
                 (export \"take\" (func (param \"seen\" (borrow $r)) (param \"r\" (own $r))))\n"
     }
 
-    /// A component that exports it.
+    /// Generates a component that exports the interface.
     pub(super) fn library(&self, tape: &mut Tape<'_>, holes: &mut Holes) -> String {
         let encoding = *tape.pick(&ENCODINGS);
         let mut types = String::new();

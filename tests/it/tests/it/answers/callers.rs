@@ -1,4 +1,4 @@
-//! The caller reaches the plugin that asks for it, whatever the asked node knows of that plugin.
+//! Tests that a plugin receives the caller's identity, even if the contacted node does not know the plugin yet.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -23,7 +23,7 @@ const WAYS: [(&str, &str); 6] = [
     ),
 ];
 
-/// Asks once. If the plugin answers, it must name the caller.
+/// Sends one request. If the plugin replies, the reply must name the caller.
 fn ask(cluster: &Cluster, node: u64, (head, body): (&str, &str)) -> Result<(), String> {
     match http(cluster, node, head, body) {
         Answer {
@@ -63,7 +63,7 @@ fn through_a_node_that_is_joining() {
     let node = cluster.start_joining(&cluster.ticket(MemberRole::Learner));
     eventually("the new node to listen", || cluster.status(node));
 
-    // It serves while it fetches and compiles the plugin.
+    // The node serves requests while it fetches and compiles the plugin.
     eventually("the new replica to run", || {
         for way in WAYS {
             let _may_be_unavailable = ask(&cluster, node, way);
@@ -87,7 +87,7 @@ fn right_behind_an_upgrade_from_a_plugin_that_does_not_ask() {
         let (cluster, is_over) = (&cluster, &is_over);
         for (node, (head, body)) in [1, 2]
             .into_iter()
-            .flat_map(|it| [(it, WAYS[0]), (it, WAYS[1])])
+            .flat_map(|node| [(node, WAYS[0]), (node, WAYS[1])])
         {
             scope.spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {

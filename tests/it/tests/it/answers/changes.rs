@@ -1,4 +1,4 @@
-//! A change that has happened is called so, also by a node whose own replica does not get to it.
+//! Tests that an applied change is reported as applied, even by a node whose replica cannot apply it.
 
 use coracle_client::FsmState;
 use coracle_it::{Cluster, plugin};
@@ -29,7 +29,7 @@ fn cluster_with_a_small_node() -> Cluster {
     cluster
 }
 
-/// Runs a line against node 3 alone. It must succeed.
+/// Runs a CLI command against node 3 only, and asserts success.
 fn at_the_small_node(cluster: &Cluster, line: &str) -> String {
     let endpoint = cluster.http(3);
     ok(
@@ -65,8 +65,8 @@ fn upgrade() -> String {
     format!("upgrade kv {}", plugin("kv-v2").display())
 }
 
-/// Runs a line that only a node with a running replica can prepare. Node 3 may refuse it, but then nothing has happened,
-/// and a client that knows other nodes goes on to them.
+/// Runs a command that needs a node with a running replica. If node 3 rejects it, nothing may have changed, and a
+/// client with more endpoints must fail over.
 fn past_the_small_node(cluster: &Cluster, line: &str) {
     let before = last_change(cluster);
     let alone = format!("{line} --endpoint {} --timeout 30s", cluster.http(3));
@@ -74,7 +74,7 @@ fn past_the_small_node(cluster: &Cluster, line: &str) {
     if !ended.status.success() {
         assert_eq!(ended.status.code(), NOT_APPLIED, "{ended:?}");
         assert_eq!(last_change(cluster), before, "{ended:?}");
-        let endpoints = [3, 1, 2].map(|it| cluster.http(it)).join(",");
+        let endpoints = [3, 1, 2].map(|node| cluster.http(node)).join(",");
         ok(
             cluster,
             &format!("{line} --endpoint {endpoints} --timeout 60s"),

@@ -1,4 +1,4 @@
-//! Watchers never take the last connections: commands, probes and admins get in.
+//! Tests that watchers cannot exhaust the connections needed by commands, probes and admins.
 
 use std::net::TcpStream;
 
@@ -22,7 +22,7 @@ const LASTING: [(&str, &str); 4] = [
     ),
 ];
 
-/// The status of the answer, if that has begun.
+/// Returns the response status, if it has arrived.
 fn status(stream: &TcpStream) -> Option<String> {
     let mut head = [0; 12];
     stream.set_nonblocking(true).unwrap();
@@ -31,14 +31,14 @@ fn status(stream: &TcpStream) -> Option<String> {
     (count.ok()? == head.len()).then(|| String::from_utf8_lossy(&head[9..]).into_owned())
 }
 
-/// Sends the same request until one is refused, which must be as `busy`. Answers those that were let in.
+/// Repeats a request until the node rejects it as `busy`. Returns the accepted connections.
 fn fill(cluster: &Cluster, (head, body): (&str, &str), limit: usize) -> Vec<TcpStream> {
     let mut kept = Vec::new();
     loop {
         let stream = send(cluster, 1, head, body);
         let is_let_in = eventually("a place or a refusal", || match status(&stream) {
             Some(status) => Ok(status == "200"),
-            // A waiter hears nothing.
+            // An accepted waiter gets no response yet.
             None if metric(cluster, 1, "coracle_watchers ") > kept.len() as f64 => Ok(true),
             None => Err("it has neither".to_owned()),
         });
@@ -93,6 +93,6 @@ fn probes_that_come_together_wait_for_the_connections_that_watchers_leave() {
 
     for _ in 0..20 {
         let probes = [(); 4].map(|()| send(&cluster, 1, "GET /livez", ""));
-        assert_eq!(probes.map(|it| Answer::read(it).status), [200; 4]);
+        assert_eq!(probes.map(|probe| Answer::read(probe).status), [200; 4]);
     }
 }

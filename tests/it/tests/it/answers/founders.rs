@@ -1,4 +1,5 @@
-//! A founder that has lost its folder founds no second cluster beside one that has grown beyond its list of peers.
+//! Tests that a founder that lost its data does not bootstrap a second cluster after the first has outgrown its peer
+//! list.
 
 use coracle_client::{MemberList, MemberRole};
 use coracle_it::eventually;
@@ -6,7 +7,7 @@ use coracle_it::eventually;
 use crate::backups::has;
 use crate::bootstrap::{Peers, SECRET};
 
-/// Starts three voters whose list of peers has only the first, with a boat in the fsm kv.
+/// Starts three voters whose peer list contains only the first, with the key `boat` in the fsm `kv`.
 fn grown() -> Peers {
     let mut peers = Peers::with_listed(1);
     (0..3).for_each(|at| peers.start(at, SECRET));
@@ -19,7 +20,7 @@ fn until_three_voters(peers: &Peers) {
     eventually("three voters", || {
         let list = peers.until(0, "members list -o json");
         let list: MemberList = serde_json::from_str(&list).unwrap();
-        let roles = list.members.iter().map(|it| it.role);
+        let roles = list.members.iter().map(|member| member.role);
         let settled = roles.eq([MemberRole::Voter; 3]) && list.pending.is_empty();
         settled.then_some(()).ok_or(format!("{list:?}"))
     });

@@ -1,4 +1,4 @@
-//! A node whose disk hangs lets its watchers and waiters go, and its probes say so.
+//! Tests that a node with a hung disk disconnects its watchers and waiters, and fails its health probes.
 
 use std::fs::File;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::stream::Stream;
 use super::until_ready;
 use crate::probe::{self, Answer, http, next, send, until_watchers};
 
-/// Starts a cluster, and returns it with a file. While that is locked, no sync of the last node ends.
+/// Starts a cluster whose last node blocks in every sync while the returned file is locked.
 fn start(nodes: u64) -> Option<(Cluster, File)> {
     if !can_hang_disks() {
         return None;

@@ -18,7 +18,7 @@ const IN_ORDER: [&str; 6] = ["charge", "charge", "charge", "charge", "charge", "
 
 const ADVICE: &str = "coracle feature use timer-order";
 
-/// Starts the timers of a rental, and keeps these nodes down until the close is overdue. Answers the timers that fire.
+/// Starts the timers of a rental, and keeps these nodes down until the close is overdue. Returns the timers that fire.
 fn bill_after_outage(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {
     rent(cluster);
     nodes.iter().for_each(|node| cluster.kill(*node));
@@ -37,7 +37,7 @@ fn closed_bill(cluster: &Cluster) -> Vec<String> {
         let fsm = cluster.client().fsm("meter");
         let bill = cluster.run(fsm.query::<Vec<String>>("bill", (), Default::default()));
         let bill = bill.map_err(|error| error.to_string())?.value;
-        match bill.iter().any(|it| it == "close") {
+        match bill.iter().any(|item| item == "close") {
             true => Ok(bill),
             false => Err(format!("{bill:?}")),
         }
@@ -46,10 +46,10 @@ fn closed_bill(cluster: &Cluster) -> Vec<String> {
 
 fn is_in_use(releases: &Value) -> bool {
     let mut features = releases["features"].as_array().unwrap().iter();
-    features.any(|it| it["name"] == "timer-order" && it["in_use"] == true)
+    features.any(|feature| feature["name"] == "timer-order" && feature["in_use"] == true)
 }
 
-/// A node that finds the folder of an earlier release as its own, with the new fsm `meter`.
+/// Starts a node on the data directory of an earlier release, and creates the fsm `meter`.
 fn upgraded_cluster() -> Cluster {
     let mut cluster = Cluster::init_with(1, &["--cluster", "golden"]);
     fs::create_dir_all(cluster.data(1)).unwrap();

@@ -15,7 +15,7 @@ fn no_command_is_repeated_on_what_a_query_has_written() {
         let head = format!("POST /v1/fsms/meter/call/{method}");
         http(&cluster, node, &head, body)
     };
-    // A few bytes, more than the memory has room for, and some before a trap.
+    // Write a few bytes, enough to grow the memory, and a few bytes followed by a trap.
     let scribbles = [(1, false), (4 << 20, false), (100, true), (1, false)];
     let mut total = 0;
 

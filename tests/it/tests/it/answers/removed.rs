@@ -1,4 +1,4 @@
-//! Nothing of a removed tenant or fsm shows under a new one of its name.
+//! Tests that no data of a removed tenant or fsm is visible to a new one with the same name.
 
 use coracle_client::WatchFrom;
 use coracle_it::{Cluster, TOKEN, eventually, plugin};
@@ -11,7 +11,7 @@ use crate::probe::{self, call, http, next, state};
 
 const FSM: &str = "/v1/fsms/shop%2Floud";
 
-/// Creates the tenant `shop`, and answers the token of its admin, who has this name.
+/// Creates the tenant `shop`, and returns the token of its admin, who has this name.
 fn open_shop(cluster: &Cluster, name: &str) -> String {
     ok(cluster, "tenant create shop");
     token(cluster, &format!("{name} --role admin --tenant shop"))
@@ -78,7 +78,7 @@ fn a_new_tenant_has_used_nothing_and_has_no_plugins() {
     ok(&cluster, "tenant create fresh");
 
     let [shop, fresh] =
-        ["shop", "fresh"].map(|it| get(&cluster, TOKEN, &format!("/v1/tenants/{it}")));
+        ["shop", "fresh"].map(|tenant| get(&cluster, TOKEN, &format!("/v1/tenants/{tenant}")));
     assert_eq!(
         [&shop["used"], &shop["quotas"]],
         [&fresh["used"], &fresh["quotas"]]
@@ -86,7 +86,10 @@ fn a_new_tenant_has_used_nothing_and_has_no_plugins() {
     assert_eq!(get(&cluster, &later, "/v1/plugins")["plugins"], json!([]));
     assert_eq!(get(&cluster, &later, "/v1/slow")["commands"], json!([]));
     let metrics = cluster.run(cluster.client().metrics()).unwrap();
-    for line in metrics.lines().filter(|it| it.contains("tenant=\"shop\"")) {
+    for line in metrics
+        .lines()
+        .filter(|line| line.contains("tenant=\"shop\""))
+    {
         assert!(line.ends_with(" 0"), "{line}");
     }
     by(&cluster, &earlier, "fsm list", 4);
@@ -134,11 +137,11 @@ fn who_follows_a_new_fsm_gets_no_event_of_the_earlier_one() {
 
     let mut events = Stream::open(&cluster, 1, TOKEN, "GET /v1/events?fsm=shop/loud&from=0");
     let mut events = std::iter::repeat_with(|| events.data());
-    let first = events.find(|it| it["type"] != "lagged").unwrap();
+    let first = events.find(|event| event["type"] != "lagged").unwrap();
     assert_eq!(&first["group"], group, "{first}");
 }
 
-/// Has the fsm `probe` removed and made anew, with more entries than it had. A watch from what the old one said is reset.
+/// Recreates the fsm `probe` with a longer log, and asserts that a watch from the old fsm's position is reset.
 fn is_reset_after(cluster: &mut Cluster, between: impl FnOnce(&mut Cluster)) {
     let add = |cluster: &Cluster| call(cluster, "add", json!({"n": 1}));
     let mut totals = probe::watch(cluster, &[1], "total", WatchFrom::Now);

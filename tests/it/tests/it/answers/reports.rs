@@ -1,4 +1,4 @@
-//! What is reported happened once, and names its subject.
+//! Tests that events and log lines appear once and name their subject.
 
 use std::collections::BTreeMap;
 
@@ -36,27 +36,29 @@ fn events_name_their_fsm_after_a_restart_and_at_its_removal() {
     for node in cluster.ids() {
         let events = events_until_removal(&cluster, node);
         for event in &events {
-            let name = event["group"].as_u64().and_then(|it| names.get(&it));
+            let name = event["group"].as_u64().and_then(|group| names.get(&group));
             assert_eq!(event["fsm"].as_str(), name.copied(), "{event}");
         }
         for name in names.values() {
-            let is_told = |it: &Value| it["fsm"] == *name && it["type"] == "leader_changed";
+            let is_told =
+                |event: &Value| event["fsm"] == *name && event["type"] == "leader_changed";
             assert!(events.iter().any(is_told), "no leader of {name} on n{node}");
         }
     }
 }
 
-/// How often a node's log has what the command `log` of the plugin `hostile` writes, by the contract and by printing.
+/// Counts the lines that the `log` command of the `hostile` plugin wrote to a node's log, via the contract and via
+/// stdout.
 fn lines(cluster: &Cluster, node: u64) -> [usize; 2] {
     let log = cluster.log(node);
-    ["told to log", "told to print"].map(|it| log.matches(it).count())
+    ["told to log", "told to print"].map(|phrase| log.matches(phrase).count())
 }
 
 /// Has the fsm `loud` write once, and then has its command repeated. Each node's log must have the lines once.
 fn is_written_once(nodes: u64, repeat: impl FnOnce(&mut Cluster)) {
     let mut cluster = Cluster::start(nodes);
     cluster.create_fsm("loud", "hostile", &[]);
-    // The upgrade leaves a way back.
+    // The upgrade makes a rollback possible.
     cluster.coracle_ok(&["upgrade", "loud", &twin_of(&cluster, "hostile")]);
     ok(&cluster, "apply loud log");
     for node in cluster.ids() {
@@ -71,7 +73,7 @@ fn is_written_once(nodes: u64, repeat: impl FnOnce(&mut Cluster)) {
     ok(&cluster, "apply loud log");
     cluster.converged_chain("loud");
     for node in cluster.ids() {
-        // It has written all its lines when it ends.
+        // Stopping the node flushes its log output.
         cluster.stop(node);
         assert_eq!(lines(&cluster, node), [2, 2], "on n{node}");
     }

@@ -1,4 +1,4 @@
-//! A call that is sent again under its key gets its first answer, whatever has become of the schema.
+//! Tests that a retry with the same idempotency key returns the original reply, even after a schema change.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ fn call(cluster: &Cluster, node: u64, method: &str, key: &str, body: &str) -> An
     http(cluster, node, &head, body)
 }
 
-/// Replaces a name wherever it stands. The new one is as long, so that nothing moves.
+/// Replaces every occurrence of a name with one of equal length, so that offsets stay valid.
 fn rename(bytes: &mut [u8], old: &str, new: &str) {
     for at in 0..bytes.len() {
         if bytes[at..].starts_with(old.as_bytes()) {

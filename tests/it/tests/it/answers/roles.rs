@@ -25,7 +25,7 @@ fn start() -> Cluster {
 fn tokens(cluster: &Cluster) -> Vec<(String, bool)> {
     let of_role = |role| {
         let made = SCOPES.map(|scope| token(cluster, &format!("{role} --role {role}{scope}")));
-        made.map(|it| (it, role == "deploy"))
+        made.map(|token| (token, role == "deploy"))
     };
     ["read", "write", "deploy"].map(of_role).concat()
 }
@@ -74,8 +74,10 @@ fn the_values_of_the_config_need_deploy_and_its_keys_do_not() {
         if may_deploy {
             continue;
         }
-        let of_fsm = ["history", "snapshots", "timers", "schema"].map(|it| format!("{FSM}/{it}"));
-        let of_node = ["status", "health", "stats", "slow", "audit"].map(|it| format!("/v1/{it}"));
+        let of_fsm =
+            ["history", "snapshots", "timers", "schema"].map(|route| format!("{FSM}/{route}"));
+        let of_node =
+            ["status", "health", "stats", "slow", "audit"].map(|route| format!("/v1/{route}"));
         for path in of_fsm.iter().chain(&of_node) {
             let text = get(path).rest();
             assert!(!text.contains(SECRET), "{path}: {text}");
@@ -91,7 +93,7 @@ fn the_token_of_a_page_can_do_what_the_manual_says() {
     cluster.create_fsm("other", "queue", &[]);
     let typed = page.lines().filter(|line| line.starts_with("$ "));
     let typed: Vec<_> = typed
-        .map(|it| it.split_once("coracle ").unwrap().1)
+        .map(|line| line.split_once("coracle ").unwrap().1)
         .collect();
     let [of_server, of_page, of_user] = typed[..] else {
         panic!("want the commands for three tokens: {typed:?}");

@@ -1,4 +1,4 @@
-//! An answer over HTTP that is read while it comes, and whose body may be anything.
+//! Reads a streaming HTTP response with an arbitrary body.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -35,7 +35,7 @@ impl Stream {
         stream
     }
 
-    /// Takes what comes up to the end of this mark.
+    /// Reads up to and including `mark`.
     pub(super) fn through(&mut self, mark: &str) -> String {
         // Heartbeats would keep a read from ever timing out.
         let began = Instant::now();
@@ -54,7 +54,7 @@ impl Stream {
         serde_json::from_str(&self.through("\n")).unwrap()
     }
 
-    /// All that has not been taken yet.
+    /// Reads the rest of the body.
     pub(super) fn rest(mut self) -> String {
         while self.read() {}
         self.text

@@ -12,7 +12,7 @@ use crate::probe::{self, Answer, http, send, until_watchers};
 fn a_worker_that_has_hung_up_takes_no_job() {
     let cluster = Cluster::start(2);
     cluster.create_fsm("jobs", "queue", &[]);
-    // A job that it takes all the same comes back soon, and shows that as a second try.
+    // If a disconnected waiter takes the job anyway, the job soon returns and shows a second attempt.
     let (call, apply) = (r#"{"seconds":1}"#, r#"take {"seconds":1}"#);
     let cases = [
         (1, "call/take", call, Shutdown::Both),

@@ -15,7 +15,7 @@ struct Random(u64);
 impl Random {
     #[expect(clippy::print_stdout, reason = "a failure shows its seed")]
     fn new() -> Self {
-        let seed = std::env::var("CORACLE_TEST_SEED").map_or(1, |it| it.parse().unwrap());
+        let seed = std::env::var("CORACLE_TEST_SEED").map_or(1, |text| text.parse().unwrap());
         println!("CORACLE_TEST_SEED={seed}");
         Self(seed)
     }
@@ -46,7 +46,7 @@ impl Random {
     }
 }
 
-/// A cluster with the fsm `kv`, a plugin that nothing uses, and a schedule that has run. Answers the node that ran it.
+/// A cluster with the fsm `kv`, a plugin that nothing uses, and a schedule that has run. Returns the node that ran it.
 fn scheduled(nodes: u64) -> (Cluster, u64) {
     let cluster = Cluster::start(nodes);
     cluster.create_fsm("kv", "kv", &[]);
@@ -75,7 +75,7 @@ fn check_restore(cluster: &Cluster, value: usize) {
 
 fn with_extension(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut all = files(folder);
-    all.retain(|it| it.extension().is_some_and(|it| it == extension));
+    all.retain(|path| path.extension().is_some_and(|found| found == extension));
     assert!(!all.is_empty(), "no .{extension} in {}", folder.display());
     all
 }
@@ -118,10 +118,10 @@ fn on_nodes_it_comes_from_another_and_is_repaired() {
     // The node that is asked first has a damaged file too.
     let hit = [node, if node == 1 { 2 } else { 1 }];
     let plugins = hit
-        .map(|it| with_extension(&cluster.data(it).join("plugins"), "wasm"))
+        .map(|node| with_extension(&cluster.data(node).join("plugins"), "wasm"))
         .concat();
-    let whole = Vec::from_iter(plugins.iter().map(|it| fs::read(it).unwrap()));
-    plugins.iter().for_each(|it| random.flip(it));
+    let whole = Vec::from_iter(plugins.iter().map(|path| fs::read(path).unwrap()));
+    plugins.iter().for_each(|path| random.flip(path));
     assert_eq!(run_once(&cluster, "--now").error, None);
     check_restore(&cluster, 0);
     eventually("the plugins to be repaired", || {
@@ -129,7 +129,7 @@ fn on_nodes_it_comes_from_another_and_is_repaired() {
             .iter()
             .zip(&whole)
             .find(|(file, bytes)| fs::read(file).ok().as_ref() != Some(bytes));
-        damaged.map_or(Ok(()), |it| Err(format!("{:?}", it.0)))
+        damaged.map_or(Ok(()), |plugin| Err(format!("{:?}", plugin.0)))
     });
 
     for value in 1..4 {
@@ -166,15 +166,15 @@ fn on_nodes_it_comes_from_another_and_is_repaired() {
 fn on_the_only_node_a_plugin_comes_from_an_earlier_backup_or_its_fsm_is_named() {
     let ((cluster, _), mut random) = (scheduled(1), Random::new());
     let plugins = with_extension(&cluster.data(1).join("plugins"), "wasm");
-    plugins.iter().for_each(|it| random.flip(it));
+    plugins.iter().for_each(|path| random.flip(path));
     assert_eq!(run_once(&cluster, "--now").error, None);
     check_restore(&cluster, 0);
 
-    plugins.iter().for_each(|it| random.flip(it));
+    plugins.iter().for_each(|path| random.flip(path));
     ok(&cluster, "backup saved");
-    assert!(plugins.iter().all(|it| it.exists()));
+    assert!(plugins.iter().all(|path| path.exists()));
 
-    plugins.iter().for_each(|it| random.flip(it));
+    plugins.iter().for_each(|path| random.flip(path));
     has(
         &by(&cluster, TOKEN, "backup fresh", 1),
         "lacks kv: no node has a sound file of its plugin",
@@ -202,15 +202,15 @@ fn an_only_replica_that_has_lost_a_file_is_named_with_a_remedy_and_holds_no_back
     });
     let group = format!("g{}-", cluster.fsm_status(1, "kv").unwrap().group);
     let mut snapshots = files(&cluster.data(1).join("snapshots"));
-    snapshots.retain(|it| {
-        it.file_name()
+    snapshots.retain(|path| {
+        path.file_name()
             .unwrap()
             .to_str()
             .unwrap()
             .starts_with(&group)
     });
     assert_eq!(snapshots.len(), 1);
-    snapshots.iter().for_each(|it| Random::new().flip(it));
+    snapshots.iter().for_each(|path| Random::new().flip(path));
     has(
         &by(&cluster, TOKEN, "backup saved", 1),
         "its snapshot is lost",
@@ -222,7 +222,9 @@ fn an_only_replica_that_has_lost_a_file_is_named_with_a_remedy_and_holds_no_back
 
     cluster.kill(1);
     let plugins = with_extension(&cluster.data(1).join("plugins"), "wasm");
-    plugins.iter().for_each(|it| fs::remove_file(it).unwrap());
+    plugins
+        .iter()
+        .for_each(|path| fs::remove_file(path).unwrap());
     cluster.start_node(1);
     says(&cluster, "upload it again with `coracle plugin add`");
     cluster.coracle_ok(&["plugin", "add", coracle_it::plugin("kv").to_str().unwrap()]);

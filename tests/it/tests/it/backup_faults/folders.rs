@@ -1,4 +1,4 @@
-//! Folders that are full, and commands that are killed at each call that changes one.
+//! Tests backup directories on full disks, and commands killed at each system call that modifies the directory.
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
@@ -11,7 +11,7 @@ use super::{check_notes, note, value, with_notebooks, with_values};
 use crate::backups::schedule::{listed, run_once};
 use crate::backups::{files, has, ok};
 
-/// A file system in memory, until it is dropped.
+/// An in-memory file system that is unmounted when dropped.
 struct Mounted(PathBuf);
 
 impl Mounted {
@@ -29,13 +29,14 @@ impl Mounted {
             .args(["-t", "tmpfs", "-o", options, "none"])
             .arg(&self.0)
             .status();
-        status.is_ok_and(|it| it.success())
+        status.is_ok_and(|status| status.success())
     }
 
     /// Uses up its bytes and its inodes.
     fn fill(&self) {
         let _full = fs::write(self.0.join("other"), vec![1; 16 << 20]);
-        let _full = (0..).try_for_each(|it| fs::write(self.0.join(format!("other{it}")), ""));
+        let _full =
+            (0..).try_for_each(|number| fs::write(self.0.join(format!("other{number}")), ""));
     }
 }
 
@@ -80,7 +81,7 @@ fn a_full_disk_is_pruned_by_the_schedule_and_by_hand() {
     has(&run("--now").unwrap(), "ReadWritePaths=");
 }
 
-/// Runs a line, and kills it at the `nth` call of these that one of its threads makes. Answers whether it came to that.
+/// Runs a CLI command and kills it when a thread makes its `nth` call among `calls`. Returns whether it was killed.
 fn is_killed(cluster: &Cluster, line: &str, calls: &str, nth: usize) -> bool {
     let coracle = cluster.command(&Vec::from_iter(line.split(' ')));
     let mut strace = Command::new("strace");
@@ -101,7 +102,7 @@ fn is_killed(cluster: &Cluster, line: &str, calls: &str, nth: usize) -> bool {
         .envs(
             coracle
                 .get_envs()
-                .filter_map(|(name, it)| Some((name, it?))),
+                .filter_map(|(name, value)| Some((name, value?))),
         )
         .output()
         .unwrap();
@@ -109,12 +110,12 @@ fn is_killed(cluster: &Cluster, line: &str, calls: &str, nth: usize) -> bool {
         output.status.success() || output.status.signal() == Some(9),
         "{output:?}"
     );
-    // A dead one's lock would count for a minute.
+    // The lock of a killed process would stay valid for a minute.
     let locks = cluster.folder().join("saved/locks");
     files(&locks)
         .iter()
-        .filter(|it| it.is_file())
-        .for_each(|it| fs::remove_file(it).unwrap());
+        .filter(|path| path.is_file())
+        .for_each(|path| fs::remove_file(path).unwrap());
     !output.status.success()
 }
 
@@ -146,7 +147,8 @@ fn a_kill_at_any_change_of_a_folder_leaves_whole_backups_and_a_prune_clears_the_
                 ok(&cluster, prune);
                 let left = files(&saved);
                 assert!(
-                    left.iter().all(|it| !it.to_string_lossy().contains('#')),
+                    left.iter()
+                        .all(|path| !path.to_string_lossy().contains('#')),
                     "{calls} {nth}: {left:?}"
                 );
             }

@@ -1,6 +1,6 @@
-//! `kill -9` of each command at each kind of request, to S3 or to a node, before and after it takes effect.
+//! Kills each backup command before and after each kind of request to S3 or to a node.
 //!
-//! A run that is left alone shows which steps there are, so a new kind of request is covered by itself.
+//! An uninterrupted run discovers the steps, so new kinds of request are covered automatically.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,21 +19,22 @@ use super::{
 };
 use crate::backups::{has, json, ok};
 
-/// A kind of step, and which of that kind it is, from 1.
+/// A kind of step and its occurrence number, starting at 1.
 type Step = (String, usize);
 
-/// With `*` for digests, ids and numbers.
+/// Normalizes a step by replacing digests, ids and numbers with `*`.
 fn kind(step: &str) -> String {
-    let is_hex = |word: &str| word.len() > 1 && word.chars().all(|it| it.is_ascii_hexdigit());
-    let varies = |word: &str| is_hex(word) || word.starts_with(|it: char| it.is_ascii_digit());
+    let is_hex = |word: &str| word.len() > 1 && word.chars().all(|digit| digit.is_ascii_hexdigit());
+    let varies =
+        |word: &str| is_hex(word) || word.starts_with(|first: char| first.is_ascii_digit());
     let step = step.replace("%2F", "/");
     let words = step
         .split(['/', '?', '=', '&', ':'])
-        .map(|it| if varies(it) { "*" } else { it });
+        .map(|word| if varies(word) { "*" } else { word });
     Vec::from_iter(words).join("/")
 }
 
-/// Runs a line to its end. Answers its steps, at most so many of a kind.
+/// Runs a command to completion and returns its steps, at most `most` of each kind.
 fn steps_of(store: &Store, cluster: &Cluster, line: &str, most: usize) -> Vec<Step> {
     let node = Relay::to(cluster.http(1));
     store.relay.settle();
@@ -46,7 +47,7 @@ fn steps_of(store: &Store, cluster: &Cluster, line: &str, most: usize) -> Vec<St
     for step in [store.relay.settle(), node.settle()].concat() {
         let count = counts.entry(kind(&step)).or_insert(0);
         *count += 1;
-        // To be killed before a read is to be killed after the step before it.
+        // A kill before a read is equivalent to a kill after the previous step.
         if *count <= most && !step.starts_with("before GET") {
             steps.push((kind(&step), *count));
         }
@@ -55,7 +56,7 @@ fn steps_of(store: &Store, cluster: &Cluster, line: &str, most: usize) -> Vec<St
     steps
 }
 
-/// The process is dead before the request, or its answer, goes on.
+/// Kills the command at a step, before the proxy forwards that request or response.
 #[expect(clippy::print_stdout, reason = "a failure shows at which step it was")]
 pub(super) fn kill_at(store: &Store, cluster: &Cluster, line: &str, step: &Step) {
     println!("{line}: {step:?}");
@@ -150,7 +151,7 @@ fn of_a_prune() {
     }
 }
 
-/// What a restore brings back beside the states, as a backup sees it.
+/// Returns the metadata that a restore brings back in addition to the states, as recorded in a backup.
 fn surroundings(cluster: &Cluster) -> [Value; 4] {
     let mut all: Value = cluster
         .run(cluster.client().backup_inventory(&Default::default()))
@@ -198,7 +199,7 @@ fn of_a_restore_that_replaces() {
     let cluster = with_notebooks();
     store.ok(&cluster, "backup s3://bucket/prod");
     let line = "restore s3://bucket/prod --fsm diary --replace";
-    // The steps to the node are in their order, and a look at the links follows the restore.
+    // Requests to the node are in order, and the command reads the links after the restore.
     let mut is_done = false;
     for step in steps_of(&store, &cluster, line, 1) {
         note(&cluster, "kayak");
@@ -219,7 +220,7 @@ fn of_a_restore_as_a_new_cluster() {
     store.ok(&with_notebooks(), "backup s3://bucket/prod");
     let (mut new, arguments) = vacancy();
     let line = format!("restore s3://bucket/prod {arguments}");
-    let [made, draft] = ["cluster", "cluster.coracle-partial"].map(|it| new.folder().join(it));
+    let [made, draft] = ["cluster", "cluster.coracle-partial"].map(|name| new.folder().join(name));
     let mut drafts = 0;
     for step in steps_of(&store, &new, &line, usize::MAX) {
         fs::remove_dir_all(&made).unwrap();
@@ -259,7 +260,7 @@ fn a_large_backup_and_its_restore_go_on_from_where_they_were() {
     kill_at(&store, &cluster, line, &(part.into(), 6));
     let steps = steps_of(&store, &cluster, line, usize::MAX);
     assert!(
-        steps.iter().filter(|it| it.0 == part).count() < 6,
+        steps.iter().filter(|step| step.0 == part).count() < 6,
         "{steps:?}"
     );
     check_values(&cluster, "copy", VALUES);

@@ -1,4 +1,4 @@
-//! What takes minutes of waiting. It is one test, so that all wait at the same time.
+//! Tests S3 outages that last minutes. The cases share one test, so that they wait concurrently.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -26,7 +26,7 @@ enum Absence {
     Silent,
 }
 
-/// A rule by which the server goes away at the first step that `begins`, and the time at which it did.
+/// Returns a proxy rule that starts an outage at the first step matching `begins`, and the time at which it started.
 fn away(
     relay: &Relay,
     how: Absence,
@@ -38,7 +38,9 @@ fn away(
         if begins(step) {
             its.get_or_init(Instant::now);
         }
-        let left = its.get().and_then(|it| AWAY.checked_sub(it.elapsed()));
+        let left = its
+            .get()
+            .and_then(|start| AWAY.checked_sub(start.elapsed()));
         if let (Some(left), Absence::Silent) = (left, how) {
             thread::sleep(left);
         }
@@ -85,7 +87,7 @@ fn a_slow_server_an_absent_one_and_a_dead_holder_of_the_lock_are_waited_for() {
     let steps = store.relay.settle();
     let chunks = steps
         .iter()
-        .filter(|it| it.starts_with("after PUT /bucket/prod/chunks/"))
+        .filter(|step| step.starts_with("after PUT /bucket/prod/chunks/"))
         .count();
     thread::scope(|scope| {
         for (name, how) in [("cut", Absence::Cutting), ("silent", Absence::Silent)] {
@@ -130,7 +132,7 @@ fn a_slow_server_an_absent_one_and_a_dead_holder_of_the_lock_are_waited_for() {
             let steps = store.relay.settle();
             let looks = steps
                 .iter()
-                .filter(|it| it.starts_with("after GET") && it.contains("locks"));
+                .filter(|step| step.starts_with("after GET") && step.contains("locks"));
             assert!(looks.count() > 1, "the lock did not count");
             let locks = store.request("GET", "?prefix=prod%2Flocks%2F").unwrap();
             assert!(!locks.contains("<Key>"), "{locks}");

@@ -1,4 +1,4 @@
-//! An HTTP proxy that asks a rule before it passes a request on, and again before it passes the answer back.
+//! An HTTP proxy that consults a rule before forwarding each request and each response.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use std::thread;
 
-/// May take its time. Unless it says yes, the connection is cut.
+/// Decides whether to forward a step. The rule may block, and returning false closes the connection.
 type Rule = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Its steps read `before PUT /path?query` and `after PUT /path?query`.
+/// The proxy. Its steps have the form `before PUT /path?query` and `after PUT /path?query`.
 pub(super) struct Relay {
     address: String,
     shared: Arc<Shared>,
@@ -19,7 +19,7 @@ pub(super) struct Relay {
 struct Shared {
     rule: Mutex<Option<Rule>>,
     steps: Mutex<Vec<String>>,
-    /// Each request holds it for reading.
+    /// Read-locked by each request in progress.
     busy: RwLock<()>,
     has_ended: AtomicBool,
 }
@@ -51,7 +51,7 @@ impl Relay {
         *self.shared.rule.lock().unwrap() = Some(Arc::new(rule));
     }
 
-    /// Waits for the requests that are under way, and ends the rule. Answers the steps since the last time.
+    /// Waits for requests in progress and removes the rule. Returns the steps since the previous call.
     pub(super) fn settle(&self) -> Vec<String> {
         let _idle = self.shared.busy.write().unwrap();
         *self.shared.rule.lock().unwrap() = None;

@@ -1,4 +1,4 @@
-//! Two restores to one name at once, of which one fails and clears up.
+//! Tests two concurrent restores to the same name, one of which fails and cleans up.
 
 use std::sync::mpsc::channel;
 use std::sync::{Barrier, Mutex};
@@ -117,7 +117,7 @@ fn of_a_restore_and_its_cancellation_exactly_one_succeeds() {
             });
             let client = cluster.client_of(&[node]);
             both.wait();
-            // A restore has more to do before its turn. Each round gives it a longer start.
+            // A restore needs more preparation, so each round gives it a longer head start.
             for _ in 0..round * round {
                 cluster.run(client.get_fsm("diary")).unwrap();
             }
@@ -154,7 +154,7 @@ fn a_cancellation_through_any_node_frees_the_name_of_an_fsm_that_waits_and_of_no
 #[test]
 fn a_cancellation_that_its_client_gives_up_leaves_no_retired_fsm_behind() {
     let cluster = with_a_file();
-    // From too short for its first step to long enough for all.
+    // The timeouts range from too short for the first step to long enough for all steps.
     for ms in [2, 5, 10, 20, 40, 80] {
         let name = format!("copy-{ms}");
         create_waiting(&cluster, &name);
@@ -163,8 +163,8 @@ fn a_cancellation_that_its_client_gives_up_leaves_no_retired_fsm_behind() {
     }
     eventually("no fsm to be retired", || {
         let fsms = cluster.run(cluster.client().list_fsms()).unwrap().fsms;
-        let retired = fsms.into_iter().find(|it| it.state == FsmState::Retired);
-        retired.map_or(Ok(()), |it| Err(it.name))
+        let retired = fsms.into_iter().find(|fsm| fsm.state == FsmState::Retired);
+        retired.map_or(Ok(()), |fsm| Err(fsm.name))
     });
 }
 

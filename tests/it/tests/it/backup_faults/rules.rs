@@ -69,11 +69,11 @@ fn serve(mut stream: &TcpStream, files: &Files) -> Option<()> {
     let mut reader = BufReader::new(stream);
     let head: Vec<_> = (&mut reader)
         .lines()
-        .map_while(|it| it.ok().filter(|it| !it.is_empty()))
+        .map_while(|result| result.ok().filter(|line| !line.is_empty()))
         .collect();
     let length = head
         .iter()
-        .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+        .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body).ok()?;
     let (method, target) = head
@@ -112,7 +112,7 @@ fn answer(method: &str, key: &str, body: Vec<u8>, files: &Files) -> (u16, Vec<u8
         ("GET", Some((_, rest)), _) => {
             let all = files
                 .iter()
-                .filter(|it| it.0.starts_with(rest.split('&').next().unwrap()));
+                .filter(|file| file.0.starts_with(rest.split('&').next().unwrap()));
             let rows = Vec::from_iter(all.map(|(key, (bytes, _))| {
                 let (size, time) = (
                     bytes.len(),

@@ -1,4 +1,4 @@
-//! Every command with a server that works, and the mistakes in setting one up.
+//! Tests every backup command against a healthy S3 server, and common configuration mistakes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -69,13 +69,13 @@ fn mistakes_are_named_without_credentials_and_https_needs_its_authority() {
         let mut command = store.command(&cluster, &format!("backup s3://{bucket}/prod"));
         (command.envs(variable).spawn().unwrap(), words)
     });
-    for (output, words) in running.map(|(it, words)| (it.wait_with_output(), words)) {
+    for (output, words) in running.map(|(child, words)| (child.wait_with_output(), words)) {
         let error = outcome(output.unwrap()).unwrap_err();
         has(&error, words);
         assert!(
             ![KEY_ID, SECRET, "mistyped"]
                 .iter()
-                .any(|it| error.contains(it)),
+                .any(|secret| error.contains(secret)),
             "{error}"
         );
     }
@@ -106,10 +106,10 @@ fn listings_are_read_to_their_last_page() {
         note(&cluster, word);
         let id = store.ok(&cluster, "backup s3://bucket/prod")["id"].take();
         let steps = store.relay.settle();
-        assert!(steps.iter().any(|it| it.contains("continuation-token")));
+        assert!(steps.iter().any(|step| step.contains("continuation-token")));
         let chunks = steps
             .iter()
-            .filter_map(|it| it.strip_prefix("after PUT /bucket/prod/chunks/"));
+            .filter_map(|step| step.strip_prefix("after PUT /bucket/prod/chunks/"));
         (id, BTreeSet::from_iter(chunks.map(str::to_owned)))
     });
     assert!(

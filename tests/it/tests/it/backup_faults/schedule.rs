@@ -49,9 +49,9 @@ fn it_outlives_a_kill_in_the_middle_of_a_run_and_shows_no_credentials() {
         &cluster,
         &format!("backup schedule {PLACE} --every 1h --keep 1"),
     );
-    let mut last = status_when(&cluster, |it| !it.runs.is_empty());
+    let mut last = status_when(&cluster, |status| !status.runs.is_empty());
 
-    // While it writes, publishes, and is about to prune.
+    // Kill the node while it writes, while it publishes, and just before it prunes.
     for (word, step) in [
         ("kayak", "after PUT /bucket/prod/chunks/"),
         ("punt", "after PUT /bucket/prod/backups/"),
@@ -62,22 +62,22 @@ fn it_outlives_a_kill_in_the_middle_of_a_run_and_shows_no_credentials() {
         // The node repeats this request, and so gets no further.
         store
             .relay
-            .rule(move |it| !(it.starts_with(step) && tell.send(()).is_ok()));
+            .rule(move |request| !(request.starts_with(step) && tell.send(()).is_ok()));
         store.ok(&cluster, "backup schedule --now");
         reached.recv_timeout(Duration::from_secs(60)).expect(step);
-        let node = status_when(&cluster, |it| it.running_on.is_some())
+        let node = status_when(&cluster, |status| status.running_on.is_some())
             .running_on
             .unwrap();
         cluster.kill(node);
         // The next leader has to wait until the dead one's lock is removed.
         store
             .relay
-            .rule(|it| !it.starts_with("before PUT /bucket/prod/locks/"));
+            .rule(|request| !request.starts_with("before PUT /bucket/prod/locks/"));
         assert!(!store.whole(&cluster, PLACE).is_empty());
         store.unlock("prod");
         store.relay.settle();
-        last = status_when(&cluster, |it| {
-            it.runs.len() > last.runs.len() && it.running_on.is_none()
+        last = status_when(&cluster, |status| {
+            status.runs.len() > last.runs.len() && status.running_on.is_none()
         });
         let run = &last.runs[0];
         assert!(run.node != node && run.error.is_none(), "{last:?}");
@@ -100,7 +100,7 @@ fn it_outlives_a_kill_in_the_middle_of_a_run_and_shows_no_credentials() {
     has(&manifest, "blog/posts");
     store.relay.rule(|_| false);
     store.ok(&cluster, "backup schedule --now");
-    let failed = format!("{:?}", status_when(&cluster, |it| it.failures > 0));
+    let failed = format!("{:?}", status_when(&cluster, |status| status.failures > 0));
     has(&failed, "cannot use s3://bucket/prod");
     let shown = [
         refusal,

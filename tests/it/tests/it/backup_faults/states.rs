@@ -1,4 +1,4 @@
-//! States that are not the usual image.
+//! Tests backups of states that are not ordinary memory images.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use coracle_it::{Cluster, plugin};
 use super::check_note;
 use crate::backups::{has, ok};
 
-/// Takes the fsm `it` through a backup and each kind of restore. Answers what `verify` has said.
+/// Takes the fsm `it` through a backup and each kind of restore. Returns what `verify` has said.
 fn round_trip(old: &Cluster, change: &str, check: impl Fn(&Cluster, &str)) -> String {
     let plugin_of = |cluster: &Cluster, fsm| cluster.fsm_status(1, fsm).unwrap().plugin;
     ok(old, "backup saved");

@@ -14,7 +14,7 @@ use super::relay::Relay;
 pub(super) const KEY_ID: &str = "DUMMYKEYOFTHETESTS";
 pub(super) const SECRET: &str = "dummy-secret-of-the-tests";
 
-/// Each takes two ports: one for HTTP, and the next for gRPC.
+/// The SeaweedFS services and their port offsets. Each uses one port for HTTP and the next for gRPC.
 const PARTS: [(&str, u16); 4] = [("s3", 0), ("master", 2), ("volume", 4), ("filer", 6)];
 const HTTPS: u16 = 8;
 
@@ -30,8 +30,8 @@ impl Store {
     pub(super) fn start() -> Option<Self> {
         let path = env::var_os("PATH").unwrap_or_default();
         let Some(program) = env::split_paths(&path)
-            .map(|it| it.join("weed"))
-            .find(|it| it.exists())
+            .map(|directory| directory.join("weed"))
+            .find(|path| path.exists())
         else {
             skip("SeaweedFS (`weed`) is not installed");
             return None;
@@ -77,7 +77,7 @@ impl Store {
         format!("https://127.0.0.1:{}", self.ports.base + HTTPS)
     }
 
-    /// By the bucket's owner. `[1-9]` in the path makes nine requests.
+    /// Sends a request as the bucket's owner. `[1-9]` in the path expands to nine requests.
     pub(super) fn request(&self, method: &str, path: &str) -> Result<String, String> {
         let mut curl = Command::new("curl");
         curl.args(
@@ -91,7 +91,7 @@ impl Store {
         )
     }
 
-    /// Saves the minute for which the lock of a dead process counts.
+    /// Deletes the locks, to avoid waiting a minute for a dead process's lock to expire.
     pub(super) fn unlock(&self, prefix: &str) {
         let listing = self
             .request("GET", &format!("?prefix={prefix}%2Flocks%2F"))
@@ -102,9 +102,11 @@ impl Store {
         }
     }
 
-    /// Has a process know of this server, and of no other.
+    /// Configures a command to use only this S3 server.
     pub(super) fn introduce(&self, command: &mut Command) {
-        for (name, _) in env::vars_os().filter(|it| it.0.to_string_lossy().starts_with("AWS_")) {
+        for (name, _) in
+            env::vars_os().filter(|variable| variable.0.to_string_lossy().starts_with("AWS_"))
+        {
             command.env_remove(name);
         }
         command
@@ -114,7 +116,7 @@ impl Store {
         command.env("AWS_ENDPOINT_URL", self.relay.url());
     }
 
-    /// A line of `coracle`, in the cluster's folder.
+    /// Builds a CLI command that runs in the cluster's temporary directory.
     pub(super) fn command(&self, cluster: &Cluster, line: &str) -> Command {
         let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
         self.introduce(command.current_dir(cluster.folder()));
@@ -124,7 +126,7 @@ impl Store {
 
     pub(super) fn run(&self, cluster: &Cluster, line: &str) -> Result<Value, String> {
         let output = self.command(cluster, &format!("-o json {line}")).output();
-        outcome(output.unwrap()).map(|it| serde_json::from_str(&it).unwrap())
+        outcome(output.unwrap()).map(|text| serde_json::from_str(&text).unwrap())
     }
 
     #[track_caller]
@@ -132,7 +134,7 @@ impl Store {
         self.run(cluster, line).expect(line)
     }
 
-    /// Verifies each backup that is listed, and answers their ids.
+    /// Verifies each backup that is listed, and returns their ids.
     pub(super) fn whole(&self, cluster: &Cluster, place: &str) -> Vec<Value> {
         let listed = match self.run(cluster, &format!("backup list {place}")) {
             Err(error) if error.contains("contains no backups") => return Vec::new(),
@@ -144,7 +146,7 @@ impl Store {
             let fsms = found["fsms"].as_object().unwrap();
             assert_eq!(fsms.len(), super::NOTEBOOKS.len(), "{found}");
             assert!(
-                fsms.values().all(|it| it["unverified"].is_null()),
+                fsms.values().all(|fsm| fsm["unverified"].is_null()),
                 "{found}"
             );
             found["id"].clone()
@@ -177,7 +179,8 @@ pub(super) fn outcome(output: Output) -> Result<String, String> {
     }
 }
 
-/// The server's certificate, and its users. Coracle is no admin, for whom the server would create any missing bucket.
+/// Writes the server's certificate and users. Coracle's user is not an admin, because the server creates missing
+/// buckets for admins.
 fn write_identities(folder: &Path) {
     let user = |id: &str, secret: &str, actions: &[&str]| {
         let credentials = json!([{ "accessKey": id, "secretKey": secret }]);

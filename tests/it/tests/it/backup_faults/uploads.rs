@@ -1,4 +1,4 @@
-//! A node that goes away while a state is uploaded to it.
+//! Tests a node failure during a state upload.
 
 use std::sync::OnceLock;
 
@@ -42,7 +42,10 @@ fn an_upload_begins_again_at_another_node_if_its_own_goes_after_the_last_part() 
         let endpoints = format!("--endpoint {} --endpoint {}", relay.url(), cluster.http(2));
         ok(&cluster, &format!("{restore} {endpoints}"));
 
-        assert!(relay.settle().iter().any(|it| completes(it)), "{restore}");
+        assert!(
+            relay.settle().iter().any(|step| completes(step)),
+            "{restore}"
+        );
         check_note(&cluster, fsm, word);
     }
 }

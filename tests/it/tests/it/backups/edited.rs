@@ -1,4 +1,4 @@
-//! Backups that a disk or a person has changed.
+//! Tests corrupt and manually edited backups.
 
 use std::fs;
 use std::path::Path;
@@ -42,12 +42,11 @@ fn it_is_refused_by_name_before_anything_changes() {
     let refused = |words: &str| {
         lines
             .iter()
-            .for_each(|it| has(&by(&new, TOKEN, it, 1), words))
+            .for_each(|line| has(&by(&new, TOKEN, line, 1), words))
     };
-    for file in files(&saved)
-        .into_iter()
-        .filter(|it| !it.ends_with("repository.json") && !it.starts_with(saved.join("published")))
-    {
+    for file in files(&saved).into_iter().filter(|path| {
+        !path.ends_with("repository.json") && !path.starts_with(saved.join("published"))
+    }) {
         let whole = fs::read(&file).unwrap();
         fs::write(&file, &whole[..whole.len() - 1]).unwrap();
         refused(&format!("{} is damaged", file.display()));

@@ -11,7 +11,7 @@ fn a_drill_prunes_only_its_own_and_is_taken_only_while_its_ancestor_is_silent() 
     real.create_fsm("kv", "kv", &[]);
     ok(&real, "apply kv put who real");
     let [place, key] =
-        ["saved", "cluster/ca.key"].map(|it| real.folder().join(it).display().to_string());
+        ["saved", "cluster/ca.key"].map(|name| real.folder().join(name).display().to_string());
     let schedule = format!("{place} --keep 1");
     let first = run_once(&real, &schedule).backup.unwrap();
 

@@ -1,4 +1,4 @@
-//! Linked fsms that go back in time: by a backup, a snapshot, a recovery or a rollback.
+//! Tests linked fsms that return to an earlier state through a backup, snapshot, recovery or rollback.
 
 use std::{fs, thread};
 
@@ -32,7 +32,7 @@ pub(super) fn add_banks(cluster: Cluster, first: &str) -> Cluster {
     cluster
 }
 
-/// Runs a line that must succeed, and returns its stderr.
+/// Runs a CLI command that must succeed, and returns its stderr.
 pub(super) fn said(cluster: &Cluster, line: &str) -> String {
     let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
     let output = command.current_dir(cluster.folder()).output().unwrap();
@@ -41,7 +41,7 @@ pub(super) fn said(cluster: &Cluster, line: &str) -> String {
     text
 }
 
-/// Runs a line that must fail, and returns all that it has printed.
+/// Runs a CLI command that must fail, and returns all that it has printed.
 pub(super) fn refused(cluster: &Cluster, line: &str) -> String {
     let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
     let output = command.current_dir(cluster.folder()).output().unwrap();
@@ -65,7 +65,7 @@ pub(super) fn total(cluster: &Cluster, fsm: &str) -> u64 {
     ok(cluster, &format!("call {fsm} total")).parse().unwrap()
 }
 
-/// The link carries another transfer, and no money has come or gone.
+/// Asserts that the link delivers another transfer and that the total balance is unchanged.
 pub(super) fn check_money(cluster: &Cluster) {
     ok(cluster, TRANSFER);
     until(cluster, "backlog", 0);
@@ -224,9 +224,9 @@ fn without_a_cut_the_backup_fails_and_still_has_the_fsm_that_runs() {
     let mut cluster = banks(3, "teller");
     ok(&cluster, "fsm place savings --node n3");
     eventually("savings to have left", || {
-        let states = [1, 2].map(|it| {
+        let states = [1, 2].map(|node| {
             cluster
-                .run(cluster.client_of(&[it]).get_fsm("savings"))
+                .run(cluster.client_of(&[node]).get_fsm("savings"))
                 .unwrap()
                 .state
         });
@@ -253,8 +253,8 @@ fn an_fsm_that_does_not_answer_the_plan_stops_the_rest_of_its_cut() {
     ok(&new, &format!("{restore} --fsm savings"));
     ok(&new, "fsm place savings --node n3");
     eventually("savings to have left", || {
-        let states = [1, 2].map(|it| {
-            new.run(new.client_of(&[it]).get_fsm("savings"))
+        let states = [1, 2].map(|node| {
+            new.run(new.client_of(&[node]).get_fsm("savings"))
                 .unwrap()
                 .state
         });
@@ -269,7 +269,7 @@ fn an_fsm_that_does_not_answer_the_plan_stops_the_rest_of_its_cut() {
 
     has(&told, "left alone, since it is linked with savings");
     let listed = new.run(new.client().list_fsms()).unwrap().fsms;
-    let mut names = Vec::from_iter(listed.iter().map(|it| it.name.as_str()));
+    let mut names = Vec::from_iter(listed.iter().map(|fsm| fsm.name.as_str()));
     names.sort_unstable();
     assert_eq!(names, ["alone", "savings"], "{told}");
 }

@@ -1,4 +1,4 @@
-//! A restore does what was meant: nobody meets an empty fsm, nothing else is overwritten, and no token comes twice.
+//! Tests that a restore never exposes an empty fsm, overwrites another fsm, or causes a token to be issued twice.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::{by, has, json, ok};
 use crate::probe::{self, state, until};
 
-/// Leaves `name` as a restore of `like` does that is killed when it has created the fsm.
+/// Simulates a restore of `like` as `name` that was killed after creating the fsm.
 fn interrupt(cluster: &Cluster, like: &str, name: &str) {
     let client = cluster.client();
     let like = cluster.run(client.get_fsm(like)).unwrap();
@@ -53,7 +53,7 @@ fn an_fsm_serves_nothing_until_an_interrupted_restore_is_repeated() {
         eventually("it to wait", || {
             let state = cluster
                 .run(client.get_fsm("copy"))
-                .map_err(|it| it.to_string())?
+                .map_err(|error| error.to_string())?
                 .state;
             (state == FsmState::Waiting)
                 .then_some(())
@@ -83,7 +83,7 @@ fn an_fsm_serves_nothing_until_an_interrupted_restore_is_repeated() {
                 .ok_or(ready.body.to_string())
         });
     }
-    // Or it would push out the backup from which the fsm is being restored.
+    // Otherwise this backup could displace the one from which the fsm is being restored.
     has(&by(&cluster, TOKEN, "backup others", 1), "lacks copy");
 
     let repeated = json(&cluster, "restore saved --fsm probe --as copy");
@@ -129,11 +129,11 @@ fn a_replacement_says_what_it_overwrites_and_a_hint_names_one_fsm() {
     assert_eq!(said.matches("overwriting").count(), 1, "{said}");
 }
 
-/// Has each template give out many numbers at once, so that they share entries. Answers them all.
+/// Has each template give out many numbers at once, so that they share entries. Returns them all.
 fn draw(cluster: &Cluster, round: u32) -> BTreeSet<u64> {
     let client = cluster.client();
     let one = |number: u32| {
-        let [locks, jobs, config] = ["lock", "queue", "config"].map(|it| client.fsm(it));
+        let [locks, jobs, config] = ["lock", "queue", "config"].map(|name| client.fsm(name));
         async move {
             let name = format!("{round}-{number}");
             jobs.command::<u64>("push", json!({"job": name}))
@@ -156,7 +156,7 @@ fn draw(cluster: &Cluster, round: u32) -> BTreeSet<u64> {
     let all = cluster.run(async { JoinSet::from_iter((0..50).map(one)).join_all().await });
     for kind in 0..3 {
         assert_eq!(
-            BTreeSet::from_iter(all.iter().map(|it| it[kind])).len(),
+            BTreeSet::from_iter(all.iter().map(|values| values[kind])).len(),
             all.len()
         );
     }

@@ -45,7 +45,7 @@ fn old_clients_go_on_with_their_tokens_and_their_certificate() {
             .as_array()
             .unwrap()
             .iter()
-            .map(|it| it["principal"].as_str().unwrap()),
+            .map(|token| token["principal"].as_str().unwrap()),
     );
     principals.sort_unstable();
     assert_eq!(principals, ["admin", "writer"]);
@@ -139,7 +139,7 @@ fn timers_go_on_while_cursors_and_sessions_end_and_no_index_comes_twice() {
     let answer = std::io::read_to_string(send(&new, 1, &head, "draw\n")).unwrap();
     has(&answer, "session-ended");
 
-    // It is a cluster like any other.
+    // The restored cluster behaves like any other.
     new.kill(1);
     new.start_node(1);
     new.wait_for_leader();
@@ -183,7 +183,7 @@ fn a_backup_of_format_1_restores() {
     assert_eq!(by(&new, &token, "query blog/posts get boat", 0), "coracle");
     let tenant = eventually("the tenant", || {
         new.run(new.client().get_tenant("blog"))
-            .map_err(|it| it.to_string())
+            .map_err(|error| error.to_string())
     });
     assert_eq!((tenant.quotas["fsms"], tenant.signers.len()), (2, 1));
 }

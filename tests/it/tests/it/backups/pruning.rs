@@ -1,4 +1,4 @@
-//! What `verify` finds, and what `prune` leaves.
+//! Tests `backup verify` and `backup prune`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -103,7 +103,7 @@ fn nothing_is_pruned_while_a_folder_with_a_kept_backup_is_closed() {
     fs::rename(manifest(&cluster, &first), manifest(&cluster, &kept)).unwrap();
     let mut prune = Command::new("setpriv");
     if fs::metadata(&folder).unwrap().uid() == 0 {
-        // With these rights, no folder is closed to root.
+        // These capabilities would let root bypass directory permissions.
         prune.args([
             "--bounding-set=-dac_override,-dac_read_search",
             "--inh-caps=-all",

@@ -1,4 +1,4 @@
-//! Backups of a cluster that serves, and restores into one.
+//! Tests backups of a running cluster and restores into a running cluster.
 
 use std::fmt::Write as _;
 
@@ -83,7 +83,7 @@ fn a_tenant_saves_only_its_own_and_restores_within_its_quotas_and_signers() {
     blog("fsm create blog/copy kv.wasm", 0);
     blog("restore saved --fsm blog/posts --as blog/copy", 6);
     blog("fsm remove blog/copy", 0);
-    // As a restore leaves it that is killed half way.
+    // Simulate a restore that was killed halfway.
     blog(
         "fsm create blog/copy kv.wasm --limit memory_bytes=33554432 --index-above 9000",
         0,
@@ -216,7 +216,7 @@ fn backups_are_taken_under_load_and_an_fsm_without_a_leader_keeps_no_other_out()
         &by(&cluster, TOKEN, "restore saved --new-cluster new", 1),
         "lacks copy0",
     );
-    // For all that the restore can see, it is one that an interrupted run has left empty.
+    // To the restore, this fsm looks like one that an interrupted run left empty.
     let again = "--timeout 8s restore saved --fsm kv --as copy0";
     has(
         &by(&cluster, TOKEN, again, 7),

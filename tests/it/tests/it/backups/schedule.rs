@@ -11,7 +11,7 @@ use crate::probe::{http, metric};
 fn after_runs(cluster: &Cluster, node: u64, runs: usize) -> BackupStatus {
     eventually("a run to end", || {
         let status = cluster.run(cluster.client_of(&[node]).backup_status());
-        let status = status.map_err(|it| it.to_string())?;
+        let status = status.map_err(|error| error.to_string())?;
         if status.runs.len() >= runs {
             Ok(status)
         } else {
@@ -20,12 +20,12 @@ fn after_runs(cluster: &Cluster, node: u64, runs: usize) -> BackupStatus {
     })
 }
 
-/// Has the schedule run with this line, and answers how that went.
+/// Triggers a scheduled backup with this CLI command, and returns the result of the run.
 pub(crate) fn run_once(cluster: &Cluster, line: &str) -> BackupRun {
     let newest = || {
         cluster
             .run(cluster.client().backup_status())
-            .map_err(|it| it.to_string())
+            .map_err(|error| error.to_string())
     };
     let before = newest().unwrap().runs;
     ok(cluster, &format!("backup schedule {line}"));
@@ -37,11 +37,11 @@ pub(crate) fn run_once(cluster: &Cluster, line: &str) -> BackupRun {
     })
 }
 
-/// The ids at a place, the oldest first.
+/// Returns the backup ids in a repository, oldest first.
 pub(crate) fn listed(cluster: &Cluster, place: &str) -> Vec<String> {
     let listed = json(cluster, &format!("backup list {place}"));
     let all = listed["backups"].as_array().unwrap().iter();
-    all.map(|it| it["id"].as_str().unwrap().to_owned())
+    all.map(|backup| backup["id"].as_str().unwrap().to_owned())
         .collect()
 }
 

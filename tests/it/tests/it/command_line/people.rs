@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::backups::ok;
 
-/// Runs a line, and returns its exit code and stderr.
+/// Runs a CLI command, and returns its exit code and stderr.
 fn said(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
     let output = cluster.coracle(&line.split(' ').collect::<Vec<_>>());
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -22,7 +22,10 @@ fn on_a_terminal(cluster: &Cluster, line: &str) -> String {
     );
     let output = Command::new("script")
         .args(["--quiet", "--return", "--command", &line, "/dev/null"])
-        .envs(ours.get_envs().filter_map(|(name, it)| Some((name, it?))))
+        .envs(
+            ours.get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        )
         .stdin(Stdio::null())
         .output()
         .unwrap();
@@ -96,7 +99,7 @@ fn tokens_and_settings_are_told_apart() {
     assert!(!trail.contains("debug"), "{trail}");
     // Programs compare the path.
     let wanted = ["\"target\":\"/v1/config\"", "\"subject\":\"log.level\""];
-    let has_both = |text: &str| wanted.iter().all(|it| text.contains(it));
+    let has_both = |text: &str| wanted.iter().all(|phrase| text.contains(phrase));
     assert!(has_both(&ok(&cluster, "audit -o json")));
     eventually("the record to be in the file", || {
         let text = std::fs::read_to_string(cluster.data(1).join("audit.jsonl"));
@@ -113,9 +116,11 @@ fn tokens_and_settings_are_told_apart() {
 fn a_new_tenant_has_nothing_of_each_quota() {
     let cluster = Cluster::start(1);
     let table = ok(&cluster, "tenant create shop fsms=1 memory_bytes=268435456");
-    let rows = table.lines().map(|it| it.split_whitespace().skip(1));
-    let rows: Vec<_> = rows.map(|it| it.collect::<Vec<_>>().join(" ")).collect();
+    let rows = table.lines().map(|line| line.split_whitespace().skip(1));
+    let rows: Vec<_> = rows
+        .map(|cells| cells.collect::<Vec<_>>().join(" "))
+        .collect();
     for wanted in ["fsms 0 1", "memory_bytes 0 268435456", "plugins 0 any"] {
-        assert!(rows.iter().any(|it| it == wanted), "{table}");
+        assert!(rows.iter().any(|row| row == wanted), "{table}");
     }
 }

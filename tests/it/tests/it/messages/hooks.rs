@@ -69,8 +69,10 @@ fn is_signed(request: &HookRequest, secret: &str) -> bool {
 }
 
 fn wait_for_error(cluster: &Cluster, words: &str) {
-    link_when(cluster, "bank", "billing", |it| {
-        it.last_error.as_ref().is_some_and(|it| it.contains(words))
+    link_when(cluster, "bank", "billing", |link| {
+        link.last_error
+            .as_ref()
+            .is_some_and(|error| error.contains(words))
     });
 }
 
@@ -91,8 +93,12 @@ fn a_charge_is_signed_and_answered_and_a_new_secret_signs_beside_the_old() {
     let [first, second]: [_; 2] = server.requests().try_into().unwrap();
     assert_eq!(first.line, format!("POST /{PATH} HTTP/1.1"));
     assert_eq!(first.body.parse::<Value>().unwrap()["type"], "charge");
-    let signatures =
-        [&first, &second].map(|it| [is_signed(it, HOOK_SECRET), is_signed(it, NEXT_SECRET)]);
+    let signatures = [&first, &second].map(|request| {
+        [
+            is_signed(request, HOOK_SECRET),
+            is_signed(request, NEXT_SECRET),
+        ]
+    });
     assert_eq!(signatures, [[true, false], [true, true]]);
     assert_ne!(first.id(), second.id());
     assert_eq!(answered(&cluster, "id"), [first.id(), second.id()]);
@@ -139,7 +145,7 @@ fn each_try_has_the_same_id_and_a_refusal_after_a_lost_one_is_unknown() {
 #[test]
 fn a_sleeping_sender_goes_on_after_a_crash_and_doubts_what_it_may_have_tried() {
     let [busy, declining] =
-        [429, 402].map(|it| HookServer::start(move |_| HookResponse::status(it)));
+        [429, 402].map(|code| HookServer::start(move |_| HookResponse::status(code)));
     let mut cluster = hooked(&busy, "\n[snapshot]\nsleep_after_ms = 1\n");
     charge(&cluster, 5);
     wait_for_error(&cluster, "429");
@@ -149,7 +155,7 @@ fn a_sleeping_sender_goes_on_after_a_crash_and_doubts_what_it_may_have_tried() {
     when(
         "another try",
         || Ok(busy.requests().len()),
-        |it| *it > before,
+        |count| *count > before,
     );
     wait_for_metric(&cluster, "coracle_fsm_memory_bytes", 0);
 
@@ -194,7 +200,7 @@ fn no_request_goes_to_an_unlisted_host_to_a_node_or_after_a_redirect() {
     ok(&cluster, &linking(&node));
     is_retried_with("a node of this cluster");
 
-    // What is given up is not sent later, and the link takes new messages.
+    // Abandoned messages are not sent later, and the link accepts new messages.
     ok(&cluster, "fsm link bank billing --give-up");
     ok(&cluster, &linking(other.address()));
     charge(&cluster, 7);
@@ -256,8 +262,8 @@ fn neither_the_secret_nor_the_path_is_in_any_output_log_or_backup() {
         );
     }
     restored.start_node(1);
-    let link = link_when(&restored, "bank", "billing", |it| {
-        it.state == LinkState::Held
+    let link = link_when(&restored, "bank", "billing", |link| {
+        link.state == LinkState::Held
     });
     assert_eq!((link.backlog, link.origin), (1, None));
 }

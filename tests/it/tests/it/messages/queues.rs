@@ -1,4 +1,4 @@
-//! What an operator sees of a link that does not move, and what can be done about it.
+//! Tests how a stalled link is reported, and the commands that resolve it.
 
 use coracle_client::{LinkState, SetLink};
 use coracle_it::{Cluster, plugin};
@@ -33,8 +33,8 @@ fn a_full_queue_is_reported_and_holds_up_only_its_senders_until_it_drains() {
     assert_eq!(query(&cluster, "bank", "total"), MONEY - 3);
     command(&cluster, "bank", "mark", json!({})).unwrap();
 
-    let link = link_when(&cluster, "bank", "savings", |it| {
-        it.full && it.last_error.is_some()
+    let link = link_when(&cluster, "bank", "savings", |link| {
+        link.full && link.last_error.is_some()
     });
     assert_eq!(
         (link.state, link.backlog, link.queue_bytes),
@@ -43,7 +43,7 @@ fn a_full_queue_is_reported_and_holds_up_only_its_senders_until_it_drains() {
     let status = cluster
         .run(cluster.client_of(&[1]).status_report())
         .unwrap();
-    let shown = status.links.iter().find_map(|it| it.link("savings"));
+    let shown = status.links.iter().find_map(|links| links.link("savings"));
     assert_eq!(shown.unwrap().backlog, 3);
     wait_for_finding(&cluster, "bank: its link savings has a full queue");
     wait_for_metric(&cluster, "coracle_link_full", 1);
@@ -99,7 +99,7 @@ fn wait_until_unlinked(cluster: &Cluster, fsm: &str) {
     when(
         "the links to go",
         || cluster.run(cluster.client().links(fsm)),
-        |it| it.is_empty(),
+        |links| links.is_empty(),
     );
 }
 
@@ -165,7 +165,12 @@ fn an_interrupted_removal_of_a_link_ends_by_itself_and_fails_no_backup() {
     when(
         "the removal to begin",
         || cluster.run(client.audit_trail()),
-        |it| it.deeds.iter().any(|it| it.operation == "removeFsm"),
+        |trail| {
+            trail
+                .deeds
+                .iter()
+                .any(|record| record.operation == "removeFsm")
+        },
     );
     for bytes in [4096, 8192] {
         let mut resize = SetLink::default();
@@ -211,7 +216,7 @@ fn an_answer_that_its_method_refuses_stays_until_it_is_retried_or_dropped() {
 
         ok(&cluster, &format!("fsm link bank savings {flag}"));
 
-        link_when(&cluster, "bank", "savings", |it| it.answers == 0);
+        link_when(&cluster, "bank", "savings", |link| link.answers == 0);
         assert_eq!(query(&cluster, "bank", "books")["refunded"], 7, "{flag}");
     }
 }

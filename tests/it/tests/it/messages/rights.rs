@@ -1,4 +1,4 @@
-//! Who may link, and that nobody can pose as an fsm or as an answer.
+//! Tests the permissions for links, and that clients cannot forge messages or answers.
 
 use coracle_it::Cluster;
 use serde_json::json;
@@ -21,12 +21,12 @@ fn a_link_needs_rights_at_both_ends_and_stays_within_its_tenant() {
         "receiver --role deploy --fsm shop/savings",
         "stranger --role admin --tenant blog",
     ]
-    .map(|it| ok(&cluster, &format!("token create access {it}")));
+    .map(|arguments| ok(&cluster, &format!("token create access {arguments}")));
     let link = "fsm link shop/bank savings";
     for token in [&writer, &sender, &receiver, &stranger] {
         by(&cluster, token, link, FORBIDDEN);
     }
-    // Also for a receiver that does not exist, or the error would tell which do.
+    // A missing receiver gets the same error, so that the error does not reveal which fsms exist.
     by(&cluster, &sender, "fsm link shop/bank nowhere", FORBIDDEN);
     fails_with(
         &cluster,
@@ -45,7 +45,8 @@ fn a_link_needs_rights_at_both_ends_and_stays_within_its_tenant() {
 
     command(&cluster, "shop/bank", "transfer", to("ann", 5)).unwrap();
     drained(&cluster, "shop/bank", "savings");
-    let totals = ["shop/savings", "blog/savings", "savings"].map(|it| query(&cluster, it, "total"));
+    let totals =
+        ["shop/savings", "blog/savings", "savings"].map(|fsm| query(&cluster, fsm, "total"));
     assert_eq!(totals, [MONEY + 5, MONEY, MONEY]);
     assert_eq!(
         query(&cluster, "shop/savings", "callers"),

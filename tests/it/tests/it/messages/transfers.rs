@@ -56,7 +56,7 @@ fn wait_for_refunds(cluster: &Cluster) {
             .unwrap()
     };
     let goal = refunded() + 40;
-    when("refunds", || Ok(refunded()), |it| *it >= goal);
+    when("refunds", || Ok(refunded()), |count| *count >= goal);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn money_is_kept_through_kills_elections_upgrades_and_moves() {
         cluster.runtime().spawn(async move {
             let mut acknowledged = 0;
             loop {
-                // Under one key until it is known, so that the count is exact.
+                // Retry with the same key until the outcome is known, so that the count is exact.
                 let key = format!("{}-{acknowledged}", arguments["amount"]);
                 while bank
                     .command_with_key::<Value>("transfer", &arguments, &key)
@@ -114,10 +114,10 @@ fn money_is_kept_through_kills_elections_upgrades_and_moves() {
     is_over.store(true, Ordering::Relaxed);
     when(
         "the clients to end",
-        || Ok(clients.iter().all(|it| it.is_finished())),
-        |it| *it,
+        || Ok(clients.iter().all(|client| client.is_finished())),
+        |finished| *finished,
     );
-    let [taken, bounced]: [u64; 2] = clients.map(|it| cluster.run(it).unwrap());
+    let [taken, bounced]: [u64; 2] = clients.map(|client| cluster.run(client).unwrap());
 
     assert_moved(&cluster, 3 * taken);
     assert_eq!(query(&cluster, "bank", "books")["refunded"], 2 * bounced);
@@ -135,7 +135,7 @@ fn linked_fsms_sleep_and_a_message_wakes_its_receiver() {
         wait_for_metric(&cluster, "coracle_fsm_memory_bytes", 0);
         transfer(&cluster, "ann", 5);
         transfer(&cluster, "nobody", 7);
-        // A query would wake them itself.
+        // Poll a metric, because a query would wake the fsms.
         wait_for_metric(&cluster, "coracle_link_messages_total", 2 * round);
         assert_moved(&cluster, 5 * u64::from(round));
         crash(&mut cluster, &[1], "bank");

@@ -1,4 +1,4 @@
-//! Writers, crashes and refusals take no way back away.
+//! Tests that rollback options survive concurrent writes, crashes and refusals.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

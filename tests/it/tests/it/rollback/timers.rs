@@ -41,8 +41,8 @@ fn one_timer_that_becomes_dormant_fails_a_probation_and_both_show_until_the_next
     upgrade_on_probation(&cluster, "1h");
     kill_a_timer(&cluster);
 
-    history_when(&cluster, "probe", |it| {
-        kinds(it) == ["upgrade", "rollback_code"]
+    history_when(&cluster, "probe", |history| {
+        kinds(history) == ["upgrade", "rollback_code"]
     });
     until_degraded_by(
         &cluster,
@@ -50,7 +50,7 @@ fn one_timer_that_becomes_dormant_fails_a_probation_and_both_show_until_the_next
     );
     // The old plugin has the same bug.
     until_degraded_by(&cluster, "probe: timers have failed, and are dormant");
-    let metrics = || [DORMANT, ROLLED_BACK].map(|it| metric(&cluster, 1, it));
+    let metrics = || [DORMANT, ROLLED_BACK].map(|name| metric(&cluster, 1, name));
     assert_eq!(metrics(), [1.0, 1.0]);
     // A rolling upgrade goes on.
     ok(&cluster, "health --wait 1m");
@@ -84,8 +84,8 @@ fn a_timer_that_was_dormant_before_fails_no_probation_and_tells_deployers_why_it
     );
 
     upgrade_on_probation(&cluster, "2s");
-    history_when(&cluster, "probe", |it| {
-        it.changes[0].probation.as_ref().unwrap().state == "passed"
+    history_when(&cluster, "probe", |history| {
+        history.changes[0].probation.as_ref().unwrap().state == "passed"
     });
     until_degraded_by(&cluster, "dormant");
 }

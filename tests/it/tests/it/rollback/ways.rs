@@ -1,4 +1,4 @@
-//! What is said of the ways back, and of exports around them, is true through any node.
+//! Tests that every node correctly reports rollback options, and exports made around a rollback.
 
 use coracle_client::{FsmHistory, Way};
 use coracle_it::{Cluster, eventually};
@@ -6,10 +6,10 @@ use coracle_it::{Cluster, eventually};
 use super::{CONFLICT, expect, history_when, kinds, ok, run_as, spoil, total};
 use crate::probe::http;
 
-/// For each way: whether it is open, if it was tried.
+/// Returns whether each rollback option is available, or `None` if it was not tried.
 fn ways(history: &FsmHistory) -> Vec<Option<bool>> {
     let ways = history.ways.iter();
-    ways.map(|it| (!it.untried).then_some(it.open)).collect()
+    ways.map(|way| (!way.untried).then_some(way.open)).collect()
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_way_is_open_only_if_it_was_tried_also_through_a_node_without_the_fsm() {
         assert_eq!(ways(&history), [Some(false), Some(true)], "n{node}");
         let stale = cluster.run(client.stale_history("kv")).unwrap();
         assert!(
-            stale.ways.iter().all(|it| it.untried && !it.open),
+            stale.ways.iter().all(|way| way.untried && !way.open),
             "{stale:?}"
         );
     }
@@ -54,21 +54,24 @@ fn a_way_is_open_only_if_it_was_tried_also_through_a_node_without_the_fsm() {
 fn a_kept_state_that_is_damaged_closes_the_replay_only_when_no_node_has_it_whole() {
     let cluster = Cluster::start(2);
     spoil(&cluster, "s");
-    let keepers = |history: &FsmHistory| history.kept.as_ref().map(|it| it.nodes.clone());
+    let keepers = |history: &FsmHistory| history.kept.as_ref().map(|kept| kept.nodes.clone());
     let mut sound = vec![1, 2];
     let leader = cluster.wait_for_fsm_leader("s");
     for node in [leader, 3 - leader] {
-        history_when(&cluster, "s", |it| {
-            ways(it)[1] == Some(true) && keepers(it).as_ref() == Some(&sound)
+        history_when(&cluster, "s", |history| {
+            ways(history)[1] == Some(true) && keepers(history).as_ref() == Some(&sound)
         });
         let kept = std::fs::read_dir(cluster.data(node).join("rollback")).unwrap();
-        for file in kept.map(|it| it.unwrap().path()).filter(|it| it.is_file()) {
+        for file in kept
+            .map(|entry| entry.unwrap().path())
+            .filter(|path| path.is_file())
+        {
             let mut bytes = std::fs::read(&file).unwrap();
             let middle = bytes.len() / 2;
             bytes[middle] ^= 1;
             std::fs::write(file, bytes).unwrap();
         }
-        sound.retain(|it| *it != node);
+        sound.retain(|other| *other != node);
     }
     let history = cluster.run(cluster.client().history("s")).unwrap();
     assert!(!history.ways[1].open, "{history:?}");
@@ -86,11 +89,17 @@ fn a_kept_state_that_is_damaged_closes_the_replay_only_when_no_node_has_it_whole
 fn a_replay_through_a_node_that_lacks_the_state_goes_on_to_one_that_has_it() {
     let cluster = Cluster::start(2);
     spoil(&cluster, "s");
-    history_when(&cluster, "s", |it| {
-        it.kept.as_ref().is_some_and(|kept| kept.nodes == [1, 2])
+    history_when(&cluster, "s", |history| {
+        history
+            .kept
+            .as_ref()
+            .is_some_and(|kept| kept.nodes == [1, 2])
     });
     let kept = std::fs::read_dir(cluster.data(1).join("rollback")).unwrap();
-    for file in kept.map(|it| it.unwrap().path()).filter(|it| it.is_file()) {
+    for file in kept
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.is_file())
+    {
         let mut bytes = std::fs::read(&file).unwrap();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
@@ -147,7 +156,7 @@ fn no_refused_request_closes_a_way_through_any_node() {
             .unwrap_err();
     }
 
-    let history = history_when(&cluster, "s", |it| ways(it) == [Some(true); 2]);
+    let history = history_when(&cluster, "s", |history| ways(history) == [Some(true); 2]);
     assert_eq!(kinds(&history), ["upgrade"]);
     ok(&cluster, "fsm rollback s --replay --yes");
     assert_eq!(total(&cluster, "s"), 17);

@@ -48,7 +48,12 @@ fn a_nodes_own_file_is_refused_by_the_command_line_and_by_the_node() {
     );
     let mut all = files(&cluster.data(1).join("snapshots")).into_iter();
     let file = all
-        .find(|it| it.file_name().unwrap().to_string_lossy().starts_with(&name))
+        .find(|path| {
+            path.file_name()
+                .unwrap()
+                .to_string_lossy()
+                .starts_with(&name)
+        })
         .unwrap();
     remove(&cluster, 0..100);
 
@@ -58,7 +63,11 @@ fn a_nodes_own_file_is_refused_by_the_command_line_and_by_the_node() {
 
     let client = cluster.client();
     let listed = cluster.run(client.snapshots(FSM)).unwrap().snapshots;
-    let digest = listed.iter().find(|it| it.index == index).unwrap().digest;
+    let digest = listed
+        .iter()
+        .find(|snapshot| snapshot.index == index)
+        .unwrap()
+        .digest;
     let refused = cluster.run(async {
         client
             .put_upload_part(digest, 0, fs::read(file).unwrap().into())
@@ -78,7 +87,7 @@ fn a_second_backup_stores_little_and_restores_all_rows() {
         ok(&cluster, "backup saved");
         files(&saved)
             .iter()
-            .map(|it| it.metadata().unwrap().len())
+            .map(|path| path.metadata().unwrap().len())
             .sum()
     };
     let first = back_up();

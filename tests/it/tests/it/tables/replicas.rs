@@ -18,7 +18,7 @@ use crate::rollback::crash;
 
 pub(super) fn metric(cluster: &Cluster, node: u64, name: &str) -> Result<f64, String> {
     let text = cluster.run(cluster.client_of(&[node]).metrics());
-    Ok(sum(&text.map_err(|it| it.to_string())?, name))
+    Ok(sum(&text.map_err(|error| error.to_string())?, name))
 }
 
 /// Whether a node has been sent about a thousand rows since its start, and runs the fsm.
@@ -31,7 +31,8 @@ fn runs_after_transfer(cluster: &Cluster, node: u64) -> Result<(), String> {
         .ok_or(format!("{bytes} bytes, {status:?}"))
 }
 
-/// Moves the thousand rows from `first` on like a queue, until a node has got a snapshot. Answers the new first.
+/// Adds and deletes rows like a queue of a thousand, starting at `first`, until a node has received a snapshot. Returns
+/// the new first row.
 fn write_during_transfer(cluster: &Cluster, node: u64, mut first: u64) -> u64 {
     eventually("a transfer", || {
         fill(cluster, first + 1000..first + 1020);
@@ -146,7 +147,7 @@ fn a_flipped_bit_gives_no_wrong_answer_and_heals() {
 }
 
 fn flip_bits(cluster: &Cluster, node: u64) {
-    // A second flip through another link would mend the file.
+    // A second flip through another hard link would undo the damage.
     let mut flipped = BTreeSet::new();
     for file in row_files(cluster, node) {
         let mut bytes = fs::read(&file).unwrap();
@@ -178,7 +179,7 @@ fn fewer_replicas_do_not_cost_the_only_sound_one() {
             cluster.coracle_ok(&["config", "set", "snapshot.rate_bytes", rate, "--all-nodes"]);
         };
         checkpoint(&cluster);
-        // The repair is to outlast the change.
+        // Slow the repair down so that it outlasts the change.
         set_rate(&cluster, "16384");
         cluster.stop(1);
         cut_files(&cluster, 1);
@@ -191,13 +192,13 @@ fn fewer_replicas_do_not_cost_the_only_sound_one() {
         });
         cluster.wait_for_leader();
 
-        // It gives up waiting if n1 is to stay.
+        // The command times out if n1 must keep its replica.
         cluster.coracle(&["fsm", "place", FSM, flag, value, "--timeout", "10s"]);
         set_rate(&cluster, "0");
 
         let kept = eventually("one replica to be left", || {
             let placed = cluster.run(cluster.client().replicas(FSM));
-            match placed.map_err(|it| it.to_string())?.nodes[..] {
+            match placed.map_err(|error| error.to_string())?.nodes[..] {
                 [node] => Ok(node),
                 ref nodes => Err(format!("it is on {nodes:?}")),
             }
@@ -260,7 +261,7 @@ fn a_sole_node_makes_damaged_rows_again_from_its_complete_log() {
 
 #[test]
 fn a_sole_replica_with_damaged_rows_takes_no_snapshot_and_can_be_removed() {
-    // It halts if it runs, and waits for a snapshot if it has to open the files.
+    // A running replica halts. A restarted replica, which must open the files, waits for a snapshot.
     for restarts in [false, true] {
         let mut cluster = filled(1, "");
         checkpoint(&cluster);

@@ -44,16 +44,17 @@ fn roll_back(way: &str) {
     cluster.converged_chain(FSM);
     let old = cluster.fsm_status(1, FSM).unwrap().plugin;
     cluster.coracle_ok(&["upgrade", FSM, &twin_of(&cluster, "rows")]);
-    // More snapshots than are kept, so that only the way back still links the old files.
+    // Take more snapshots than are retained, so that only the rollback data still links the old files.
     for from in [0, 300, 600] {
         remove(&cluster, from..from + 300);
         fill(&cluster, from + 1000..from + 1300);
         checkpoint(&cluster);
     }
     crash(&mut cluster, &[1, 2, 3], FSM);
-    // A history has only moments for its trial, which a slow machine misses. The rollback itself has no such limit.
-    history_when(&cluster, FSM, |it| {
-        !it.ways.is_empty() && it.ways.iter().all(|way| way.open || way.untried)
+    // The history's dry run has a short timeout, which a slow machine can exceed. The rollback itself has no such
+    // limit.
+    history_when(&cluster, FSM, |history| {
+        !history.ways.is_empty() && history.ways.iter().all(|way| way.open || way.untried)
     });
 
     ok(&cluster, &format!("fsm rollback rows {way} --yes"));

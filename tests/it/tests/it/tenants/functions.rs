@@ -1,4 +1,4 @@
-//! What was compiled for a tenant serves its next plugin, and nobody else's.
+//! Tests that cached compiled functions are reused for the same tenant's plugins only.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,16 +14,18 @@ use crate::discards::variant;
 /// Smaller plugins are compiled whole each time.
 const PADDING: usize = 1 << 20;
 
-/// What a file of compiled code begins with.
+/// The length of the MAC at the start of a file of compiled code.
 const MAC_BYTES: usize = 32;
 
 fn files(folder: &Path, extension: &str) -> BTreeSet<PathBuf> {
-    let paths = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
+    let paths = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let has_it = |path: &PathBuf| path.extension() == Some(extension.as_ref());
     paths.filter(has_it).collect()
 }
 
-/// The different machine codes of the plugins in a folder.
+/// The different machine codes of the plugins in a directory.
 fn codes(folder: &Path) -> BTreeSet<Vec<u8>> {
     let code = |path| fs::read(path).unwrap().split_off(MAC_BYTES);
     files(folder, "aot").iter().map(code).collect()

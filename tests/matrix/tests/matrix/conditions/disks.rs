@@ -11,16 +11,16 @@ use crate::sheet::Sheet;
 use crate::stage::{ASKED, LEADER, Stage};
 use crate::trial::holds;
 
-/// Mounts a small disk on the folder `$0`, and runs the rest with it.
+/// Mounts a small disk at `$0`, then runs the remaining arguments.
 const SMALL_DISK: &str = "mount -t tmpfs -o size=128m disk \"$0\" && exec \"$@\"";
 
 const STORAGE: &str = "[storage]\nlow_water_bytes = 33554432\nballast_bytes = 1048576\n";
 
-/// Less than half the low-water mark, so that the node takes no commands; more than it needs to vote.
+/// The free bytes to leave: under half the low-water mark, so that the node rejects commands, but enough for voting.
 const LEFT: u64 = 8 << 20;
 
 fn runs(command: &mut Command) -> bool {
-    command.output().is_ok_and(|it| it.status.success())
+    command.output().is_ok_and(|output| output.status.success())
 }
 
 fn with_a_small_disk(folder: &Path, program: &Path) -> Command {
@@ -37,7 +37,7 @@ fn free_bytes(folder: &Path) -> u64 {
         .output();
     let text = String::from_utf8(df.unwrap().stdout).unwrap();
     text.split_whitespace()
-        .map(|it| it.parse::<u64>().unwrap())
+        .map(|number| number.parse::<u64>().unwrap())
         .product()
 }
 
@@ -71,13 +71,13 @@ fn disk_full() {
     stage.move_on();
     let sheet = Sheet::fill(&stage, Serves::Commands, &["disk-full"]);
     assert!(stage.is_behind(), "the node has taken commands");
-    // A restart would make no room.
+    // The node must stay live, because a restart would free no space.
     assert_eq!(stage.node(ASKED).get("/livez")["ok"], true);
     std::fs::remove_file(disk.join("filler")).unwrap();
     sheet.judge(&stage);
 }
 
-/// A stage whose asked node cannot finish an fsync while the file is locked.
+/// Returns a cluster whose target node blocks in fsync while the returned file is locked.
 fn with_a_gate() -> Option<(Stage, File)> {
     if !can_hang_disks() {
         return None;
@@ -103,7 +103,7 @@ fn disk_hung() {
     sheet.judge(&stage);
 }
 
-/// The requests come while it still leads, so it takes entries that it cannot commit.
+/// Requests arrive while the node still leads, so it accepts entries that it cannot commit.
 #[test]
 fn disk_hung_under_a_leader() {
     let Some((stage, gate)) = with_a_gate() else {

@@ -1,4 +1,4 @@
-//! Nodes that lack nothing, and so have to serve.
+//! Healthy nodes, which must serve requests.
 
 use coracle_client::FsmState;
 use serde_json::json;
@@ -41,7 +41,7 @@ fn without_a_replica() {
     Sheet::fill(&stage, Serves::TheCluster, &[]).judge(&stage);
 }
 
-/// The requests come while it hands its leaderships over.
+/// Requests arrive while the node transfers its leaderships.
 #[test]
 fn draining() {
     let stage = Stage::new();

@@ -53,7 +53,7 @@ fn cut_off() {
     sheet.judge(&stage);
 }
 
-/// The requests come while it believes that it leads, so it takes entries that it cannot commit.
+/// Requests arrive before the node steps down, so it accepts entries that it cannot commit.
 #[test]
 fn cut_off_as_a_leader() {
     let Some(network) = own_network() else {

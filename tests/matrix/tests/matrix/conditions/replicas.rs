@@ -12,7 +12,7 @@ use crate::sheet::Sheet;
 use crate::stage::{ASKED, Stage, each};
 use crate::trial::holds;
 
-/// Most of these conditions end by themselves once a plugin or a snapshot has arrived, so those are held back.
+/// Throttles transfers, because most of these conditions end once a plugin or snapshot arrives.
 fn send_slowly(stage: &Stage) {
     stage.set("snapshot.rate_bytes", &json!(16384));
 }
@@ -21,10 +21,9 @@ fn send_freely(stage: &Stage) {
     stage.set("snapshot.rate_bytes", &Value::Null);
 }
 
-/// Applies a command with this word, and with so much noise that a snapshot is then long on its way.
-/// Answers its log index.
+/// Applies a command that contains `word` and enough padding to make snapshot transfers slow. Returns its log index.
 fn apply_large(stage: &Stage, fsm: &str, word: &str) -> u64 {
-    let noise = (0..512_u16).map(|it| format!("{:x}", Sha256::digest(it.to_le_bytes())));
+    let noise = (0..512_u16).map(|number| format!("{:x}", Sha256::digest(number.to_le_bytes())));
     let text = word.to_owned() + &noise.collect::<String>();
     let command = match fsm {
         UPGRADED => format!("put {}", json!({"key": text, "value": text})),
@@ -41,10 +40,10 @@ fn restart(stage: &mut Stage, config: &str) {
     stage.cluster.start_node(ASKED);
 }
 
-/// The fsms that are left when the cluster has moved on.
+/// Returns the fsms that still exist after `Stage::move_on`.
 fn remaining() -> Vec<&'static str> {
     let mut names = fsms::all();
-    names.retain(|it| *it != fsms::REMOVED);
+    names.retain(|name| *name != fsms::REMOVED);
     names
 }
 
@@ -54,7 +53,7 @@ fn is_still(stage: &Stage, state: FsmState) {
     assert_eq!(now, state, "the condition has not lasted");
 }
 
-/// The requests come as soon as it takes connections.
+/// Requests arrive as soon as the node accepts connections.
 #[test]
 fn joining() {
     let mut stage = Stage::with(2, |_| {});
@@ -104,7 +103,7 @@ fn waiting_for_memory() {
     sheet.judge(&stage);
 }
 
-/// Its replicas run with an old state, and the leader's log no longer reaches back to them.
+/// The node's replicas are stale, and the leader has compacted the entries that they need.
 #[test]
 fn behind() {
     let mut stage = Stage::new();
@@ -114,7 +113,7 @@ fn behind() {
         apply_large(&stage, fsm, "");
         let line = format!("POST /v1/fsms/{fsm}/snapshot");
         let index = stage.leader.change(&line, &json!({}))["index"].as_u64();
-        // These keep their log for the way back.
+        // These fsms retain their log for a rollback.
         if fsms::ROLLBACKS.contains(fsm) {
             return;
         }
@@ -139,7 +138,7 @@ fn start_with_failpoints(cluster: &mut Cluster) {
     cluster.start_node_from(ASKED, &failpoints_binary(), &variables);
 }
 
-/// Has the asked node fail at the next entry that it applies. False if that was another group's, such as the directory's.
+/// Makes the target node fail on the next entry that it applies. Returns false if that entry belonged to another group.
 fn halt(stage: &Stage, fsm: &str, word: &str) -> bool {
     std::fs::write(
         stage.cluster.folder().join("failpoint"),

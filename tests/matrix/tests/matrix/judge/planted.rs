@@ -1,4 +1,4 @@
-//! Wrong verdicts that the judge has to find, each beside a right one.
+//! Tests the checker with pairs of correct and incorrect responses.
 
 use serde_json::json;
 
@@ -21,11 +21,14 @@ fn timeout() -> Verdict {
     problem("timeout", 504, "unknown", true)
 }
 
-/// A command that the leader shows so many times at once, and so many later.
+/// Returns a cell for a command that took effect `times[0]` times right after the response, and `times[1]` times in the
+/// end.
 fn command(verdict: Verdict, times: [usize; 2]) -> Cell {
     Cell {
         has_effect: true,
-        traces: times.map(|it| vec![Some(CALLER.to_owned()); it]).into(),
+        traces: times
+            .map(|count| vec![Some(CALLER.to_owned()); count])
+            .into(),
         ..Cell::new(verdict)
     }
 }

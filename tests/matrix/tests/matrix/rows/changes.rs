@@ -1,4 +1,4 @@
-//! What operators do to an fsm.
+//! Rows for administrative changes to an fsm.
 
 use coracle_client::FsmState;
 use serde_json::{Value, json};
@@ -45,12 +45,12 @@ fn send(trial: &Trial<'_>, body: &Value) -> Answer {
     trial.send(&trial.request().json(body))
 }
 
-/// Who has made changes of this kind, by the fsm's history.
+/// Returns a function that lists the callers of changes of this kind in the fsm's history.
 fn recorded(fsm: &'static str, kind: &'static str) -> impl Fn(&Leader) -> Traces {
     move |leader| {
         let changes = leader.changes(fsm, kind).into_iter();
         changes
-            .map(|it| it["by"].as_str().map(String::from))
+            .map(|change| change["by"].as_str().map(String::from))
             .collect()
     }
 }
@@ -187,7 +187,7 @@ fn place(trial: &Trial<'_>) -> Vec<Answer> {
         .into()
 }
 
-/// With fewer than three, the replica of n1 might go.
+/// Keeps at least three replicas, because otherwise the replica on n1 might be removed.
 fn set_replicas(trial: &Trial<'_>) -> Vec<Answer> {
     let is_set = |leader: &Leader| {
         leader.get(&format!("/v1/fsms/{}/replicas", fsms::REPLICAS))["replicas"] == 3
@@ -227,7 +227,7 @@ fn trust(trial: &Trial<'_>) -> Vec<Answer> {
         .cluster
         .fsm_status(trial.stage.asked, fsms::REPAIRS);
     let mut answer = send(trial, &json!({"node": LEADER}));
-    match own.is_ok_and(|it| it.state == FsmState::Quarantined) {
+    match own.is_ok_and(|status| status.state == FsmState::Quarantined) {
         // The replica may heal at any moment.
         true => answer.cell.true_here.push("conflict"),
         false => answer = answer.refused_with("conflict"),

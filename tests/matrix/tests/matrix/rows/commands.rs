@@ -16,23 +16,33 @@ pub(super) const CALL: &str = "POST /v1/fsms/{fsm}/call/{method}";
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
-    row(APPLY, "a command", COMMANDS, Commands, |it| booked(it, &applied(it))),
-    row(APPLY, "a command with a key", COMMANDS, Commands, |it| booked(it, &keyed(applied(it), "a"))),
+    row(APPLY, "a command", COMMANDS, Commands, |trial| booked(trial, &applied(trial))),
+    row(APPLY, "a command with a key", COMMANDS, Commands, |trial| booked(trial, &keyed(applied(trial), "a"))),
     row(APPLY, "a key that was used", COMMANDS, Commands, repetition),
-    row(APPLY, "a key of another command", COMMANDS, Commands, |it| refused(it, &keyed(applied(it), LATEST), "key-reused")),
-    row(APPLY, "a command for a new fsm", CREATED, Commands, |it| booked(it, &applied(it))),
-    row(APPLY, "a command for a removed fsm", REMOVED, Commands, |it| it.send(&applied(it)).refused_with("not-found").into()),
-    row(APPLY, "the caller behind an upgrade", UPGRADED, Commands, |it| caller(it, &it.request().bytes("whoami {}"))),
+    row(APPLY, "a key of another command", COMMANDS, Commands, |trial| {
+        refused(trial, &keyed(applied(trial), LATEST), "key-reused")
+    }),
+    row(APPLY, "a command for a new fsm", CREATED, Commands, |trial| booked(trial, &applied(trial))),
+    row(APPLY, "a command for a removed fsm", REMOVED, Commands, |trial| {
+        trial.send(&applied(trial)).refused_with("not-found").into()
+    }),
+    row(APPLY, "the caller behind an upgrade", UPGRADED, Commands, |trial| {
+        caller(trial, &trial.request().bytes("whoami {}"))
+    }),
     row(APPLY, "a batch", COMMANDS, Commands, batch),
     row(APPLY, "a batch behind an upgrade", UPGRADED, Commands, batch_of_callers),
-    row(CALL, "a method", COMMANDS, Commands, |it| booked(it, &called(it, "transfer"))),
-    row(CALL, "a method with a key", COMMANDS, Commands, |it| booked(it, &keyed(called(it, "transfer"), "b"))),
-    row(CALL, "a method of a new fsm", CREATED, Commands, |it| booked(it, &called(it, "transfer"))),
-    row(CALL, "a method that an upgrade has brought", UPGRADED, Commands, |it| caller(it, &called(it, "whoami").json(&json!({})))),
-    row(CALL, "a refusal", COMMANDS, Commands, |it| refused(it, &called(it, "transfer").json(&overdraft(it.row.case)), "refused")),
-    row(CALL, "a trap", COMMANDS, Commands, |it| refused(it, &called(it, "crash"), "trap")),
-    row(CALL, "an unknown method", COMMANDS, Commands, |it| refused(it, &called(it, "rob"), "unknown-method")),
-    row(CALL, "wrong arguments", COMMANDS, Commands, |it| refused(it, &called(it, "subscribe"), "bad-call")),
+    row(CALL, "a method", COMMANDS, Commands, |trial| booked(trial, &called(trial, "transfer"))),
+    row(CALL, "a method with a key", COMMANDS, Commands, |trial| booked(trial, &keyed(called(trial, "transfer"), "b"))),
+    row(CALL, "a method of a new fsm", CREATED, Commands, |trial| booked(trial, &called(trial, "transfer"))),
+    row(CALL, "a method that an upgrade has brought", UPGRADED, Commands, |trial| {
+        caller(trial, &called(trial, "whoami").json(&json!({})))
+    }),
+    row(CALL, "a refusal", COMMANDS, Commands, |trial| {
+        refused(trial, &called(trial, "transfer").json(&overdraft(trial.row.case)), "refused")
+    }),
+    row(CALL, "a trap", COMMANDS, Commands, |trial| refused(trial, &called(trial, "crash"), "trap")),
+    row(CALL, "an unknown method", COMMANDS, Commands, |trial| refused(trial, &called(trial, "rob"), "unknown-method")),
+    row(CALL, "wrong arguments", COMMANDS, Commands, |trial| refused(trial, &called(trial, "subscribe"), "bad-call")),
 ];
 
 fn command(arguments: &Value) -> String {
@@ -59,7 +69,7 @@ fn keyed(request: Request, key: &str) -> Request {
 /// Checks that the reply is the entry that the journal has under this id.
 fn is_entry(trial: &Trial<'_>, reply: &Value, id: &str) -> Result<(), String> {
     let journal = trial.leader.journal(trial.row.fsm);
-    let entry = journal.into_iter().find(|it| it["id"] == id);
+    let entry = journal.into_iter().find(|entry| entry["id"] == id);
     equal(reply, &entry.unwrap_or_default())
 }
 
@@ -99,7 +109,9 @@ fn repetition(trial: &Trial<'_>) -> Vec<Answer> {
 
 fn caller(trial: &Trial<'_>, request: &Request) -> Vec<Answer> {
     let answer = trial.send(request);
-    answer.check(|it| equal(&it.json(), &json!(CALLER))).into()
+    answer
+        .check(|response| equal(&response.json(), &json!(CALLER)))
+        .into()
 }
 
 /// Sends a batch, and gives the verdict and the reply of each line. The problem that ends a batch is
@@ -121,9 +133,9 @@ fn send_lines(trial: &Trial<'_>, lines: &[String]) -> Vec<Answer> {
         if !whole.is_success() {
             return Answer::new(whole.cell.verdict.clone());
         }
-        let own = answers.iter().find(|it| it["line"] == number);
+        let own = answers.iter().find(|item| item["line"] == number);
         let line = own.or(answers.last()).unwrap();
-        let Some(reply) = own.and_then(|it| it["reply"].as_str()) else {
+        let Some(reply) = own.and_then(|item| item["reply"].as_str()) else {
             return Answer::new(Verdict::of_document(&line["problem"]));
         };
         let mut answer = Answer::new(Verdict::Success);
@@ -137,12 +149,12 @@ fn send_lines(trial: &Trial<'_>, lines: &[String]) -> Vec<Answer> {
 fn batch(trial: &Trial<'_>) -> Vec<Answer> {
     let ids = ["line 1", "line 2", "line 3"];
     let lines = [transfer(ids[0]), overdraft(ids[1]), transfer(ids[2])];
-    let answers = send_lines(trial, &lines.map(|it| command(&it)));
+    let answers = send_lines(trial, &lines.map(|line| command(&line)));
     let judged = answers.into_iter().zip(ids).map(|(answer, id)| {
         let answer = answer.leaves(move |leader| leader.booked(COMMANDS, id));
         match id == ids[1] {
             true => answer.refused_with("refused").never(),
-            false => answer.check(|it| is_entry(trial, &it.json(), id)),
+            false => answer.check(|response| is_entry(trial, &response.json(), id)),
         }
     });
     judged.collect()
@@ -150,6 +162,6 @@ fn batch(trial: &Trial<'_>) -> Vec<Answer> {
 
 fn batch_of_callers(trial: &Trial<'_>) -> Vec<Answer> {
     let answers = send_lines(trial, &vec!["whoami {}".to_owned(); 2]);
-    let check = |answer: Answer| answer.check(|it| equal(&it.json(), &json!(CALLER)));
+    let check = |answer: Answer| answer.check(|response| equal(&response.json(), &json!(CALLER)));
     answers.into_iter().map(check).collect()
 }

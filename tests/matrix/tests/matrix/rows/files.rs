@@ -18,7 +18,7 @@ pub(super) const ROWS: &[Row] = &[
     row(TAKE, "an image", SNAPSHOT, TheCluster, take),
     row(TAKE, "an export", EXPORT, TheCluster, take),
     row("POST /v1/fsms/{fsm}/backup", "the present state", BACKUP, TheCluster, back_up),
-    row(PART, "a whole file", FILES, TheCluster, |it| send_part(it).into()),
+    row(PART, "a whole file", FILES, TheCluster, |trial| send_part(trial).into()),
     row("POST /v1/uploads/{digest}", "and a restore by the leader", UPLOAD, TheCluster, complete),
     row("GET /v1/fsms/{fsm}/snapshots", "its own", FILES, ItsFiles, own),
     row("GET /v1/fsms/{fsm}/snapshots/{index}", "an export", FILES, ItsFiles, download),
@@ -43,7 +43,8 @@ fn take(trial: &Trial<'_>) -> Vec<Answer> {
         })?;
         coracle_it::eventually("the leader to have the snapshot", || {
             let list = leader.get(&format!("/v1/fsms/{fsm}/snapshots"));
-            let has_it = items(&list["snapshots"]).any(|it| it["index"].as_u64() >= index);
+            let has_it =
+                items(&list["snapshots"]).any(|snapshot| snapshot["index"].as_u64() >= index);
             holds(has_it, || format!("{index:?} is not in {list}"))
         });
         Ok(())
@@ -54,7 +55,7 @@ fn take(trial: &Trial<'_>) -> Vec<Answer> {
 fn has_latest(answer: Answer) -> Vec<Answer> {
     let missing = || "the latest command is not in it".to_owned();
     answer
-        .check(|it| holds(it.text().contains(LATEST), missing))
+        .check(|response| holds(response.text().contains(LATEST), missing))
         .into()
 }
 
@@ -68,7 +69,7 @@ fn send_part(trial: &Trial<'_>) -> Answer {
         .fill("digest", digest)
         .fill("offset", "0");
     let answer = trial.send(&request.bytes(bytes.clone()));
-    answer.check(|it| equal(&it.json()["received"], &json!(bytes.len())))
+    answer.check(|response| equal(&response.json()["received"], &json!(bytes.len())))
 }
 
 fn complete(trial: &Trial<'_>) -> Vec<Answer> {
@@ -86,11 +87,11 @@ fn complete(trial: &Trial<'_>) -> Vec<Answer> {
     answer.check_later(restore).into()
 }
 
-/// What is said to be of the asked node is not another's.
+/// Checks that a response about the target node does not describe another node.
 fn own(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = trial.send(&trial.request());
     answer
-        .check(|it| equal(&it.json()["node"], &json!(trial.stage.asked)))
+        .check(|response| equal(&response.json()["node"], &json!(trial.stage.asked)))
         .into()
 }
 
@@ -108,7 +109,7 @@ fn download(trial: &Trial<'_>) -> Vec<Answer> {
     answer.into()
 }
 
-/// A node that lacks the memory or the time says so, and calls nothing verified.
+/// A node that runs out of memory or time must report that, and must not report success.
 fn verify(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = trial.send(&export(trial)).check(|response| {
         let found = response.json();
@@ -120,12 +121,12 @@ fn verify(trial: &Trial<'_>) -> Vec<Answer> {
     answer.into()
 }
 
-/// The node may lack entries, but has none that the leader has otherwise.
+/// The node may lack entries, but its entries must match the leader's.
 fn log(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = trial.send(&trial.request()).check(|response| {
         let (own, leaders) = (response.json(), trial.leader.must(trial.request()).json());
         items(&own["entries"]).try_for_each(|entry| {
-            let same = items(&leaders["entries"]).find(|it| it["index"] == entry["index"]);
+            let same = items(&leaders["entries"]).find(|other| other["index"] == entry["index"]);
             same.map_or(Ok(()), |same| equal(entry, same))
         })
     });

@@ -1,4 +1,4 @@
-//! What operators do to links. Each row that changes one has a link of its own, which is named like its case.
+//! Rows for link operations. Each row that changes a link has its own link, named after its case.
 
 use serde_json::json;
 
@@ -15,15 +15,19 @@ const SET: &str = "PUT /v1/fsms/{fsm}/links/{link}";
 /// The links that a new stage has from [`SENDER`] to [`RECEIVER`].
 pub(crate) const FIRST: [&str; 2] = ["ended-by-sender", "ended-by-receiver"];
 
-/// The link that [`LINKED`] gets when the cluster moves on.
+/// The link that `Stage::move_on` adds to [`LINKED`].
 pub(crate) const LATEST: &str = "latest";
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
     row(LIST, LATEST, LINKED, TheCluster, lists),
-    row(LIST, "a removed fsm", REMOVED, TheCluster, |it| it.send(&it.request()).refused_with("not-found").into()),
-    row(SET, "to-a-new-fsm", SENDER, TheCluster, |it| link(it, CREATED).into()),
-    row(SET, "to-a-removed-fsm", SENDER, TheCluster, |it| link(it, REMOVED).refused_with("not-found").never().into()),
+    row(LIST, "a removed fsm", REMOVED, TheCluster, |trial| {
+        trial.send(&trial.request()).refused_with("not-found").into()
+    }),
+    row(SET, "to-a-new-fsm", SENDER, TheCluster, |trial| link(trial, CREATED).into()),
+    row(SET, "to-a-removed-fsm", SENDER, TheCluster, |trial| {
+        link(trial, REMOVED).refused_with("not-found").never().into()
+    }),
     row("DELETE /v1/fsms/{fsm}/links/{link}", FIRST[0], SENDER, TheCluster, unlink),
     row("DELETE /v1/fsms/{fsm}/senders/{sender}/{link}", FIRST[1], RECEIVER, TheCluster, unlink),
     row("POST /v1/fsms/{fsm}/links/{link}/retry", LATEST, LINKED, TheCluster, lists),
@@ -43,7 +47,7 @@ fn has_link(leader: &Leader, link: &str) -> bool {
         .as_array()
         .unwrap()
         .iter()
-        .any(|it| it["name"] == link)
+        .any(|listed| listed["name"] == link)
 }
 
 /// The bank sends nothing, so the answer is all that can be checked.

@@ -1,5 +1,5 @@
-//! Watches, waits and commands that wait. Each gets its event from the leader, and must then hear of it or be let go.
-//! The name of a row's case is the id of its cheque.
+//! Rows for watches, waits and waiting commands. The event is triggered on the leader, and each listener must receive
+//! it or an error. A row's case name is the id of its cheque.
 
 use std::io::{BufRead, BufReader, Read};
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const WAIT: &str = "GET /v1/fsms/{fsm}/wait";
 /// How long the first try of a waiting command is looked for in the log. It may never get there.
 const FIRST_TRY: Duration = Duration::from_secs(2);
 
-/// The cases of listeners that began before the condition end so.
+/// The case name suffix of listeners that start before the condition.
 const EARLY: &str = "-from-before";
 
 #[rustfmt::skip]
@@ -34,7 +34,7 @@ pub(super) const ROWS: &[Row] = &[
     row(CALL, "waiting-command-from-before", EVENTS, Everything, early),
 ];
 
-/// Begins the listeners that are to meet the condition on their way. The asked node must not restart afterwards.
+/// Starts the listeners that must be active when the condition begins. The target node must not restart afterwards.
 pub(crate) fn listen(stage: &Stage) {
     for row in ROWS.iter().filter(|row| row.case.ends_with(EARLY)) {
         let (leader, must_serve) = (&stage.leader, false);
@@ -50,7 +50,10 @@ pub(crate) fn listen(stage: &Stage) {
 
 fn early(trial: &Trial<'_>) -> Vec<Answer> {
     let pending = trial.stage.listeners.lock().unwrap().remove(trial.row.case);
-    pending.map(|it| end(trial, it)).into_iter().collect()
+    pending
+        .map(|pending| end(trial, pending))
+        .into_iter()
+        .collect()
 }
 
 fn late(trial: &Trial<'_>) -> Vec<Answer> {
@@ -86,14 +89,13 @@ fn end(trial: &Trial<'_>, pending: Pending) -> Answer {
     let sent = trial.leader.call(EVENTS, "send", &cheque);
     match trial.row.operation {
         WATCH => watch(pending, sent["number"].as_u64().unwrap()),
-        WAIT => {
-            Answer::of(pending.finish(GRACE)).check(|it| equal(&it.json(), &json!({"woken": true})))
-        }
+        WAIT => Answer::of(pending.finish(GRACE))
+            .check(|response| equal(&response.json(), &json!({"woken": true}))),
         _ => Answer::of(pending.finish(GRACE)).leaves(move |leader| leader.booked(EVENTS, id)),
     }
 }
 
-/// Reads a watch that began behind the journal's first entry, up to the entry with this number.
+/// Reads a watch that started after the journal's first entry, up to entry `last`.
 fn watch(pending: Pending, last: u64) -> Answer {
     let body = match pending.open(GRACE) {
         Ok((response, body)) if response.status == 200 => body,

@@ -1,4 +1,4 @@
-//! Queries in each consistency, and what is shown of an fsm.
+//! Rows for queries at each consistency level, and for fsm metadata.
 
 use std::time::Duration;
 
@@ -16,39 +16,51 @@ const QUERY: &str = "POST /v1/fsms/{fsm}/query";
 const SHOW: &str = "GET /v1/fsms/{fsm}";
 const STATEMENT: &str = r#"statement {"scribble":false}"#;
 
-/// All of an fsm but its state, which is that on the asked node.
+/// The fields of an fsm that all nodes must agree on. `state` is excluded because it is local.
 const SHOWN: &[&str] = &["name", "group", "plugin", "config", "limits"];
 
 const STALENESS: Duration = Duration::from_millis(500);
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Row] = &[
-    row(QUERY, "linearizable", READS, Queries, |it| statement(it, &it.request().bytes(STATEMENT), Latest)),
-    row(QUERY, "leader", READS, Queries, |it| statement(it, &with(it, "leader"), Latest)),
-    row(QUERY, "lease", READS, Queries, |it| statement(it, &with(it, "lease"), Latest)),
-    row(QUERY, "stale", READS, ItsState, |it| statement(it, &with(it, "stale"), Stale)),
+    row(QUERY, "linearizable", READS, Queries, |trial| statement(trial, &trial.request().bytes(STATEMENT), Latest)),
+    row(QUERY, "leader", READS, Queries, |trial| statement(trial, &with(trial, "leader"), Latest)),
+    row(QUERY, "lease", READS, Queries, |trial| statement(trial, &with(trial, "lease"), Latest)),
+    row(QUERY, "stale", READS, ItsState, |trial| statement(trial, &with(trial, "stale"), Stale)),
     row(QUERY, "stale, from an index on", READS, ItsState, own_writes),
     row(QUERY, "stale, within a time", READS, Everything, bounded),
-    row(QUERY, "of a removed fsm", REMOVED, Queries, |it| it.send(&with(it, "linearizable")).refused_with("not-found").into()),
-    row(CALL, "a query", READS, Queries, |it| statement(it, &it.request().fill("method", "statement").json(&json!({"scribble": false})), Latest)),
-    row(CALL, "a query that an upgrade has brought", UPGRADED, Queries, |it| it.compare(it.request().fill("method", "state").json(&json!({})), &["total"]).into()),
+    row(QUERY, "of a removed fsm", REMOVED, Queries, |trial| {
+        trial.send(&with(trial, "linearizable")).refused_with("not-found").into()
+    }),
+    row(CALL, "a query", READS, Queries, |trial| {
+        statement(trial, &trial.request().fill("method", "statement").json(&json!({"scribble": false})), Latest)
+    }),
+    row(CALL, "a query that an upgrade has brought", UPGRADED, Queries, |trial| {
+        trial.compare(trial.request().fill("method", "state").json(&json!({})), &["total"]).into()
+    }),
     row("POST /v1/fsms/{fsm}/queries", "linearizable", READS, Queries, statements),
     row("POST /v1/fsms/{fsm}/barrier", "and a stale query", READS, ItsState, barrier),
-    row("GET /v1/fsms/{fsm}/schema", "behind an upgrade", UPGRADED, TheCluster, |it| same(it, &[])),
-    row("GET /v1/fsms/{fsm}/openapi.json", "behind an upgrade", UPGRADED, TheCluster, |it| same(it, &["paths", "components"])),
+    row("GET /v1/fsms/{fsm}/schema", "behind an upgrade", UPGRADED, TheCluster, |trial| same(trial, &[])),
+    row("GET /v1/fsms/{fsm}/openapi.json", "behind an upgrade", UPGRADED, TheCluster, |trial| {
+        same(trial, &["paths", "components"])
+    }),
     row("GET /v1/fsms/{fsm}/upgrade", "behind an upgrade", UPGRADED, TheCluster, |trial| same(trial, &[])),
     row("GET /v1/fsms/{fsm}/history", "behind an upgrade", UPGRADED, TheCluster, history),
-    row("GET /v1/fsms/{fsm}/timers", "one has failed", TIMERS, TheCluster, |it| same(it, &[])),
+    row("GET /v1/fsms/{fsm}/timers", "one has failed", TIMERS, TheCluster, |trial| same(trial, &[])),
     row("GET /v1/fsms/{fsm}/timers/pending", "all have fired", TIMERS, TheCluster, |trial| same(trial, &[])),
     row("GET /v1/fsms/{fsm}/tables", "a new table", TABLES, TheCluster, |trial| same(trial, &[])),
     row("GET /v1/fsms/{fsm}/tables/{table}/row", "a new row", TABLES, TheCluster, stored_row),
     row("GET /v1/fsms/{fsm}/tables/{table}/rows", "a new row", TABLES, TheCluster, stored_rows),
-    row("GET /v1/fsms/{fsm}/replicas", "a new fsm", CREATED, TheCluster, |it| same(it, &["replicas", "rule"])),
-    row("GET /v1/fsms/{fsm}/replicas", "a removed fsm", REMOVED, TheCluster, |it| it.send(&it.request()).refused_with("not-found").into()),
-    row(SHOW, "behind an upgrade", UPGRADED, TheCluster, |it| same(it, SHOWN)),
-    row(SHOW, "with new limits", READS, TheCluster, |it| same(it, SHOWN)),
-    row(SHOW, "a new fsm", CREATED, TheCluster, |it| same(it, SHOWN)),
-    row(SHOW, "a removed fsm", REMOVED, TheCluster, |it| it.send(&it.request()).refused_with("not-found").into()),
+    row("GET /v1/fsms/{fsm}/replicas", "a new fsm", CREATED, TheCluster, |trial| same(trial, &["replicas", "rule"])),
+    row("GET /v1/fsms/{fsm}/replicas", "a removed fsm", REMOVED, TheCluster, |trial| {
+        trial.send(&trial.request()).refused_with("not-found").into()
+    }),
+    row(SHOW, "behind an upgrade", UPGRADED, TheCluster, |trial| same(trial, SHOWN)),
+    row(SHOW, "with new limits", READS, TheCluster, |trial| same(trial, SHOWN)),
+    row(SHOW, "a new fsm", CREATED, TheCluster, |trial| same(trial, SHOWN)),
+    row(SHOW, "a removed fsm", REMOVED, TheCluster, |trial| {
+        trial.send(&trial.request()).refused_with("not-found").into()
+    }),
     row("GET /v1/fsms", "all", "", TheCluster, list),
     row("POST /v1/backups/inventory", "all", "", TheCluster, inventory),
 ];
@@ -72,7 +84,7 @@ fn stored_rows(trial: &Trial<'_>) -> Vec<Answer> {
     trial.compare(request, &["total", "rows"]).into()
 }
 
-/// A busy node may not get to try a way, and says so. What both have tried must be the same.
+/// A busy node may report a rollback option as untried. Options that both nodes tried must agree.
 fn history(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = trial.send(&trial.request()).check(|response| {
         let (own, leaders) = (response.json(), trial.leader.must(trial.request()).json());
@@ -90,7 +102,9 @@ fn history(trial: &Trial<'_>) -> Vec<Answer> {
 
 fn statement(trial: &Trial<'_>, request: &Request, asked: Freshness) -> Vec<Answer> {
     let answer = trial.send(request);
-    answer.check(|it| is_statement(trial, it, asked)).into()
+    answer
+        .check(|response| is_statement(trial, response, asked))
+        .into()
 }
 
 fn statements(trial: &Trial<'_>) -> Vec<Answer> {
@@ -119,7 +133,7 @@ fn is_statement(trial: &Trial<'_>, response: &Response, asked: Freshness) -> Res
     let journal = trial.leader.journal(trial.row.fsm);
     let indexes: Vec<u64> = journal
         .iter()
-        .filter_map(|it| it["index"].as_u64())
+        .filter_map(|entry| entry["index"].as_u64())
         .collect();
     let entries = statement["entries"].as_u64().ok_or("no statement")?;
     let at = response.number("coracle-index").ok_or("no index")?;
@@ -154,7 +168,7 @@ fn barrier(trial: &Trial<'_>) -> Vec<Answer> {
         })?;
         let query = Request::new(QUERY).fill("fsm", READS).bytes(STATEMENT);
         let stale = trial.send_once(&query.header("Coracle-Consistency", "stale"));
-        let stale = stale.check(|it| is_statement(trial, it, Latest));
+        let stale = stale.check(|response| is_statement(trial, response, Latest));
         stale.cell.difference.map_or(Ok(()), Err)
     });
     answer.into()
@@ -165,7 +179,7 @@ fn list(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = trial.send(&trial.request()).check(|response| {
         let list = response.json();
         let fsms = list["fsms"].as_array().ok_or("no list")?;
-        let find = |name: &str| fsms.iter().find(|it| it["name"] == name);
+        let find = |name: &str| fsms.iter().find(|fsm| fsm["name"] == name);
         has_moved_on(find)?;
         equal(
             &find(UPGRADED).ok_or("an fsm is missing")?["plugin"],

@@ -1,5 +1,4 @@
-//! Cores without threads or IO of their own, each node polled by a task; both kinds by the same
-//! one.
+//! Runs the Raft cores that have no threads or I/O of their own. The same task loop polls both implementations.
 
 mod coracle;
 mod raft_rs;
@@ -24,7 +23,7 @@ const HEARTBEAT: Duration = Duration::from_millis(50);
 /// Node ids; the first campaigns at once.
 const NODES: [u64; 3] = [1, 2, 3];
 
-/// A core of one node. Its disk is done at once.
+/// The Raft core of one node. Writes complete immediately.
 trait Engine: Send + 'static {
     type Message: Send + 'static;
 
@@ -32,7 +31,7 @@ trait Engine: Send + 'static {
     fn campaign(&mut self);
     fn heartbeat(&mut self);
     fn receive(&mut self, message: Self::Message);
-    /// Appends so many empty entries, as far as it takes them.
+    /// Proposes up to `count` empty entries, and returns how many were accepted.
     fn propose(&mut self, count: usize) -> usize;
     /// What is to be sent since the last turn, by addressee.
     fn sends(&mut self) -> Vec<(u64, Self::Message)>;
@@ -140,7 +139,7 @@ fn take<E: Engine>(
     }
     let count = waiting.len() - before;
     if count > 0 {
-        // Dropped senders tell the clients.
+        // Dropping the senders notifies the rejected clients.
         waiting.truncate(before + core.propose(count));
     }
 }

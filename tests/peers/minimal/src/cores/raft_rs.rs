@@ -16,7 +16,7 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Does what the node wants done, until it wants nothing.
+    /// Processes the node's ready states until none is left.
     fn drain(&mut self) {
         while self.node.has_ready() {
             let mut ready = self.node.ready();

@@ -1,4 +1,4 @@
-//! Calls instead of a network.
+//! An in-process network that uses direct calls.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -45,7 +45,7 @@ impl RaftNetworkFactory<Types> for Router {
     }
 }
 
-/// The way to one node.
+/// A connection to one node.
 pub(crate) struct Peer {
     router: Router,
     target: u64,

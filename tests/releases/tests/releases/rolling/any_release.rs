@@ -1,4 +1,4 @@
-//! What holds beside the nodes of every release that can be upgraded node by node.
+//! Mixed-version tests for every release that supports rolling upgrades.
 
 use std::path::Path;
 
@@ -10,8 +10,7 @@ use super::{
     start,
 };
 
-/// All that a mixed cluster has to do. `odd` is the only node that runs `program`, so whatever it sends and gets crosses
-/// between the releases.
+/// Exercises a mixed-version cluster. Only `odd` runs `program`, so all of its traffic crosses between releases.
 fn mixed(mut cluster: Cluster, load: Load, odd: u64, program: &Path) {
     lag(&mut cluster, &load, odd, program);
     join(&mut cluster, &load, program);
@@ -51,7 +50,7 @@ fn a_cluster_is_upgraded_and_goes_back_without_a_failed_command() {
         replace_leader(&mut cluster, &load, id, &new);
     }
 
-    // What only new nodes have written, the old ones will have to read.
+    // Write data on new nodes only, which the old nodes must read later.
     deploy(&cluster, &load, 1, 3, &counter());
     lag(&mut cluster, &load, 2, &new);
     let token = shop_token(&cluster, "made-by-new-nodes");
@@ -59,7 +58,7 @@ fn a_cluster_is_upgraded_and_goes_back_without_a_failed_command() {
     for id in [1, 2] {
         replace_leader(&mut cluster, &load, id, &old);
     }
-    // This folder has a journal that the old binary must replay.
+    // This directory has a journal that the old binary must replay.
     cluster.kill(3);
     start(&mut cluster, 3, &old);
     lead(&cluster, 3);

@@ -1,4 +1,4 @@
-//! What the nodes say of each other in a cluster with nodes of 944e5cb, and what waits for the last old one.
+//! Tests version reporting in a cluster with nodes of 944e5cb, and features that wait until all nodes are upgraded.
 
 use std::fs;
 use std::path::Path;
@@ -29,8 +29,12 @@ fn until_feature(cluster: &Cluster, in_use: bool, lacking: &[u64]) {
     eventually("the feature", || {
         let releases = cluster.run(client.releases());
         let releases = releases.map_err(|error| error.to_string())?;
-        let all_there = releases.nodes.iter().all(|it| it.version.is_some());
-        match releases.features.iter().find(|it| it.name == "tokenless") {
+        let all_there = releases.nodes.iter().all(|node| node.version.is_some());
+        match releases
+            .features
+            .iter()
+            .find(|feature| feature.name == "tokenless")
+        {
             Some(it) if all_there && it.in_use == in_use && it.lacking == lacking => Ok(()),
             _ => Err(format!("{releases:?}")),
         }
@@ -71,8 +75,9 @@ fn a_feature_waits_for_the_old_node_and_then_keeps_it_out() {
             "feature timer-order",
             "feature verified-backups",
         ];
-        let names_both =
-            |line: &str| line.contains("n3") && features.iter().any(|it| line.contains(it));
+        let names_both = |line: &str| {
+            line.contains("n3") && features.iter().any(|feature| line.contains(feature))
+        };
         log.lines().any(names_both).then_some(()).ok_or(log)
     });
     cluster.kill(3);
@@ -120,7 +125,7 @@ fn beside_old_nodes_files_restore_both_ways_and_the_index_begins_as_before() {
         );
         assert_eq!(run(&old, 3, &["query", fsm, "get", "a"]).trim(), "1");
     }
-    // Nothing new was written, so the node can go back.
+    // No new format was written, so the node can be downgraded.
     replace(&mut cluster, 2, &old);
 }
 
@@ -147,7 +152,7 @@ fn a_machine_with_methods_is_refused_until_the_last_node_has_them() {
             .ok_or(said)
     });
     assert!(!create(&cluster, 3).status.success());
-    // Nothing new was written, so a node can go back.
+    // No new format was written, so a node can be downgraded.
     replace(&mut cluster, 2, &previous());
 
     for id in [2, 3] {

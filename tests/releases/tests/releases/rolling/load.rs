@@ -20,13 +20,13 @@ pub(super) const COUNTERS: [&str; 5] = [
     "by-lines",
 ];
 
-/// Between two rounds of a writer, so that the nodes have time for other things.
+/// The delay between a writer's rounds, which leaves the nodes time for other work.
 const REST: Duration = Duration::from_millis(250);
 
-/// For a command with all its attempts. How long an election takes on a busy machine is not what is tested.
+/// The timeout of a command, including retries. It is generous because election speed is not under test.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Commands of the session that are on their way.
+/// The number of commands in flight in the session.
 const RUN: u64 = 4;
 
 pub(super) struct Load {
@@ -156,10 +156,14 @@ impl Load {
         });
     }
 
-    /// Waits until every writer has made so many further rounds, none of which may fail.
+    /// Waits until every writer has completed `more` further rounds without a failure.
     pub(super) fn goes_on(&self, more: u64) {
         let rounds = |writer: &Writer| writer.rounds.load(Ordering::SeqCst);
-        let goals: Vec<_> = self.writers.iter().map(|it| rounds(it) + more).collect();
+        let goals: Vec<_> = self
+            .writers
+            .iter()
+            .map(|writer| rounds(writer) + more)
+            .collect();
         for (writer, goal) in self.writers.iter().zip(goals) {
             eventually(&format!("the writer of {}", writer.fsm), || {
                 assert!(

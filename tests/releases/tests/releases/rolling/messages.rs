@@ -1,4 +1,4 @@
-//! Links wait for the last node of 0.2.0.
+//! Tests that links are unavailable until the last 0.2.0 node is upgraded.
 
 use coracle_it::{binary, eventually};
 
@@ -43,7 +43,7 @@ fn links_hook_hosts_and_their_quota_are_refused_beside_an_old_node() {
     ];
     assert_eq!(cluster.coracle(&transfer).status.code(), Some(9));
     cluster.converged_chain("bank");
-    // Nothing new was written, so a node can go back.
+    // No new format was written, so a node can be downgraded.
     cluster.coracle_ok(&["snapshot", "bank"]);
     replace(&mut cluster, 2, &previous());
     cluster.converged_chain("bank");

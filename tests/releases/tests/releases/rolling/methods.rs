@@ -29,7 +29,7 @@ fn a_queue_and_its_watch_go_on_through_an_upgrade_and_back() {
             let called = cluster.run(jobs.command::<Value>(method, arguments));
             called.unwrap().value
         };
-        // Each release sets a timer as the leader, and finds it in its folder as the other.
+        // Each release sets a timer as leader, and the other release loads that timer from the same data directory.
         lead(&cluster, id);
         call(&cluster, "push", json!({ "job": job }));
         call(&cluster, "take", json!({ "seconds": 1 }));

@@ -1,4 +1,4 @@
-//! Tables wait for the last node of 0.2.0.
+//! Tests that tables are unavailable until the last 0.2.0 node is upgraded.
 
 use coracle_it::{Cluster, binary, eventually, plugin};
 
@@ -38,7 +38,7 @@ fn tables_their_limit_and_their_quota_are_refused_beside_an_old_node() {
         });
         ask(&cluster, 3, line).unwrap_err();
     }
-    // Nothing new was written, so a node can go back.
+    // No new format was written, so a node can be downgraded.
     replace(&mut cluster, 2, &previous());
 
     for id in [2, 3] {

@@ -1,4 +1,4 @@
-//! A run without fault, and for each promise the same run with a fault planted in it.
+//! Tests the checker with a correct run, and with an injected violation of each guarantee.
 
 mod story;
 
@@ -12,7 +12,7 @@ use super::timers::PERIOD;
 use super::{check, judge};
 use crate::bank::notes::{Answer, Freshness, Heard, Note};
 
-/// Exactly these promises are named.
+/// Asserts that the fault injected by `plant` violates exactly `promises`.
 #[track_caller]
 fn breaks(promises: &[Promise], plant: impl FnOnce(&mut Story)) {
     let mut story = Story::good();
@@ -47,15 +47,17 @@ fn a_violation_names_the_promise_and_the_entry() {
 
 #[test]
 fn money_that_comes_from_nowhere_or_goes_astray() {
-    breaks(&[Money], |it| it.alter("first", |it| it.balances[0] += 1));
-    breaks(&[Money], |it| {
-        it.alter("first", |it| it.balances.swap(2, 3))
+    breaks(&[Money], |story| {
+        story.alter("first", |entry| entry.balances[0] += 1)
+    });
+    breaks(&[Money], |story| {
+        story.alter("first", |entry| entry.balances.swap(2, 3))
     });
 }
 
 #[test]
 fn an_acknowledged_command_that_is_lost() {
-    // The watcher has heard of it too.
+    // The watcher received the entry too.
     breaks(&[Once, Events], |story| {
         story.transfer("lost");
         story.journal.pop();
@@ -71,7 +73,9 @@ fn a_command_that_is_applied_twice() {
 #[test]
 fn a_command_that_nobody_gave_or_not_so() {
     breaks(&[Once], |story| _ = story.book("transfer", "ghost", None));
-    breaks(&[Once], |it| it.command("first").order.amount = Some(2));
+    breaks(&[Once], |story| {
+        story.command("first").order.amount = Some(2)
+    });
 }
 
 #[test]
@@ -79,7 +83,7 @@ fn a_command_or_a_restore_that_was_called_not_applied() {
     breaks(&[NotApplied], |story| {
         story.command("first").answer = not_applied("unavailable");
     });
-    // Also if a restore has taken it away since.
+    // The violation counts even if a restore has since removed the entry.
     breaks(&[NotApplied], |story| {
         story.command("taken-away").answer = not_applied("unavailable");
     });
@@ -92,28 +96,34 @@ fn a_command_or_a_restore_that_was_called_not_applied() {
 fn an_unknown_outcome_may_be_either() {
     for id in ["first", "refused"] {
         let code = "timeout".to_owned();
-        breaks(&[], |it| it.command(id).answer = Answer::Unknown { code });
+        breaks(&[], |story| {
+            story.command(id).answer = Answer::Unknown { code }
+        });
     }
 }
 
 #[test]
 fn an_error_that_is_not_true() {
-    breaks(&[TrueError], |it| {
-        it.command("refused").order.amount = Some(1)
+    breaks(&[TrueError], |story| {
+        story.command("refused").order.amount = Some(1)
     });
     for code in ["trap", "unauthorized", "not-found"] {
-        breaks(&[TrueError], |it| {
-            it.command("refused").answer = not_applied(code)
+        breaks(&[TrueError], |story| {
+            story.command("refused").answer = not_applied(code)
         });
     }
 }
 
 #[test]
 fn a_call_without_its_caller() {
-    breaks(&[Caller], |it| it.alter("first", |it| it.caller = None));
-    breaks(&[Caller], |it| it.statement().caller = Some("other".into()));
     breaks(&[Caller], |story| {
-        story.alter("subscription", |it| it.caller = Some("teller".into()));
+        story.alter("first", |entry| entry.caller = None)
+    });
+    breaks(&[Caller], |story| {
+        story.statement().caller = Some("other".into())
+    });
+    breaks(&[Caller], |story| {
+        story.alter("subscription", |entry| entry.caller = Some("teller".into()));
     });
 }
 
@@ -123,8 +133,8 @@ fn a_refusal_or_a_trap_that_leaves_something() {
         let now = Some(story.time);
         story.book("stray", "refused", now);
     });
-    breaks(&[NotApplied, Undone], |it| {
-        _ = it.book("crash", "trapped", None)
+    breaks(&[NotApplied, Undone], |story| {
+        _ = story.book("crash", "trapped", None)
     });
     breaks(&[Undone], |story| {
         let index = story.book("collect", "in-vain", None).index;
@@ -134,8 +144,10 @@ fn a_refusal_or_a_trap_that_leaves_something() {
 
 #[test]
 fn a_query_that_leaves_a_trace() {
-    breaks(&[NoTrace], |it| it.statement().scribbled_at = Some(1));
-    breaks(&[NoTrace], |it| it.alter("first", |it| it.scribbled = true));
+    breaks(&[NoTrace], |story| story.statement().scribbled_at = Some(1));
+    breaks(&[NoTrace], |story| {
+        story.alter("first", |entry| entry.scribbled = true)
+    });
     breaks(&[], |story| {
         story.statement().scribbled_at = Some(story.statement().entries);
     });
@@ -195,13 +207,16 @@ fn an_event_that_is_lost_repeated_late_or_made_up() {
 #[test]
 fn a_watcher_that_is_not_reset_or_without_a_cause_or_falls_silent() {
     breaks(&[Events], |story| {
-        let began = |it: &Heard| matches!(it, Heard::From { index: 1.., .. } | Heard::Ended { .. });
+        let began =
+            |heard: &Heard| matches!(heard, Heard::From { index: 1.., .. } | Heard::Ended { .. });
         story
             .notes
-            .retain(|it| !matches!(it, Note::Watched(it) if began(&it.heard)));
+            .retain(|note| !matches!(note, Note::Watched(note) if began(&note.heard)));
     });
     for code in ["reset", "compacted"] {
-        breaks(&[Events], |it| it.hear(Heard::Ended { code: code.into() }));
+        breaks(&[Events], |story| {
+            story.hear(Heard::Ended { code: code.into() })
+        });
     }
     breaks(&[Events], |story| {
         _ = story.notes.remove(story.event(story.journal.len()));
@@ -231,12 +246,16 @@ fn a_read_that_is_stale() {
         (story.index, story.journal) = (index, journal);
         story.query(freshness(index));
     };
-    breaks(&[Fresh], |it| reads_late(it, |_| Freshness::Linearizable));
-    breaks(&[Fresh], |it| reads_late(it, |_| Freshness::Leader));
-    breaks(&[Fresh], |it| reads_late(it, |at| Freshness::Stale(at + 1)));
-    breaks(&[], |it| reads_late(it, Freshness::Stale));
-    // It is not the state of its index.
-    breaks(&[Fresh], |it| it.statement().balances.swap(1, 2));
+    breaks(&[Fresh], |story| {
+        reads_late(story, |_| Freshness::Linearizable)
+    });
+    breaks(&[Fresh], |story| reads_late(story, |_| Freshness::Leader));
+    breaks(&[Fresh], |story| {
+        reads_late(story, |at| Freshness::Stale(at + 1))
+    });
+    breaks(&[], |story| reads_late(story, Freshness::Stale));
+    // The statement differs from the state at its index.
+    breaks(&[Fresh], |story| story.statement().balances.swap(1, 2));
 }
 
 #[test]
@@ -244,9 +263,9 @@ fn a_change_that_does_not_take_effect_or_is_not_listed() {
     breaks(&[Changes], |story| {
         story
             .notes
-            .retain(|it| !matches!(it, Note::Change(it) if it.kind == "restore"));
+            .retain(|note| !matches!(note, Note::Change(note) if note.kind == "restore"));
     });
-    breaks(&[Changes], |it| it.statement().plugin = "bank".into());
+    breaks(&[Changes], |story| story.statement().plugin = "bank".into());
     for by in [-1, 1] {
         breaks(&[Changes], |story| {
             let saved = &mut story.asked("restore").saved;

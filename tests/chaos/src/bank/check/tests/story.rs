@@ -1,4 +1,4 @@
-//! The notes of a bank that does as it is told, with one teller and one watcher.
+//! Builds the records of a correct bank with one teller and one watcher, as input for the checker's tests.
 
 use crate::bank::check::timers::{PERIOD, TERM};
 use crate::bank::notes::{
@@ -21,7 +21,7 @@ pub(super) struct Story {
 }
 
 impl Story {
-    /// Returns a story that has something of every kind, and breaks no promise.
+    /// Returns a run with every kind of record and no violation.
     pub(super) fn good() -> Self {
         let mut story = Self::default();
         story.watch();
@@ -52,10 +52,10 @@ impl Story {
         story
     }
 
-    /// Applies something, of which only the watcher is told.
+    /// Appends a journal entry that only the watcher receives.
     pub(super) fn book(&mut self, method: &str, id: &str, due: Option<u64>) -> Entry {
         self.index += 1;
-        let before = self.journal.last().map(|it| it.balances);
+        let before = self.journal.last().map(|entry| entry.balances);
         let mut balances = before.unwrap_or_default();
         balances[1] -= 1;
         balances[2] += 1;
@@ -81,7 +81,7 @@ impl Story {
         entry
     }
 
-    /// Notes a call that began before the last note.
+    /// Records a call that began before the latest record.
     pub(super) fn tell(&mut self, method: &str, id: &str, answer: Answer<Entry>) {
         let (begin, end) = (self.now - 1, self.tick());
         self.notes.push(Note::Command(Command {
@@ -150,7 +150,7 @@ impl Story {
         }));
     }
 
-    /// Notes a change by an operator who is named after its kind.
+    /// Records a change, using `kind` as the operator's name.
     pub(super) fn change(&mut self, kind: &str, saved: Option<u64>) {
         self.index += 1;
         let (begin, end, index) = (self.tick(), self.tick(), self.index);
@@ -205,7 +205,7 @@ impl Story {
         self.now
     }
 
-    /// Changes the entries of an id wherever they were told.
+    /// Modifies the entries with this id in every record that contains them.
     pub(super) fn alter(&mut self, id: &str, change: impl Fn(&mut Entry)) {
         let entries = self.notes.iter_mut().flat_map(|note| match note {
             Note::Page(page) => page.entries.as_mut_slice(),
@@ -238,7 +238,7 @@ impl Story {
         found.unwrap()
     }
 
-    /// The first one.
+    /// Returns the first recorded statement.
     pub(super) fn statement(&mut self) -> &mut Statement {
         let found = self.notes.iter_mut().find_map(|note| match note {
             Note::Query(Query {
@@ -250,7 +250,7 @@ impl Story {
         found.unwrap()
     }
 
-    /// Where among the notes the watcher last heard of the entry with this number.
+    /// Returns the position of the last record in which the watcher received entry `number`.
     pub(super) fn event(&self, number: usize) -> usize {
         let is =
             |heard: &Heard| matches!(heard, Heard::Event { entry, .. } if entry.number == number);
