@@ -1,4 +1,4 @@
-"""The command line, from the help of the program."""
+"""Generates the command-line reference from the program's help output."""
 
 import re
 import subprocess
@@ -57,13 +57,13 @@ def ask(program: Path, words: list[str]) -> Help:
 
 
 def plain(text: str) -> str:
-    """Keeps Markdown from reading anything into a text, but for its backticks."""
+    """Escapes Markdown syntax in a text, except for backticks."""
     parts = re.sub(r"\[env: (\w+)=\]", r"[env: \1]", text).split("`")
     return "`".join(it if at % 2 else re.sub(r"([\\<*~$])", r"\\\1", it) for at, it in enumerate(parts))
 
 
 def note(text: str) -> Iterator[str]:
-    """Sentences stay text, and what is indented becomes a block."""
+    """Formats prose as text, and indented lines as a code block."""
     for found in re.finditer(r"((?:^  .*\n+)+)|((?:^\S.*\n)+)", f"{text}\n", re.MULTILINE):
         yield block("text", re.sub("(?m)^  ", "", found[1])) if found[1] else plain(found[2].strip())
 
@@ -78,7 +78,7 @@ def quoted(rows: Rows) -> Rows:
 
 
 def described(program: Path, words: list[str]) -> Iterator[str]:
-    """A command, and then each that is below it."""
+    """Lists a command, followed by all of its subcommands."""
     found = ask(program, words)
     yield from (f"{plain(it).rstrip('.')}." for it in found.about)
     yield block("text", found.usage)

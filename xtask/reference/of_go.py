@@ -1,4 +1,4 @@
-"""What the packages of a module in Go export."""
+"""Extracts the exports of the packages in a Go module."""
 
 import re
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ def entries(source: list[Declaration]) -> Iterator[Entry]:
 
 
 def parts(module: Path) -> list[Part]:
-    """Each package that others can import. A program is none."""
+    """Lists the importable packages, which excludes programs."""
     found = []
     for folder in sorted({file.parent for file in module.rglob("*.go")}):
         files = sorted(file for file in folder.glob("*.go") if not file.name.endswith("_test.go"))

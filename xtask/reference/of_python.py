@@ -1,4 +1,4 @@
-"""The public names of a package in Python, as a stub file would have them."""
+"""Extracts the public names of a Python package, in the style of a stub file."""
 
 import ast
 import re

@@ -1,4 +1,4 @@
-"""What a module in TypeScript exports."""
+"""Extracts the exports of a TypeScript module."""
 
 import re
 from collections.abc import Iterator

@@ -23,7 +23,7 @@ class Declaration(NamedTuple):
         return "\n".join([*self.above, *(lines or self.lines)])
 
     def head(self) -> list[str]:
-        """Its lines before the brace that opens its body; all of them if it has none."""
+        """Returns the lines before the body's opening brace, or all lines if there is no body."""
         lines = self.lines
         if len(lines) == 1:
             return [before_body(lines[0])]
@@ -36,7 +36,7 @@ class Declaration(NamedTuple):
         return [line for line in [*lines[:last], lines[last].removesuffix("{").rstrip()] if line]
 
     def members(self) -> list["Declaration"]:
-        """The declarations in its body."""
+        """Returns the declarations nested in the body."""
         begin = next((at + 1 for at in range(len(self.head()) - 1, len(self.lines)) if opens(self.lines[at])), None)
         return declarations(self.lines[begin:-1]) if begin else []
 
@@ -62,7 +62,7 @@ def before_body(line: str) -> str:
 
 
 def declarations(lines: list[str]) -> list[Declaration]:
-    """Those that begin at the depth of the first line."""
+    """Returns the declarations at the indentation of the first line."""
     level = next((depth(line) for line in lines if line.strip()), 0)
     found: list[Declaration] = []
     above: list[str] = []

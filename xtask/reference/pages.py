@@ -1,4 +1,4 @@
-"""What all generated pages have in common."""
+"""Types and formatting shared by all generated pages."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -17,7 +17,7 @@ class Entry(NamedTuple):
 
 
 class Part(NamedTuple):
-    """What a program imports under one name."""
+    """An importable module or package."""
 
     name: str
     overview: str
@@ -25,7 +25,7 @@ class Part(NamedTuple):
 
 
 def block(language: str, text: str) -> str:
-    """Fences text. A fence within it could end the block, so it is spelled the other way."""
+    """Wraps text in a code fence. Nested fences use the other fence syntax so that they cannot end the block."""
     return f"```{language}\n{text.strip(chr(10)).replace('```', '~~~')}\n```"
 
 

@@ -1,4 +1,4 @@
-//! The benchmarks.
+//! `bench`: builds and runs the benchmarks.
 
 use std::{path::Path, process::Command};
 
@@ -27,9 +27,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     step("running the benchmarks", &mut bench)
 }
 
-/// `bench --peers [PART] ARGS`. Its figures are published, so its build is the full one.
+/// Runs `bench --peers [PART] ARGS`. The results are published, so this uses the release build.
 ///
-/// Without arguments it runs all parts but those with many fsms, rows or messages, which take much longer.
+/// Without arguments, it skips the much slower parts with many fsms, rows or messages.
 fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
     let (node, kv) = (build::node(Profile::Release)?, plugins.join("kv.wasm"));
     let (node, kv) = (node.as_path(), kv.as_path());

@@ -1,4 +1,4 @@
-//! Builds the program for people, and programs for tests.
+//! Builds the `coracle` binary and the binaries that tests need.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,7 @@ impl Profile {
     }
 }
 
-/// `build [--optimised]`: all that the README's demo needs, or a program and all plugins for trials.
+/// Runs `build [--optimised]`. Builds what the README's demo needs, or an optimised binary and all plugins.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let program = match arguments {
         [] => plugins::build_examples().and_then(|_| node(Profile::Demo))?,
@@ -45,10 +45,12 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
         }
         words => {
             let words = words.join(" ");
-            return Err(Failure::Usage(format!("`build` does not know `{words}`")));
+            return Err(Failure::Usage(format!(
+                "unexpected arguments for `build`: `{words}`"
+            )));
         }
     };
-    say(&format!("the program is {}", program.display()));
+    say(&format!("built {}", program.display()));
     Ok(())
 }
 
@@ -62,8 +64,8 @@ pub(crate) fn node(profile: Profile) -> Result<PathBuf, Failure> {
     Ok(folder.join("coracle"))
 }
 
-/// Builds programs for tests and answers the folder they are in. With `--workspace`, their
-/// dependencies have the same features as the tests, so that nothing is compiled twice.
+/// Builds binaries for tests and returns their directory. `--workspace` gives their dependencies the same features as
+/// in the tests, so that nothing is compiled twice.
 pub(crate) fn build_programs(names: &[&str], profile: Profile) -> Result<PathBuf, Failure> {
     let selection = format!("--workspace --bin {}", names.join(" --bin "));
     build(&names.join(" and "), &selection, profile)

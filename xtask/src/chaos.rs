@@ -1,4 +1,4 @@
-//! Real faults on real processes.
+//! `chaos`: injects faults into clusters of real processes.
 
 use std::process::Command;
 
@@ -18,20 +18,20 @@ const HEALTH: &str = "health-";
 
 /// `chaos ARGS`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
-    step("playing with real processes", command()?.args(arguments))
+    step("running the chaos tests", command()?.args(arguments))
 }
 
-/// Plays the scenarios that have no slice of their own.
+/// Runs the scenarios that have no slice of their own.
 pub(crate) fn test() -> Result<(), Failure> {
     play(|name| name != FAILPOINTS && !name.starts_with(HEALTH))
 }
 
-/// Plays the scenarios that check health and alerts.
+/// Runs the scenarios that check health and alerts.
 pub(crate) fn test_health() -> Result<(), Failure> {
     play(|name| name.starts_with(HEALTH))
 }
 
-/// Plays the chosen scenarios with seeds of this commit.
+/// Runs the selected scenarios with seeds derived from the current commit.
 fn play(is_chosen: fn(&str) -> bool) -> Result<(), Failure> {
     let listed = output(command()?.arg("--list"))?;
     let names = listed.lines().filter_map(|line| line.split(' ').next());
@@ -40,10 +40,10 @@ fn play(is_chosen: fn(&str) -> bool) -> Result<(), Failure> {
         chaos.args(["--scenario", name]);
     }
     chaos.args(["--traces", "--seed", &fresh_seed().to_string()]);
-    step("playing scenarios with real processes", &mut chaos)
+    step("running the chaos scenarios", &mut chaos)
 }
 
-/// `coracle-chaos`, with all that it needs built.
+/// Builds `coracle-chaos` and its prerequisites, and returns a command that runs it.
 pub(crate) fn command() -> Result<Command, Failure> {
     let plugins = plugins::build()?;
     let programs = build_programs(&["coracle", "coracle-chaos"], Profile::Dev)?;

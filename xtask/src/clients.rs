@@ -1,4 +1,4 @@
-//! Builds the packages of the client libraries, each as a file from which its language installs it.
+//! Builds an installable package of each client library.
 
 use std::{
     fs, io,
@@ -14,24 +14,25 @@ use crate::{
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The folder that Go's archive holds, at which a `replace` points.
+/// The top-level directory of the Go archive, which a `replace` directive points to.
 const GO_FOLDER: &str = "coracle-client-go";
 
-/// What tools leave behind in a source folder.
+/// The build artifacts to omit when copying a source directory.
 const LEFT_BEHIND: &[&str] = &["__pycache__", "dist", "node_modules"];
 
-/// Builds all three, and answers the folder that has them and nothing else.
+/// Builds the Python, TypeScript and Go packages, and returns a directory that contains only them.
 pub(crate) fn build() -> Result<PathBuf, Failure> {
     let target = target_folder()?;
     let (folder, work) = (target.join("clients"), target.join("clients-build"));
     for made in [&folder, &work] {
-        emptied(made).map_err(|it| Failure::io(format_args!("empty {}", made.display()), &it))?;
+        emptied(made)
+            .map_err(|error| Failure::io(format_args!("empty {}", made.display()), &error))?;
     }
-    // Copies, since the tools write beside the sources, and pack no file that is a link.
+    // Build from copies, because the tools write into the source tree and do not package symbolic links.
     let copied = |language: &str, name: &str| {
         let copy = work.join(name);
         let done = copy_folder(&root().join("clients").join(language), &copy);
-        done.map_err(|it| Failure::io(format_args!("copy clients/{language}"), &it))?;
+        done.map_err(|error| Failure::io(format_args!("copy clients/{language}"), &error))?;
         Ok(copy)
     };
 
@@ -50,7 +51,7 @@ pub(crate) fn build() -> Result<PathBuf, Failure> {
     let archive = folder.join(format!("{GO_FOLDER}-{VERSION}.tar.gz"));
     output(at(&work, "tar -czf").arg(archive).arg(GO_FOLDER))?;
 
-    readable(&folder).map_err(|it| Failure::io("make the packages readable", &it))?;
+    readable(&folder).map_err(|error| Failure::io("make the packages readable", &error))?;
     say(&format!("the packages are in {}", folder.display()));
     Ok(folder)
 }
@@ -69,7 +70,7 @@ fn emptied(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)
 }
 
-/// The wheel is written for its owner only.
+/// Makes the packages readable by all users. The wheel is created with owner-only permissions.
 fn readable(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         fs::set_permissions(entry?.path(), fs::Permissions::from_mode(0o644))?;

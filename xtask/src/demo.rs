@@ -8,7 +8,7 @@ use crate::{
     runs::{Failure, not_started, say},
 };
 
-/// `demo [--release] [-- ARGS]`; ends in `coracle demo`, which has the terminal to itself.
+/// Runs `demo [--release] [-- ARGS]`, and hands the terminal over to `coracle demo`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let (own, passed) = match arguments.iter().position(|argument| argument == "--") {
         Some(at) => (&arguments[..at], &arguments[at + 1..]),
@@ -19,7 +19,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
         [flag] if flag == "--release" => Profile::Release,
         [other, ..] => {
             return Err(Failure::Usage(format!(
-                "`demo` does not know `{other}`; arguments of `coracle demo` come after `--`"
+                "unexpected argument for `demo`: `{other}`; put arguments for `coracle demo` after `--`"
             )));
         }
     };

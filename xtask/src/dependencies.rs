@@ -1,4 +1,4 @@
-//! What is known of the dependencies: licences, advisories, and patches of the engine.
+//! Checks the dependencies' licences and advisories, and looks for patch releases of Wasmtime.
 
 use std::{fs, process::Command};
 
@@ -7,8 +7,8 @@ use crate::{
     workspace::{cargo, root},
 };
 
-/// Fails for what is wrong. Answers what a person should look at: that needs the network, or
-/// changes without a commit, so it must not fail one.
+/// Runs the checks and returns warnings. Findings that depend on the network, or can change without a commit, are
+/// warnings instead of errors.
 pub(crate) fn check() -> Result<Vec<String>, Failure> {
     Ok([deny()?, newer_wasmtime()?].into_iter().flatten().collect())
 }
@@ -33,7 +33,7 @@ fn deny() -> Result<Option<String>, Failure> {
             && String::from_utf8_lossy(&output.stderr).contains("failed to fetch advisory database")
     });
     if unreachable {
-        let unchecked = "advisories were not checked: their database is out of reach";
+        let unchecked = "advisories were not checked: cannot fetch the advisory database";
         return Ok(Some(unchecked.into()));
     }
     step("checking advisories", &mut deny(&["advisories"])).map(|()| None)
@@ -43,23 +43,23 @@ fn newer_wasmtime() -> Result<Option<String>, Failure> {
     let lock = fs::read_to_string(root().join("Cargo.lock"))
         .map_err(|error| Failure::io("read Cargo.lock", &error))?;
     let ours = between(&lock, "name = \"wasmtime\"\nversion = \"", &['"']);
-    let (series, patch) = ours
-        .and_then(split)
-        .ok_or_else(|| Failure::Other("Cargo.lock names no release of wasmtime".into()))?;
-    // Inside the workspace cargo would answer with the release in the lock file.
+    let (series, patch) = ours.and_then(split).ok_or_else(|| {
+        Failure::Other("cannot find the version of wasmtime in Cargo.lock".into())
+    })?;
+    // Inside the workspace, cargo would report the version in the lock file.
     let mut info = cargo(&format!("info --color never wasmtime@{series}"));
     let info = output(info.current_dir(std::env::temp_dir())).unwrap_or_default();
     Ok(judge(series, patch, &info))
 }
 
-/// What is to be said of our patch release, given what `cargo info` has printed about its series.
+/// Returns a warning if the output of `cargo info` shows a newer patch release or cannot be parsed.
 fn judge(series: &str, patch: u32, info: &str) -> Option<String> {
     match between(info, "\nversion: ", &[' ', '\n']).and_then(split) {
-        None => Some("patches of wasmtime were not checked: the registry is out of reach".into()),
+        None => Some("wasmtime patch releases were not checked: cannot reach the registry".into()),
         Some((_, newest)) => (newest > patch).then(|| {
             format!(
-                "wasmtime {series}.{newest} is out, and we use {series}.{patch}. Such releases mend \
-                 security and critical bugs: see docs/internals/dependencies.md"
+                "wasmtime {series}.{newest} is out, and we use {series}.{patch}. Patch releases fix security and \
+                 critical bugs: see docs/internals/dependencies.md"
             )
         }),
     }
@@ -69,7 +69,7 @@ fn between<'a>(text: &'a str, before: &str, ends: &[char]) -> Option<&'a str> {
     text.split_once(before)?.1.split(ends).next()
 }
 
-/// `48.0.12` as its series and its patch.
+/// Splits a version such as `48.0.12` into its series and its patch number.
 fn split(version: &str) -> Option<(&str, u32)> {
     let (series, patch) = version.rsplit_once('.')?;
     Some((series, patch.parse().ok()?))
@@ -85,6 +85,6 @@ mod tests {
         assert_eq!(judge("48.0", 12, info), None);
         let newer = judge("48.0", 8, info).expect("a report");
         assert!(newer.starts_with("wasmtime 48.0.12 is out, and we use 48.0.8."));
-        assert!(judge("48.0", 12, "").is_some_and(|it| it.contains("not checked")));
+        assert!(judge("48.0", 12, "").is_some_and(|warning| warning.contains("not checked")));
     }
 }

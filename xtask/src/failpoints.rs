@@ -1,4 +1,4 @@
-//! `failpoints ARGS`: nodes that fail at places in their code.
+//! `failpoints ARGS`: injects failures at named points in the node's code.
 
 use std::path::PathBuf;
 
@@ -16,18 +16,18 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     chaos
         .args(["--scenario", chaos::FAILPOINTS])
         .args(arguments);
-    step("letting nodes fail at places in their code", &mut chaos)
+    step("running the failpoint tests", &mut chaos)
 }
 
-/// What the slice plays, with a seed of this commit.
+/// Runs the failpoint scenario with a seed derived from the current commit.
 pub(crate) fn test() -> Result<(), Failure> {
     run(&["--seed".to_owned(), fresh_seed().to_string()])
 }
 
-/// Builds the program with failpoints, beside the one without, and answers it.
+/// Builds a separate node binary with failpoints, and returns its path.
 pub(crate) fn build() -> Result<PathBuf, Failure> {
     step(
-        "building a coracle with failpoints",
+        "building coracle with failpoints",
         &mut cargo("build --workspace --bin coracle-failpoints --features coracle/failpoints"),
     )?;
     Ok(target_folder()?.join("debug/coracle-failpoints"))

@@ -1,4 +1,4 @@
-//! `fuzz [TARGET] [--engine ENGINE] [--minutes M | --seconds S]`.
+//! Runs the fuzz targets: `fuzz [TARGET] [--engine ENGINE] [--minutes M | --seconds S]`.
 
 pub(crate) mod coverage;
 mod libfuzzer;
@@ -10,13 +10,13 @@ use crate::{
     workspace::cargo,
 };
 
-/// How long each target runs if nothing is said.
+/// The default duration per target.
 const USUAL: Duration = Duration::from_secs(60);
 
-/// How long it may run at most.
+/// The maximum duration per target.
 const MOST_SECONDS: u64 = 24 * 60 * 60;
 
-/// More than any run gets to: time ends it.
+/// An iteration count so high that the time limit always ends the run.
 const ITERATIONS: &str = "1000000000000";
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
@@ -27,8 +27,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     }
 }
 
-fn at_random(asked: &Asked) -> Result<(), Failure> {
-    let Asked { target, time, .. } = asked;
+fn at_random(asked: &Options) -> Result<(), Failure> {
+    let Options { target, time, .. } = asked;
     let seconds = time.as_secs();
     let what = match target {
         Some(target) => format!("fuzzing `{target}`, {seconds} s each"),
@@ -57,7 +57,7 @@ fn at_random(asked: &Asked) -> Result<(), Failure> {
     step(&what, &mut command)
 }
 
-/// Those of a list of tests that a filter has left; one that leaves none is a mistake.
+/// Extracts the target names from a filtered test listing. Fails if the filter matched nothing.
 fn names(listed: &str, filter: Option<&str>) -> Result<Vec<String>, Failure> {
     let names = listed
         .lines()
@@ -65,30 +65,30 @@ fn names(listed: &str, filter: Option<&str>) -> Result<Vec<String>, Failure> {
     let names: Vec<String> = names.map(str::to_owned).collect();
     match (names.is_empty(), filter) {
         (true, Some(filter)) => Err(Failure::Usage(format!(
-            "no target's name holds `{filter}`; `cargo test -p coracle-fuzz -- --list` names all"
+            "no fuzz target matches `{filter}`; list the targets with `cargo test -p coracle-fuzz -- --list`"
         ))),
         _ => Ok(names),
     }
 }
 
-/// Who draws the tapes.
+/// The generator of fuzz inputs.
 #[derive(Debug, PartialEq, Eq)]
 enum Engine {
-    /// Chance alone.
+    /// Purely random inputs.
     Random,
-    /// Whatever reaches code that none before has reached is kept, and changed further.
+    /// Coverage-guided fuzzing, which keeps and mutates the inputs that reach new code.
     Libfuzzer,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Asked {
+struct Options {
     target: Option<String>,
     engine: Engine,
     time: Duration,
 }
 
-fn asked(arguments: &[String]) -> Result<Asked, Failure> {
-    let mut asked = Asked {
+fn asked(arguments: &[String]) -> Result<Options, Failure> {
+    let mut asked = Options {
         target: None,
         engine: Engine::Random,
         time: USUAL,
@@ -100,12 +100,14 @@ fn asked(arguments: &[String]) -> Result<Asked, Failure> {
             "--minutes" => asked.time = time(word, 60, words.next())?,
             "--seconds" => asked.time = time(word, 1, words.next())?,
             flag if flag.starts_with('-') => {
-                return Err(Failure::Usage(format!("`fuzz` has no `{flag}`")));
+                return Err(Failure::Usage(format!(
+                    "unknown option for `fuzz`: `{flag}`"
+                )));
             }
             target if asked.target.is_none() => asked.target = Some(target.to_owned()),
             extra => {
                 return Err(Failure::Usage(format!(
-                    "`fuzz` takes one target, not also `{extra}`"
+                    "unexpected argument `{extra}`: `fuzz` takes one target"
                 )));
             }
         }
@@ -127,7 +129,9 @@ fn time(flag: &str, unit: u64, number: Option<&String>) -> Result<Duration, Fail
     let most = MOST_SECONDS / unit;
     let number: Option<u64> = number.and_then(|number| number.parse().ok());
     let number = number.filter(|number| (1..=most).contains(number));
-    let number = number.ok_or_else(|| Failure::Usage(format!("`{flag}` wants 1 to {most}")))?;
+    let number = number.ok_or_else(|| {
+        Failure::Usage(format!("invalid value for `{flag}`: expected 1 to {most}"))
+    })?;
     Ok(Duration::from_secs(number * unit))
 }
 
@@ -141,7 +145,7 @@ mod tests {
 
     #[test]
     fn target_engine_and_time_come_in_any_order() {
-        let wanted = Asked {
+        let wanted = Options {
             target: Some("transport".into()),
             engine: Engine::Libfuzzer,
             time: Duration::from_secs(300),

@@ -1,4 +1,4 @@
-//! Lints and type checks of the languages beside Rust, for all files that are not exempt.
+//! Lints and type-checks all non-Rust source files that are not exempt.
 
 #[cfg(test)]
 mod planted; // each tool finds a fault that was put in
@@ -11,7 +11,7 @@ use crate::{
     workspace::{git, root},
 };
 
-/// Files that are older than these checks, one a line. None is ever added.
+/// The files that predate these checks, one per line. Never add to this list.
 const EXEMPT: &str = include_str!("../../.ci/lint/exempt.txt");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     check(root(), &files.collect::<Vec<_>>())
 }
 
-/// Checks `files`, which are named from the folder `top`.
+/// Checks `files`, whose paths are relative to `top`.
 fn check(top: &Path, files: &[&str]) -> Result<(), Failure> {
     for wanted in [
         Language::Python,
@@ -40,7 +40,11 @@ fn check(top: &Path, files: &[&str]) -> Result<(), Failure> {
         let files = files.iter().copied();
         let files = files.filter(|file| language(&top.join(file)) == Some(wanted));
         let files: Vec<_> = files.collect();
-        let sources: Vec<_> = files.iter().copied().filter(|it| !is_test(it)).collect();
+        let sources: Vec<_> = files
+            .iter()
+            .copied()
+            .filter(|file| !is_test(file))
+            .collect();
         match wanted {
             _ if files.is_empty() => {}
             Language::Python => tools::python(top, &files, &sources)?,
@@ -56,7 +60,7 @@ fn is_exempt(file: &str) -> bool {
     EXEMPT.lines().any(|line| line == file)
 }
 
-/// Tests need no type annotations.
+/// Returns whether a file is a test, which needs no type annotations.
 fn is_test(file: &str) -> bool {
     let name = file.rsplit('/').next().unwrap_or(file);
     let in_folder = file
@@ -65,7 +69,7 @@ fn is_test(file: &str) -> bool {
     in_folder || name.starts_with("test_") || name.contains(".test.")
 }
 
-/// By the ending of its name, or else by its first line.
+/// Detects a file's language from its extension, or else from its first line.
 fn language(file: &Path) -> Option<Language> {
     file.is_file().then_some(())?;
     match file.extension().and_then(|ending| ending.to_str()) {
@@ -90,7 +94,7 @@ fn language(file: &Path) -> Option<Language> {
 mod tests {
     use super::*;
 
-    /// How many files were there when the checks began.
+    /// The number of exempt files when the checks were introduced.
     const MAX_EXEMPT: usize = 44;
 
     #[test]

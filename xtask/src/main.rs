@@ -1,14 +1,14 @@
-//! The project's own commands: `cargo xtask`.
+//! `cargo xtask`: the project's build, test and release commands.
 
 mod bench; // the benchmarks
 mod build; // builds programs
-mod chaos; // real faults on real processes
+mod chaos; // inject faults into real processes
 mod clients; // builds the packages of the client libraries
 mod console; // the console in a browser
 mod demo; // builds a node and runs its demo
 mod dependencies; // licences, advisories and patches
 mod dist; // the files of a release
-mod failpoints; // nodes that fail at places in their code
+mod failpoints; // inject failures at named points in the code
 mod fuzz; // looks for inputs that break a decoder
 mod lint; // the languages beside Rust
 mod manual; // builds the manual's site
@@ -32,40 +32,40 @@ use std::process::ExitCode;
 
 use runs::{Failure, say};
 
-const USAGE: &str = "usage: cargo xtask VERB
+const USAGE: &str = "usage: cargo xtask COMMAND
 
-  demo [--release] [-- ARGS]  three nodes in one process and a shell; ARGS go to `coracle demo`
-  build                       the program as the demo uses it, and the plugins kv and kv-v2
-  build --optimised           the program as trials and benchmarks use it during work, and all plugins
-  test                        the quick tier of the tests
-  test --extended             the tests that every CI run adds to the quick tier
-  test --long [SLICE ...]     the rest of them, or some slices of it; `test --list` names the slices
-  test --stale [--minutes M]  the slices that have not passed on this code, the oldest first; or those that fit
-  test --turn [--spent M]     the oldest slices that fit into the time that CI has left after M minutes
-  verify                      format, lints, docs, repository checks, dependencies
-  lint                        only the lints and type checks of the languages beside Rust
-  fix                         format, and apply what clippy suggests
-  plugins [NAME ...]          build the components into plugins/NAME.wasm of cargo's target folder
-  examples                    build the plugins that `coracle demo` carries again, to be checked in
-  reference [--libraries]     write docs/reference from the code; or all but the command line's, without a build
-  clients                     build the packages for Python, TypeScript and Go into clients/ of that folder
+  demo [--release] [-- ARGS]  run three nodes in one process, with a shell; ARGS go to `coracle demo`
+  build                       build the demo's binary and the plugins kv and kv-v2
+  build --optimised           build an optimised binary for experiments and benchmarks, and all plugins
+  test                        run the quick test tier
+  test --extended             run the tests that every CI run adds to the quick tier
+  test --long [SLICE ...]     run the long tier, or the named parts (slices); `test --list` lists them
+  test --stale [--minutes M]  run the slices that have not passed on this code, oldest first, within M minutes
+  test --turn [--spent M]     run the oldest slices that fit into the time that CI has left after M minutes
+  verify                      check formatting, lints, docs, repository rules and dependencies
+  lint                        lint and type-check the non-Rust sources
+  fix                         format the code and apply clippy's suggestions
+  plugins [NAME ...]          build the plugins into target/plugins/NAME.wasm
+  examples                    rebuild the checked-in plugins that `coracle demo` embeds
+  reference [--libraries]     generate docs/reference; --libraries skips the CLI pages and needs no build
+  clients                     build the packages for Python, TypeScript and Go into target/clients
   manual                      build the manual as a searchable site in target/manual; requires mdBook
-  dist [--only PROCESSOR]     make all files of a release in dist/ of that folder, or those for x86_64 or aarch64
-  macos                       see that the program compiles and links for Apple silicon
+  dist [--only PROCESSOR]     build the release files into target/dist, optionally only for x86_64 or aarch64
+  macos                       check that the program compiles and links for Apple silicon
   sim [--seeds N] [--minutes M] ...
-                              fresh seeds and the corpus, optimised; arguments go to `coracle-sim`
+                              simulate new seeds and the regression corpus; arguments go to `coracle-sim`
   chaos [--minutes M] [--scenario NAME] [--seed S] [--all] [--list] ...
-                              real faults on real processes; arguments go to `coracle-chaos`
+                              inject faults into real processes; arguments go to `coracle-chaos`
   failpoints [--all] [--seed S] [--verbose] ...
-                              nodes that fail at places in their code; arguments go to `coracle-chaos`
+                              inject failures at named points in the code; arguments go to `coracle-chaos`
   fuzz [TARGET] [--engine libfuzzer] [--minutes M | --seconds S]
-                              look for inputs that break a decoder, optimised; all targets or those
-                              whose name holds TARGET, at random or guided by coverage
-  model [SLICE ...]           search slices of what the core can do to their end; --list names them
+                              fuzz the decoders with random or coverage-guided inputs;
+                              TARGET selects the targets whose name contains it
+  model [SLICE ...]           model-check bounded scenarios of the Raft core; --list lists them
   mutants [--quarter | --mutant NAME] [--seeds N] [-o json] [--list]
-                              switch deliberate bugs on, and see whether the tests notice
-  bench [--release] [ARGS]    run the benchmarks, or on the full build; arguments go to `coracle-bench`
-  bench --peers [--help]      measure a cluster beside etcd, and write the tables of docs/performance.md
+                              enable deliberate bugs and check that the tests detect them
+  bench [--release] [ARGS]    run the benchmarks; arguments go to `coracle-bench`
+  bench --peers [--help]      compare a cluster with etcd, and write the tables of docs/performance.md
   bench --peers PART [--help] only etcd, applications, sleeps, loading, idle, placement, tables or messages
   bench --peers applications [--help]
                               only the table of methods, timers, events and client libraries
@@ -123,14 +123,14 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
             say(USAGE);
             Ok(())
         }
-        _ => Err(Failure::Usage(format!("unknown verb `{verb}`"))),
+        _ => Err(Failure::Usage(format!("unknown command `{verb}`"))),
     }
 }
 
 fn alone(verb: &str, rest: &[String]) -> Result<(), Failure> {
     match rest.first() {
         Some(extra) => Err(Failure::Usage(format!(
-            "`{verb}` takes no argument, not `{extra}`"
+            "unexpected argument `{extra}`: `{verb}` takes no arguments"
         ))),
         None => Ok(()),
     }

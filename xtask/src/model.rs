@@ -1,21 +1,21 @@
-//! Searching slices of what the core can do, each to its end.
+//! `model`: runs the model checker on the Raft core.
 
 use crate::{
     runs::{Failure, step},
     workspace::{cargo, model, peers},
 };
 
-/// `model [SLICE ...]`: optimised, since it is about millions of states.
+/// Runs `model [SLICE ...]`. The build is optimised, because a search visits millions of states.
 pub(crate) fn search(arguments: &[String]) -> Result<(), Failure> {
     let mut run = model("run --quiet --release --")?;
     run.args(arguments);
-    step("searching slices of what the core can do", &mut run)
+    step("model-checking the Raft core", &mut run)
 }
 
-/// Every slice, whether bugs put in are found, and the other proofs of the core alone.
+/// Runs every model slice, the injected-bug tests, and the other standalone checks of the core.
 pub(crate) fn test() -> Result<(), Failure> {
     step(
-        "playing the same schedules on the core and on the raft crate",
+        "comparing the core with the raft crate on the same schedules",
         &mut peers("test --quiet -p coracle-differential")?,
     )?;
     step(
@@ -24,7 +24,7 @@ pub(crate) fn test() -> Result<(), Failure> {
     )?;
     search(&[])?;
     step(
-        "searching slices with bugs put in",
+        "checking that the model checker finds injected bugs",
         &mut model("test --quiet --release")?,
     )
 }

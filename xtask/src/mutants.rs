@@ -19,14 +19,11 @@ use crate::{
 /// `mutants ARGS`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let mut mutants = build()?;
-    step(
-        "switching deliberate bugs on, one after the other",
-        mutants.args(arguments),
-    )
+    step("running the mutation tests", mutants.args(arguments))
 }
 
-/// Builds the one program that holds the mutants, from a copy of the sources. The whole workspace is
-/// in view and the target folder is the usual one, so that dependencies are not compiled again.
+/// Builds one binary with all mutants from a copy of the sources. It selects the whole workspace and uses the usual
+/// target directory, so that dependencies are not recompiled.
 fn build() -> Result<Command, Failure> {
     let target = target_folder()?;
     let sources = target.join("mutants");

@@ -1,4 +1,4 @@
-//! The record of the commit at which each slice has last passed whole.
+//! Records the commit at which each test slice last passed in full.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ pub(crate) const FILE: &str = ".ci/passed.txt";
 /// How long ago a slice has passed. Greater is older.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Age {
-    /// So many commits have changed something other than the record since.
+    /// The number of later commits that changed anything other than the record.
     Commits(u64),
     /// The slice has no line, or its commit is not in this repository.
     Unknown,
@@ -60,7 +60,8 @@ impl Record {
         Ok(commits.map_or(Age::Unknown, Age::Commits))
     }
 
-    /// Notes that a slice has passed, and returns true, if the checkout is still clean at the commit at which it `began`.
+    /// Records that a slice passed and returns true, provided that the checkout is still clean and at the commit
+    /// `began`.
     pub(crate) fn note(&self, slice: &str, began: Option<&str>) -> Result<bool, Failure> {
         let Some(commit) = self.clean_commit().filter(|now| began == Some(now)) else {
             return Ok(false);
@@ -82,7 +83,7 @@ impl Record {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             read => read.map_err(|error| Failure::io(format_args!("read {FILE}"), &error))?,
         };
-        let is_commit = |word: &str| word.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_commit = |word: &str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
         let parse = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
             [slice, commit] if is_commit(commit) => Ok((slice.to_owned(), commit.to_owned())),
             _ => Err(Failure::Other(format!(
@@ -91,7 +92,7 @@ impl Record {
         };
         let lines = text.trim_start_matches('\u{feff}').lines();
         lines
-            .filter(|it| !it.trim().is_empty())
+            .filter(|line| !line.trim().is_empty())
             .map(parse)
             .collect()
     }

@@ -1,4 +1,4 @@
-//! The systems and processors beside this machine's.
+//! Builds and tests for other operating systems and architectures.
 
 use std::path::Path;
 
@@ -10,10 +10,10 @@ use crate::{
     workspace::{cargo, command, target_folder},
 };
 
-/// Where Debian's `libc6-arm64-cross` is.
+/// The installation directory of Debian's `libc6-arm64-cross`.
 const AARCH64_ROOT: &str = "/usr/aarch64-linux-gnu";
 
-/// The tests with real processes that are run once more on the portable way.
+/// The multi-process tests that are repeated with the portable build.
 const PORTABLE: &[&str] = &[
     "failover::",
     "golden_folder::",
@@ -44,7 +44,7 @@ pub(crate) fn macos() -> Result<(), Failure> {
 pub(crate) fn test_portable(suite: &Suite) -> Result<(), Failure> {
     let build = "build --workspace --bin coracle-portable --features coracle/portable";
     step(
-        "building a coracle without what only Linux has",
+        "building coracle without Linux-specific features",
         &mut cargo(build),
     )?;
     let program = target_folder()?.join("debug/coracle-portable");
@@ -55,7 +55,7 @@ pub(crate) fn test_portable(suite: &Suite) -> Result<(), Failure> {
 /// Runs the tests of the sandbox, with the golden fuel of each epoch, on an emulated aarch64.
 pub(crate) fn test_aarch64() -> Result<(), Failure> {
     const TARGET: &str = "aarch64-unknown-linux-gnu";
-    // qemu 7 never frees what it notes of the 4 GiB that each memory reserves.
+    // qemu 7 never frees its bookkeeping for the 4 GiB that each Wasm memory reserves.
     let said = output(&mut command("qemu-aarch64", "--version")).unwrap_or_default();
     let version = said
         .split([' ', '.'])
@@ -68,7 +68,7 @@ pub(crate) fn test_aarch64() -> Result<(), Failure> {
     }
     install_target(TARGET)?;
     crate::plugins::build()?;
-    // The emulator ignores the limits of memory by which those tests starve a process.
+    // The emulator ignores the memory limits on which the `starved` tests rely.
     let line = format!(
         "cargo-zigbuild test -p coracle-runtime --test runtime --target {TARGET} -- --skip starved::"
     );

@@ -1,4 +1,4 @@
-//! Builds the components.
+//! Builds the example and test plugins as Wasm components.
 
 use std::{
     fs, io,
@@ -14,7 +14,7 @@ use crate::{
 const TARGET: &str = "wasm32-wasip2";
 const PROFILE: &str = "plugin";
 
-/// The plugins that `coracle demo` embeds, and the folder in which they are checked in.
+/// The plugins that `coracle demo` embeds, and the directory in which they are checked in.
 const EXAMPLES: [&str; 2] = ["kv", "kv-v2"];
 const EXAMPLES_FOLDER: &str = "host/crates/cli/src/demo";
 
@@ -24,18 +24,18 @@ pub(crate) fn run(wanted: &[String]) -> Result<(), Failure> {
     if let Some(name) = wanted.iter().find(|name| !known.contains(name)) {
         let known = known.join(", ");
         return Err(Failure::Usage(format!(
-            "there is no plugin `{name}`; there are {known}"
+            "unknown plugin `{name}`; expected one of {known}"
         )));
     }
     build_only(if wanted.is_empty() { &known } else { wanted }).map(drop)
 }
 
-/// Builds every plugin and answers the folder with `NAME.wasm` for each.
+/// Builds every plugin, and returns the directory that contains `NAME.wasm` for each.
 pub(crate) fn build() -> Result<PathBuf, Failure> {
     build_only(&names()?)
 }
 
-/// Like [`build`], for those that the manual uses.
+/// Like [`build`], but only for the plugins that the manual uses.
 pub(crate) fn build_examples() -> Result<PathBuf, Failure> {
     build_only(&EXAMPLES.map(String::from))
 }
@@ -43,7 +43,7 @@ pub(crate) fn build_examples() -> Result<PathBuf, Failure> {
 /// Copies the checked-in examples to `target/plugins` unless they are there, so the demo need not compile them.
 pub(crate) fn copy_examples() -> Result<(), Failure> {
     let folder = target_folder()?.join("plugins");
-    let failed = |error| Failure::io(format_args!("fill {}", folder.display()), &error);
+    let failed = |error| Failure::io(format_args!("write to {}", folder.display()), &error);
     fs::create_dir_all(&folder).map_err(failed)?;
     for file in EXAMPLES.map(|name| format!("{name}.wasm")) {
         let copy = folder.join(&file);
@@ -54,7 +54,7 @@ pub(crate) fn copy_examples() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Builds the plugins that `coracle demo` carries, into the sources of the program.
+/// Rebuilds the plugins that `coracle demo` embeds, and writes them into the source tree.
 pub(crate) fn carry_examples() -> Result<(), Failure> {
     ensure_target()?;
     let (target, home) = (
@@ -64,13 +64,14 @@ pub(crate) fn carry_examples() -> Result<(), Failure> {
     let mut build = cargo(&format!(
         "build --profile {PROFILE} --target {TARGET} -p kv -p kv-v2 --target-dir"
     ));
-    // The files are checked in, and the places of their panics would name this machine's registry.
+    // The files are checked in, so their panic locations must not contain local registry paths.
     let cargo_home = std::env::var_os("CARGO_HOME").map_or(home.join(".cargo"), PathBuf::from);
     let registries = fs::read_dir(cargo_home.join("registry/src"))
         .into_iter()
         .flatten()
         .flatten();
-    let flags = registries.map(|it| format!("--remap-path-prefix={}=crates", it.path().display()));
+    let flags = registries
+        .map(|registry| format!("--remap-path-prefix={}=crates", registry.path().display()));
     build.env(
         "CARGO_ENCODED_RUSTFLAGS",
         flags.collect::<Vec<_>>().join("\x1f"),
@@ -81,7 +82,7 @@ pub(crate) fn carry_examples() -> Result<(), Failure> {
         .try_for_each(|name| collect(name, &target, &root().join(EXAMPLES_FOLDER)))
 }
 
-/// Copies a plugin from cargo's target folder to `folder`.
+/// Copies a plugin from cargo's target directory to `folder`.
 fn collect(name: &str, target: &Path, folder: &Path) -> Result<(), Failure> {
     let built = target
         .join(TARGET)
@@ -92,7 +93,7 @@ fn collect(name: &str, target: &Path, folder: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::io(format_args!("write {}", placed.display()), &error))
 }
 
-/// Builds the named plugins and returns their folder.
+/// Builds the named plugins and returns their directory.
 pub(crate) fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
     ensure_target()?;
     let mut build = cargo(&format!("build --profile {PROFILE} --target {TARGET}"));
@@ -114,7 +115,7 @@ pub(crate) fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
     Ok(folder)
 }
 
-/// Sees to it that rustc can build for wasm.
+/// Installs the Wasm target if it is missing.
 pub(crate) fn ensure_target() -> Result<(), Failure> {
     install_target(TARGET)
 }
@@ -160,7 +161,7 @@ pub(crate) fn names() -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-/// Copies what changed, in one step, so that a test that runs meanwhile sees a whole file.
+/// Atomically replaces a file if it changed, so that a concurrent test never sees a partial file.
 fn place(built: &Path, placed: &Path) -> io::Result<()> {
     let bytes = fs::read(built)?;
     if fs::read(placed).is_ok_and(|current| current == bytes) {

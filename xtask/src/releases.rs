@@ -13,10 +13,10 @@ pub(crate) const LAST: &str = "642a4fd";
 /// The commit of release 0.2.0.
 pub(crate) const V0_2_0: &str = "bb35cae";
 
-/// The oldest release whose nodes run beside those of this one.
+/// The oldest release whose nodes can share a cluster with the current version.
 pub(crate) const OLDEST_PEER: &str = "944e5cb";
 
-/// Tells the tests where the program of a release is.
+/// The environment variable that gives tests the path of an earlier release's binary.
 pub(crate) const VARIABLE: &str = "CORACLE_PREVIOUS";
 
 /// A release build without optimisation: it has no hooks for tests, and is done in a third of the time.
@@ -26,7 +26,7 @@ const PROFILE: [(&str, &str); 3] = [
     ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
 ];
 
-/// Returns a folder with the sources of a commit.
+/// Returns a directory with the sources of a commit.
 pub(crate) fn sources(commit: &str) -> Result<PathBuf, Failure> {
     let folder = target_folder()?.join("releases").join(commit);
     let unpacked = folder.join("unpacked");
@@ -35,10 +35,10 @@ pub(crate) fn sources(commit: &str) -> Result<PathBuf, Failure> {
     }
     output(&mut git(&format!("cat-file -e {commit}"))).map_err(|_| {
         Failure::Other(format!(
-            "commit {commit} is not here: clone with the history, or run `git fetch --unshallow`"
+            "cannot find commit {commit}: clone the full history, or run `git fetch --unshallow`"
         ))
     })?;
-    let failed = |error| Failure::io(format_args!("fill {}", folder.display()), &error);
+    let failed = |error| Failure::io(format_args!("write to {}", folder.display()), &error);
     fs::create_dir_all(&folder).map_err(failed)?;
     let archive = folder.join("sources.tar");
     output(git(&format!("archive {commit} --output")).arg(&archive))?;
@@ -48,7 +48,7 @@ pub(crate) fn sources(commit: &str) -> Result<PathBuf, Failure> {
     Ok(folder)
 }
 
-/// Returns the program of a commit. Its sources and its dependencies are those of that commit.
+/// Builds a commit with its own locked dependencies, and returns the path of the binary.
 pub(crate) fn build(commit: &str) -> Result<PathBuf, Failure> {
     let folder = sources(commit)?;
     let program = folder.join("coracle");

@@ -1,4 +1,4 @@
-//! Runs other programs, and says in one line what for.
+//! Runs external programs and reports their progress and failures.
 
 use std::{
     fmt,
@@ -7,16 +7,16 @@ use std::{
     time::Instant,
 };
 
-/// Why a verb did not come to its end.
+/// The reason why an xtask command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The arguments are wrong.
     Usage(String),
     /// A program ran and failed.
     Failed { what: String },
-    /// A program has said what is wrong with the arguments that were meant for it.
+    /// A program rejected the arguments forwarded to it, and has printed the reason.
     Refused { what: String },
-    /// A program is not there; `install` is the command that brings it.
+    /// A program is not installed. `install` is the command that installs it.
     Missing { program: String, install: String },
     /// Anything else.
     Other(String),
@@ -40,19 +40,19 @@ impl fmt::Display for Failure {
     }
 }
 
-/// How the project's programs end when their arguments make no sense.
+/// The exit code of the project's programs for a usage error.
 pub(crate) const USAGE_CODE: i32 = 2;
 
-/// Tells the person at the terminal. stdout stays free for the program that a verb ends in.
+/// Prints a status line to stderr. stdout is reserved for the program that the command runs.
 #[expect(clippy::print_stderr, reason = "a command for people")]
 pub(crate) fn say(line: &str) {
     eprintln!("xtask: {line}");
 }
 
-/// A step that takes so long says how long it took.
+/// The minimum duration of a step for its time to be reported.
 const LONG_SECONDS: u64 = 30;
 
-/// Runs `command` to its end, saying what for.
+/// Prints the description `what`, and runs `command` to completion.
 pub(crate) fn step(what: &str, command: &mut Command) -> Result<(), Failure> {
     say(what);
     let began = Instant::now();
@@ -72,13 +72,13 @@ pub(crate) fn step(what: &str, command: &mut Command) -> Result<(), Failure> {
     })
 }
 
-/// The time since `began`, for people.
+/// Formats the time since `began` as minutes and seconds.
 pub(crate) fn minutes(began: Instant) -> String {
     let seconds = began.elapsed().as_secs();
     format!("{}:{:02} minutes", seconds / 60, seconds % 60)
 }
 
-/// Says that what needs `program` is left out. In CI nothing may be.
+/// Reports that a step is skipped because `program` is missing. In CI, this is an error.
 pub(crate) fn skip(program: &str, install: &str) -> Result<(), Failure> {
     let missing = Failure::Missing {
         program: program.into(),
@@ -92,12 +92,12 @@ pub(crate) fn skip(program: &str, install: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether `command` can be run, and succeeds.
+/// Returns whether `command` can be run, and succeeds.
 pub(crate) fn answers(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }
 
-/// What `command` prints, without showing it.
+/// Runs `command` and returns its captured output.
 pub(crate) fn output(command: &mut Command) -> Result<String, Failure> {
     let output = command
         .output()

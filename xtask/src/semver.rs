@@ -1,4 +1,4 @@
-//! The promise for Rust items, against a release. The work is done in `tests/releases/rust_items.py`.
+//! Checks that the public Rust API is compatible with a release, using `tests/releases/rust_items.py`.
 
 use std::path::{Path, PathBuf};
 
@@ -33,7 +33,7 @@ fn tool(work: &Path) -> Result<PathBuf, Failure> {
             return Ok(program.to_owned());
         }
     }
-    // To optimise it would take longer than all its runs.
+    // An optimised build would take longer than all runs of the tool.
     let mut install = cargo(&format!("install --locked --debug {TOOL}@{VERSION} --root"));
     install.arg(work).env("CARGO_PROFILE_DEV_DEBUG", "false");
     step(&format!("installing {TOOL} (minutes, once)"), &mut install)?;

@@ -1,4 +1,4 @@
-//! The simulator: fresh seeds, and runs that failed once.
+//! `sim`: runs the simulator on new seeds and on the regression corpus.
 
 use std::process::Command;
 
@@ -9,29 +9,29 @@ use crate::{
     workspace::root,
 };
 
-/// Runs that failed once.
+/// The directory of recorded runs that once failed.
 const CORPUS: &str = "tests/sim/corpus";
 
-/// How many fresh seeds `test` looks at: about two minutes of one processor.
+/// The number of new plain seeds that `test` runs, which take about two CPU minutes.
 const SEEDS: &str = "200";
 
-/// And how many more whose fsms have methods, which those from this one on have.
+/// The number of new seeds with methods, and the first seed of that kind.
 const SEEDS_WITH_METHODS: &str = "40";
 const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 
-/// Fresh seeds whose fsms have numbers of replicas, which the placer moves, and where that kind begins.
+/// The number of new seeds with replica moves, and the first seed of that kind.
 const SEEDS_WITH_MOVES: &str = "40";
 const MOVES_FROM: u64 = 2_000_000_000_000_000_000;
 
-/// Fresh seeds whose fsms keep rows, and where that kind begins.
+/// The number of new seeds with rows, and the first seed of that kind.
 const SEEDS_WITH_ROWS: &str = "20";
 const ROWS_FROM: u64 = 3_000_000_000_000_000_000;
 
-/// Fresh seeds of a bank over links, and where that kind begins.
+/// The number of new seeds with links, and the first seed of that kind.
 const SEEDS_WITH_LINKS: &str = "40";
 const LINKS_FROM: u64 = 4_000_000_000_000_000_000;
 
-/// Words of `coracle-sim` that ask for something else than a sweep.
+/// The flags of `coracle-sim` that select a command other than a sweep.
 const OTHERS: [&str; 8] = [
     "--help",
     "-h",
@@ -60,7 +60,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What the slice does: the corpus, and seeds that nobody has seen, each run twice.
+/// Runs the `sim` slice: the corpus, and new seeds, each of which runs twice.
 pub(crate) fn test() -> Result<(), Failure> {
     let simulator = build_programs(&["coracle-sim"], Profile::Dev)?.join("coracle-sim");
     play_corpus(&mut with_commit(Command::new(&simulator)))?;
@@ -83,7 +83,7 @@ pub(crate) fn test() -> Result<(), Failure> {
 
 fn play_corpus(simulator: &mut Command) -> Result<(), Failure> {
     step(
-        "playing the runs that failed once",
+        "replaying the regression corpus",
         simulator.current_dir(root()).args(["--corpus", CORPUS]),
     )
 }

@@ -9,7 +9,7 @@ use crate::{
     workspace::{root, target_folder},
 };
 
-/// The most time that CI has for slices, including their debug build.
+/// The maximum time that CI spends on slices, including their debug build.
 const TURN_MINUTES: u64 = 34;
 
 /// The time that a whole run of CI should take. On a slow machine, its builds leave less for slices.
@@ -36,7 +36,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
         ["--turn", "--spent", spent] => (stale()?, Some(turn_after(number(spent)?))),
         _ => {
             let words = words.join(" ");
-            return Err(Failure::Usage(format!("`test` does not know `{words}`")));
+            return Err(Failure::Usage(format!(
+                "unexpected arguments for `test`: `{words}`"
+            )));
         }
     };
     forbid_skipping()?;
@@ -46,7 +48,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let mut names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let steering = names.find(|name| steers_tests(name));
     if let Some(name) = &steering {
-        say(&format!("no slice is noted as passed while {name} is set"));
+        say(&format!(
+            "no slice is recorded as passed while {name} is set"
+        ));
     }
     let (commit, target) = (commit.filter(|_| steering.is_none()), target_folder()?);
     let (began, mut failed) = (Instant::now(), Vec::new());
@@ -82,7 +86,7 @@ fn extended() -> Result<(), Failure> {
     reported(&EXTENDED, || (EXTENDED.run)(&suite, &tests))
 }
 
-/// Starts this program anew with `CI` set, unless it is. A slice that skips a test has not passed whole.
+/// Restarts xtask with `CI` set, unless it already is, so that a skipped test fails its slice.
 fn forbid_skipping() -> Result<(), Failure> {
     if env::var_os("CI").is_some() {
         return Ok(());
@@ -97,13 +101,13 @@ fn forbid_skipping() -> Result<(), Failure> {
 fn steers_tests(name: &str) -> bool {
     let is_ours = ["CORACLE_", "BOLERO_", "PROPTEST_", "PYTEST_", "GOLDEN"]
         .iter()
-        .any(|it| name.starts_with(it));
+        .any(|prefix| name.starts_with(prefix));
     is_ours && !["CORACLE_VECTORS", "CORACLE_CACHE"].contains(&name)
 }
 
-/// Builds and runs a slice, and returns whether it has passed. Without a `commit` nothing is noted.
+/// Builds and runs a slice, and returns whether it passed. The result is recorded only if `commit` is given.
 fn run_and_note(slice: &Tier, record: &Record, commit: Option<&str>) -> Result<bool, Failure> {
-    let commit = commit.filter(|it| record.clean_commit().as_deref() == Some(it));
+    let commit = commit.filter(|commit| record.clean_commit().as_deref() == Some(commit));
     let ran = reported(slice, || {
         let suite = Suite::build(slice.programs)?;
         let tests = slice.select(&suite.tests);
@@ -113,7 +117,7 @@ fn run_and_note(slice: &Tier, record: &Record, commit: Option<&str>) -> Result<b
     if ran.is_ok() && !record.note(slice.name, commit)? {
         let file = passed::FILE;
         say(&format!(
-            "{file} stays as it is: only a run on a clean tree, at one commit, counts"
+            "{file} is not updated: the tree must stay clean and at one commit during the run"
         ));
     }
     Ok(ran.is_ok())
@@ -146,7 +150,7 @@ fn oldest_first(
     Ok(aged.into_iter().map(|(_, slice)| slice).collect())
 }
 
-/// Returns true if a slice that `needs` some minutes and begins after so many seconds should end within `limit` minutes.
+/// Returns true if a slice that takes `needs` minutes and starts after `seconds` should end within `limit` minutes.
 fn fits(needs: u64, seconds: u64, limit: Option<u64>) -> bool {
     limit.is_none_or(|limit| seconds / 60 + needs <= limit)
 }
@@ -156,8 +160,8 @@ fn turn_after(spent_minutes: u64) -> u64 {
 }
 
 fn number(minutes: &str) -> Result<u64, Failure> {
-    let number = minutes.parse().ok().filter(|it| *it > 0);
-    number.ok_or_else(|| Failure::Usage(format!("minutes are 1 or more, not `{minutes}`")))
+    let number = minutes.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| Failure::Usage(format!("invalid minutes `{minutes}`: expected 1 or more")))
 }
 
 fn slices(names: &[&str]) -> Result<Vec<&'static Tier>, Failure> {
@@ -204,7 +208,7 @@ mod tests {
         };
         let names = |is_clean| {
             let queue = oldest_first(age, is_clean).expect("ages");
-            queue.iter().map(|it| it.name).collect::<Vec<_>>()
+            queue.iter().map(|slice| slice.name).collect::<Vec<_>>()
         };
         assert_eq!(names(true), ["chaos", "sim", "cluster"]);
         assert_eq!(

@@ -1,4 +1,5 @@
-//! Which test is in which tier. Every CI run includes the quick and extended tiers; the slices have the rest.
+//! Assigns tests to tiers. Every CI run includes the quick and extended tiers. All other tests are in the long tier,
+//! which is divided into slices.
 
 mod always; // the quick and extended tiers
 mod slices; // the long tier
@@ -12,8 +13,8 @@ use slices::FIRST_BUILDS;
 pub(crate) use slices::SLICES;
 use suite::{Program, Suite, Test};
 
-/// The tests of the package in a folder whose names begin so. A folder that ends with a slash
-/// stands for all packages in it. Where several rules fit a test, the one with the longest name counts.
+/// A package directory and a test name prefix. A directory that ends with a slash matches all packages below it. If
+/// several rules match a test, the longest prefix wins.
 type Rule = (&'static str, &'static str);
 
 /// Tests that are run together.
@@ -26,14 +27,14 @@ pub(crate) struct Tier {
     /// The programs that a slice builds. Empty for the quick and extended tiers, which select their own.
     pub(crate) programs: &'static [Program],
     rules: &'static [Rule],
-    /// Runs the tests of the rules, and what no test program of the workspace holds.
+    /// Runs the tests that the rules select, and any checks outside the workspace's test binaries.
     pub(crate) run: fn(&Suite, &[&Test]) -> Result<(), Failure>,
 }
 
-/// The build that all slices with programs share: its file in cargo's target folder, and its minutes.
+/// The build that all slices with programs share: its file in cargo's target directory, and its minutes.
 const DEBUG_BUILD: (&str, u64) = ("debug/coracle", 14);
 
-/// The first failure of steps that have all been taken.
+/// Returns the first failure among steps that have all been run.
 fn all<const N: usize>(steps: [Result<(), Failure>; N]) -> Result<(), Failure> {
     steps.into_iter().collect()
 }
@@ -47,7 +48,7 @@ fn tiers() -> impl Iterator<Item = &'static Tier> {
     [&QUICK, &EXTENDED].into_iter().chain(SLICES)
 }
 
-/// The rule that counts for a test, and its tier.
+/// Returns the best matching rule for a test, and its tier.
 fn place(test: &Test) -> Option<(Rule, &'static Tier)> {
     let rules = tiers().flat_map(|tier| tier.rules.iter().map(move |rule| (*rule, tier)));
     let fitting = rules.filter(|(rule, _)| fits(*rule, test));
@@ -55,7 +56,7 @@ fn place(test: &Test) -> Option<(Rule, &'static Tier)> {
 }
 
 impl Tier {
-    /// Returns the minutes that it should take, given what cargo's target folder holds already.
+    /// Estimates the tier's duration in minutes, given the builds already in Cargo's target directory.
     pub(crate) fn estimate(&self, target: &Path) -> u64 {
         let own = FIRST_BUILDS
             .iter()
@@ -67,30 +68,34 @@ impl Tier {
         self.minutes + shared + missing.map(|(.., minutes)| minutes).sum::<u64>()
     }
 
-    /// Those of `tests` that it has.
+    /// Returns the tests that belong to this tier.
     pub(crate) fn select<'a>(&self, tests: &'a [Test]) -> Vec<&'a Test> {
         let has = |test: &&Test| place(test).is_some_and(|(_, tier)| tier.name == self.name);
         tests.iter().filter(has).collect()
     }
 
-    /// Fails if one of its rules counts for none of `tests`.
+    /// Fails if one of this tier's rules selects none of `tests`.
     pub(crate) fn check_rules(&self, tests: &[&Test]) -> Result<(), Failure> {
         refuse(self.unused_rules(tests).collect())
     }
 
     fn unused_rules(&self, tests: &[&Test]) -> impl Iterator<Item = String> {
-        let used: BTreeSet<Rule> = tests.iter().filter_map(|it| Some(place(it)?.0)).collect();
+        let used: BTreeSet<Rule> = tests
+            .iter()
+            .filter_map(|test| Some(place(test)?.0))
+            .collect();
         let unused = self.rules.iter().filter(move |rule| !used.contains(rule));
         unused.map(|rule| format!("{rule:?} has no test"))
     }
 
     fn builds(&self, test: &Test) -> bool {
-        let is_its = |it: &Program| matches!(it, Program::Tests(target) if *target == test.target);
+        let is_its =
+            |program: &Program| matches!(program, Program::Tests(target) if *target == test.target);
         [QUICK.name, EXTENDED.name].contains(&self.name) || self.programs.iter().any(is_its)
     }
 }
 
-/// Proves that each of `tests`, which are all there are, is built and run by a tier, and that no rule is stale.
+/// Checks that every test is built and run by a tier, and that no rule is unused. `tests` must be complete.
 pub(crate) fn check(tests: &[Test]) -> Result<(), Failure> {
     let mut wrong = Vec::new();
     for test in tests {
@@ -215,7 +220,7 @@ mod tests {
     #[test]
     fn an_estimate_holds_a_first_build_until_it_is_there() {
         for (name, path, minutes) in FIRST_BUILDS {
-            let slice = SLICES.iter().find(|it| it.name == *name).expect(name);
+            let slice = SLICES.iter().find(|slice| slice.name == *name).expect(name);
             let target = tempfile::tempdir().expect("a folder");
             let cold = slice.estimate(target.path());
             std::fs::create_dir_all(target.path().join(path)).expect("a folder");

@@ -1,4 +1,4 @@
-//! Everything that must be clean.
+//! `verify` and `fix`: formatting, lints, documentation and repository checks.
 
 use crate::{
     dependencies, lint, plugins,
@@ -12,7 +12,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     needs("clippy", "clippy")?;
     step("checking the format", &mut cargo("fmt --all --check"))?;
     step(
-        "checking it beside other cores",
+        "checking the format of tests/peers",
         &mut peers("fmt --all --check")?,
     )?;
     step(
@@ -20,18 +20,18 @@ pub(crate) fn run() -> Result<(), Failure> {
         &mut cargo("clippy --workspace --all-targets --features coracle/failpoints -- -D warnings"),
     )?;
     let lint = "clippy --workspace --all-targets -- -D warnings";
-    step("linting what stands beside other cores", &mut peers(lint)?)?;
+    step("linting tests/peers", &mut peers(lint)?)?;
     step(
         "checking the format of the model",
         &mut model("fmt --all --check")?,
     )?;
-    // With the profile of its search, so that its macros are compiled once.
+    // Use the model checker's own profile, so that its macros are compiled only once.
     let lint = "clippy --release --all-targets -- -D warnings";
     step("linting the model", &mut model(lint)?)?;
     let components = "-p coracle-guest -p hostile -p hostile-describe-trap";
     let how = "--target wasm32-wasip2 --profile plugin -- -D warnings";
     step(
-        "linting what only exists in a component",
+        "linting the Wasm-only code",
         &mut cargo(&format!("clippy {components} {how}")),
     )?;
     step(
@@ -66,7 +66,7 @@ pub(crate) fn fix() -> Result<(), Failure> {
     step("formatting", &mut cargo("fmt --all"))
 }
 
-/// A part of the toolchain that a minimal one lacks.
+/// Checks that an optional toolchain component is installed.
 fn needs(subcommand: &str, component: &str) -> Result<(), Failure> {
     if answers(cargo(subcommand).arg("--version")) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Where things are.
+//! Locates the workspace's directories and creates commands that run in them.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -8,34 +8,34 @@ use std::{
 
 use crate::runs::{Failure, output};
 
-/// The folder of the workspace.
+/// Returns the root directory of the workspace.
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("xtask is a folder of the workspace")
+        .expect("xtask is a subdirectory of the workspace")
 }
 
-/// The cargo that runs xtask.
+/// Returns the cargo that runs xtask.
 pub(crate) fn cargo_program() -> OsString {
     std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
 }
 
-/// `git LINE`, in the workspace. The words of the line hold no spaces.
+/// Returns the command `git LINE` in the workspace. `line` is split at spaces.
 pub(crate) fn git(line: &str) -> Command {
     command("git", line)
 }
 
-/// `cargo LINE`, in the workspace. The words of the line hold no spaces.
+/// Returns the command `cargo LINE` in the workspace. `line` is split at spaces.
 pub(crate) fn cargo(line: &str) -> Command {
     command(cargo_program(), line)
 }
 
-/// The same for any program, which may run cargo.
+/// Returns a command that runs `program` in the workspace, with an environment in which it can run cargo.
 pub(crate) fn command(program: impl AsRef<OsStr>, line: &str) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root()).args(line.split_whitespace());
-    // Cargo has set these for xtask. Build scripts that look at them, as that of `ring` does, would
-    // run again after each change between `cargo` and `cargo xtask`, and what depends on them too.
+    // Remove the variables that cargo set for xtask. Build scripts that track them, such as that of `ring`, would
+    // otherwise cause rebuilds on every switch between `cargo` and `cargo xtask`.
     let ours = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(ours) {
@@ -45,7 +45,7 @@ pub(crate) fn command(program: impl AsRef<OsStr>, line: &str) -> Command {
     command
 }
 
-/// `cargo LINE`, in the workspace that holds Coracle's core beside other implementations.
+/// Returns the command `cargo LINE` in the workspace that compares the core with other Raft implementations.
 pub(crate) fn peers(line: &str) -> Result<Command, Failure> {
     let mut command = cargo(line);
     command
@@ -63,15 +63,17 @@ pub(crate) fn model(line: &str) -> Result<Command, Failure> {
     Ok(command)
 }
 
-/// Cargo's target folder, wherever its settings put it.
+/// Returns Cargo's configured target directory.
 pub(crate) fn target_folder() -> Result<PathBuf, Failure> {
     let metadata = output(&mut cargo("metadata --no-deps --format-version 1"))?;
     json_text(&metadata, "target_directory")
         .map(PathBuf::from)
-        .ok_or_else(|| Failure::Other("cargo metadata names no target_directory".into()))
+        .ok_or_else(|| {
+            Failure::Other("cannot find target_directory in the output of `cargo metadata`".into())
+        })
 }
 
-/// The first text of that name. A path that needs escapes other than these is not one of ours.
+/// Returns the first string field with this name. It handles only the escapes that the project's paths need.
 pub(crate) fn json_text(json: &str, name: &str) -> Option<String> {
     let (_, after) = json.split_once(&format!("\"{name}\":\""))?;
     let mut text = String::new();

@@ -1,19 +1,17 @@
-//! xtask in the place of rustc: our crates, and those that read bytes for them, are compiled so
-//! that an engine sees which code a tape reaches.
+//! A rustc wrapper that adds coverage instrumentation to Coracle's crates and to the parsers that they use.
 //!
-//! Cargo has one set of flags for all crates. But a counter at every edge of the compiler of guests
-//! would make each tape slow, and what it reaches there says nothing about our decoders.
+//! Cargo applies the same flags to all crates. Instrumenting the Wasm compiler would slow down every input, and its
+//! coverage says nothing about Coracle's decoders.
 
 use std::process::{Command, ExitCode};
 
-/// Set in the environment of a build that is to be watched: cargo then runs xtask for rustc.
+/// The environment variable that makes xtask act as the rustc wrapper.
 pub(crate) const WATCHED: &str = "CORACLE_COVERAGE";
 
-/// The name under which bolero knows the engine; only crates for the target have it.
+/// The cfg name by which bolero selects libFuzzer. Only crates built for the target have it.
 pub(crate) const ENGINE: &str = "fuzzing_libfuzzer";
 
-/// Counters at edges and tables of them, and comparisons, from which the engine learns what to
-/// put into a tape.
+/// The flags for edge counters, their tables and comparison tracing, which guide the fuzzer.
 const FLAGS: [&str; 5] = [
     "-Cpasses=sancov-module",
     "-Cllvm-args=-sanitizer-coverage-level=4",
@@ -22,7 +20,7 @@ const FLAGS: [&str; 5] = [
     "-Cllvm-args=-sanitizer-coverage-trace-compares",
 ];
 
-/// Crates of others that read what a tape says.
+/// The third-party crates that parse fuzz input.
 const READERS: [&str; 26] = [
     "asn1_rs",
     "axum",
@@ -52,7 +50,7 @@ const READERS: [&str; 26] = [
     "x509_parser",
 ];
 
-/// If cargo runs this for rustc: what became of it.
+/// Runs rustc and returns its exit code, if cargo invoked xtask as the rustc wrapper.
 pub(crate) fn as_rustc(arguments: &[String]) -> Option<ExitCode> {
     std::env::var_os(WATCHED)?;
     let (rustc, arguments) = arguments.split_first()?;

@@ -1,7 +1,7 @@
-//! Tapes that libFuzzer finds: guided by what code they reach.
+//! Coverage-guided fuzzing with libFuzzer.
 //!
-//! It needs neither nightly nor `cargo bolero`: the counters are a pass of LLVM that the stable
-//! compiler has, and libFuzzer itself comes with bolero as C++.
+//! This needs neither nightly Rust nor `cargo bolero`. The stable compiler includes the LLVM coverage pass, and bolero
+//! bundles the C++ source of libFuzzer.
 
 use std::{
     fs,
@@ -16,16 +16,16 @@ use crate::{
     workspace::{cargo, json_text, root, target_folder},
 };
 
-/// Where tapes that failed once, and those that show something of a format, are kept.
+/// The checked-in corpus: inputs that once failed, and examples of each format.
 const KEPT: &str = "tests/fuzz/tests/fuzz/__fuzz__";
 
-/// A tape that takes longer hangs.
+/// The time after which an input counts as a hang.
 const SLOWEST_TAPE_SECONDS: u64 = 60;
 
-/// What it says last of what it has reached.
+/// The marker of libFuzzer's final statistics line.
 const DONE: &str = "DONE";
 
-/// Runs every target whose name holds `filter` for `time`, and says at the end which failed.
+/// Runs each target whose name contains `filter` for `time`, and then reports the failures.
 pub(super) fn run(filter: Option<&str>, time: Duration) -> Result<(), Failure> {
     let folder = target_folder()?.join("libfuzzer");
     let program = build(&folder)?;
@@ -52,18 +52,20 @@ pub(super) fn run(filter: Option<&str>, time: Duration) -> Result<(), Failure> {
     }
 }
 
-/// The test program with the engine in it, and overflow and debug assertions on.
+/// Builds the test binary with libFuzzer, overflow checks and debug assertions.
 fn build(folder: &Path) -> Result<PathBuf, Failure> {
     output(Command::new("c++").arg("--version"))?;
     let version = output(Command::new("rustc").current_dir(root()).arg("-vV"))?;
     let host = version.lines().find_map(|line| line.strip_prefix("host: "));
-    let host = host.ok_or_else(|| Failure::Other("`rustc -vV` names no host".into()))?;
+    let host = host.ok_or_else(|| {
+        Failure::Other("cannot find the host target in the output of `rustc -vV`".into())
+    })?;
     let own = copy_of_xtask(folder)?;
     let mut build = cargo("test --release --no-run -p coracle-fuzz --test fuzz");
     build
         .args(["--target", host])
         .args(["--config", "profile.release.debug-assertions=true"])
-        // The counters cost more than this saves, and the build is half as long.
+        // The counters dominate the run time, and less optimisation halves the build time.
         .args(["--config", "profile.release.opt-level=1"])
         .args(["--message-format", "json-render-diagnostics"])
         .env("CARGO_TARGET_DIR", folder)
@@ -75,10 +77,10 @@ fn build(folder: &Path) -> Result<PathBuf, Failure> {
     let built = output(&mut build)?;
     json_text(&built, "executable")
         .map(PathBuf::from)
-        .ok_or_else(|| Failure::Other("cargo names no program of the targets".into()))
+        .ok_or_else(|| Failure::Other("cannot find the fuzz binary in cargo's output".into()))
 }
 
-/// Another build may put another xtask where this one is before cargo has done with it.
+/// Copies the xtask binary, because a concurrent build could replace it while cargo is using it.
 fn copy_of_xtask(folder: &Path) -> Result<PathBuf, Failure> {
     let copy = folder.join("xtask");
     let copied = fs::create_dir_all(folder)
@@ -96,7 +98,7 @@ fn targets(program: &Path, filter: Option<&str>) -> Result<Vec<String>, Failure>
 
 /// The files of one target.
 struct Run {
-    /// Tapes that reached something new, kept from run to run.
+    /// The inputs that reached new code, which are kept between runs.
     found: PathBuf,
     failures: PathBuf,
     log: PathBuf,
@@ -112,12 +114,12 @@ impl Run {
         };
         for folder in [&run.found, &run.failures] {
             let made = fs::create_dir_all(folder);
-            made.map_err(|error| Failure::io(format_args!("make {}", folder.display()), &error))?;
+            made.map_err(|error| Failure::io(format_args!("create {}", folder.display()), &error))?;
         }
         Ok(run)
     }
 
-    /// What was reached; nothing if a tape failed.
+    /// Fuzzes a target and returns a coverage summary, or `None` if an input failed.
     fn fuzz(&self, program: &Path, target: &str, seconds: u64) -> Result<Option<String>, Failure> {
         let log = fs::File::create(&self.log).map_err(|error| Failure::io("log", &error))?;
         let mut command = Command::new(program);
@@ -151,7 +153,7 @@ impl Run {
 
     fn failure(&self, target: &str) -> String {
         format!(
-            "{target}: FAILED, see {}; the tape is in {}: once mended, keep it as a file of \
+            "{target}: FAILED, see {}; the failing input is in {}; after fixing the bug, add the input to \
              {KEPT}/{}/corpus",
             self.log.display(),
             self.failures.display(),
@@ -160,12 +162,12 @@ impl Run {
     }
 }
 
-/// As bolero names it.
+/// Returns the directory name that bolero uses for a target.
 fn folder_of(target: &str) -> String {
     target.replace("::", "__")
 }
 
-/// Tapes, time and coverage, out of the last line in which libFuzzer tells them.
+/// Summarises the final statistics line of libFuzzer's output.
 fn reached(said: &str) -> Option<String> {
     let done = said.lines().rfind(|line| line.contains(DONE))?;
     let after = |name: &str| {
@@ -176,7 +178,7 @@ fn reached(said: &str) -> Option<String> {
     let tapes = done.strip_prefix('#')?.split_whitespace().next()?;
     let (edges, kept) = (after("cov:")?, after("corp:")?);
     Some(format!(
-        "{tapes} tapes, {edges} edges reached, {kept} tapes/bytes kept"
+        "{tapes} inputs, {edges} edges reached, {kept} inputs/bytes kept"
     ))
 }
 
@@ -191,7 +193,7 @@ mod tests {
             Done 814 runs in 31 second(s)\n";
         assert_eq!(
             reached(said).as_deref(),
-            Some("814 tapes, 104 edges reached, 12/80b tapes/bytes kept")
+            Some("814 inputs, 104 edges reached, 12/80b inputs/bytes kept")
         );
         assert_eq!(reached("test result: ok"), None, "no engine ran");
     }

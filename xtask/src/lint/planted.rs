@@ -1,20 +1,22 @@
-//! Each tool passes a sound file and finds a fault that was put in.
+//! Tests that each linter accepts a correct file and detects a deliberate mistake.
 
 use std::fs;
 
 use super::{check, tools::has};
 
-/// What fails for a file with this name and text, if anything does.
+/// Lints a file with this name and text, and returns the failure, if any.
 fn failure(name: &str, text: &str) -> Option<String> {
     let top = tempfile::tempdir().expect("a folder");
     fs::write(top.path().join(name), text).expect("a file");
-    check(top.path(), &[name]).err().map(|it| it.to_string())
+    check(top.path(), &[name])
+        .err()
+        .map(|failure| failure.to_string())
 }
 
 fn is_found(name: &str, text: &str, by: &str) {
     let failure = failure(name, text);
     assert!(
-        failure.as_ref().is_some_and(|it| it.contains(by)),
+        failure.as_ref().is_some_and(|message| message.contains(by)),
         "{text}: {failure:?}"
     );
 }

@@ -20,9 +20,9 @@ pub(super) fn python(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
     }
     if !sources.is_empty() && has("mypy", "--version", "pip install mypy")? {
         let (cache, packages) = (target_folder()?.join("mypy"), python_packages()?);
-        let ours = ["guest-sdk/python", "clients/python"].map(|it| root().join(it));
+        let ours = ["guest-sdk/python", "clients/python"].map(|path| root().join(path));
         let ours = env::join_paths(ours).map_err(|error| Failure::Other(error.to_string()))?;
-        // One at a time, since many are called `main.py`. What they import may be exempt.
+        // Check the files separately, because many are named `main.py`. The modules that they import may be exempt.
         for source in sources {
             let mut mypy = at(top, "mypy", "--strict --follow-imports=silent --cache-dir");
             mypy.env("MYPYPATH", &ours).env("PYTHONPATH", &packages);
@@ -32,7 +32,7 @@ pub(super) fn python(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
     Ok(())
 }
 
-/// Installs what our Python imports into cargo's target folder, for the sake of its types, and answers where.
+/// Installs the Python dependencies for type checking into Cargo's target directory, and returns their path.
 fn python_packages() -> Result<PathBuf, Failure> {
     const TYPED: &str = "aiohttp==3.14.5";
     let folder = target_folder()?.join("lint").join(TYPED);
@@ -56,20 +56,20 @@ pub(super) fn script(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
     // The console's modules import each other, so one run checks them all, and their tests.
     let of_console = |file: &&str| file.starts_with("host/ui/") || file.starts_with("tests/ui/");
     let console: Vec<&str> = files.iter().copied().filter(of_console).collect();
-    // Each run reads the types of the standard library again, so the sources of a folder share one.
+    // Each run reads the types of the standard library again, so the sources of a directory share one.
     let mut folders = BTreeMap::<_, Vec<&str>>::new();
-    for source in sources.iter().copied().filter(|it| !of_console(it)) {
+    for source in sources.iter().copied().filter(|file| !of_console(file)) {
         folders
             .entry(Path::new(source).parent())
             .or_default()
             .push(source);
     }
     for together in folders.into_values().chain([console]) {
-        let together: Vec<PathBuf> = together.iter().map(|it| top.join(it)).collect();
+        let together: Vec<PathBuf> = together.iter().map(|file| top.join(file)).collect();
         let Some(source) = together.first() else {
             continue;
         };
-        // A template is checked where it will stand: beside the SDK.
+        // Check a template next to the SDK, as in a generated project.
         let sdk = root().join("guest-sdk/javascript");
         let client = root().join("clients/typescript/src/index.ts");
         let project = format!(
@@ -86,7 +86,7 @@ pub(super) fn script(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
     Ok(())
 }
 
-/// Installs the packages of `.ci/lint` into cargo's target folder, and answers where.
+/// Installs the packages of `.ci/lint` into Cargo's target directory, and returns their path.
 fn npm_packages() -> Result<PathBuf, Failure> {
     let folder = target_folder()?.join("lint");
     for name in ["package.json", "eslint.config.mjs", "tsconfig.base.json"] {
@@ -116,11 +116,13 @@ pub(super) fn go(top: &Path, files: &[&str]) -> Result<(), Failure> {
     clean.ok_or(Failure::Failed { what })
 }
 
-/// What `go vet`, which checks types too, finds in the package of a file, but for exempt files.
+/// Returns the findings of `go vet`, including type errors, for a file's package. Exempt files are omitted.
 fn vet(top: &Path, file: &Path) -> Result<String, Failure> {
     let sdk = root().join("guest-sdk/go");
     let folder = file.parent().unwrap_or(top);
-    let module = folder.ancestors().find(|it| it.join("go.mod").is_file());
+    let module = folder
+        .ancestors()
+        .find(|directory| directory.join("go.mod").is_file());
     let mut vet = at(module.unwrap_or(&sdk), "go", "vet");
     // Otherwise `net` needs the C compiler that this Go was built for.
     vet.env("CGO_ENABLED", "0");
@@ -159,7 +161,7 @@ pub(super) fn shell(top: &Path, files: &[&str]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether the program is there; in CI it has to be.
+/// Returns whether a program is installed. In CI, a missing program is an error.
 pub(super) fn has(program: &str, question: &str, install: &str) -> Result<bool, Failure> {
     match answers(Command::new(program).arg(question)) {
         true => Ok(true),

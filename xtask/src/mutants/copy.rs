@@ -1,4 +1,4 @@
-//! A copy of the workspace that holds every mutant beside what the product says.
+//! Creates a copy of the workspace that contains every mutant alongside the original code.
 
 use std::{
     cmp::Reverse,
@@ -11,26 +11,25 @@ use std::{
 use super::list::{Change, Mutant, SWITCH};
 use crate::{runs::Failure, workspace::root};
 
-/// A change that does not fit the sources, told so that whoever changed them can mend it.
-struct Misfit {
+/// A mutation whose quoted code does not occur exactly once in its source file.
+struct StaleMutation {
     mutant: &'static str,
     change: Change,
     found: usize,
 }
 
-impl fmt::Display for Misfit {
+impl fmt::Display for StaleMutation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Change { file, says, .. }, mutant) = (self.change, self.mutant);
         let times = match self.found {
-            0 => "no longer says".to_owned(),
-            found => format!("says {found} times"),
+            0 => "no match".to_owned(),
+            found => format!("{found} matches"),
         };
         write!(
             f,
-            "{file} {times} what the mutant {mutant} changes:\n    {says}\n  \
-             Write what the product says now, so much of it that it stands there once, into its entry in\n  \
-             tests/mutants/src/list/. `cargo xtask mutants --mutant {mutant}` tells whether the bug is\n  \
-             still caught."
+            "{file} has {times} for the code that the mutant {mutant} replaces:\n    {says}\n  Update its entry \
+             in tests/mutants/src/list/ to quote code that occurs exactly once.\n  Then run `cargo xtask mutants \
+             --mutant {mutant}` to check that the bug is still caught."
         )
     }
 }
@@ -45,7 +44,7 @@ pub(super) fn write(folder: &Path) -> Result<(), Failure> {
     mirror(Path::new(""), folder).map_err(|error| Failure::io("copy the sources", &error))
 }
 
-/// The changes that do not fit the sources. A file that is gone says nothing any more.
+/// Returns the mutations that no longer match the sources. A missing file matches nothing.
 fn misfits() -> Vec<String> {
     let mut misfits = Vec::new();
     for mutant in Mutant::ALL {
@@ -55,7 +54,7 @@ fn misfits() -> Vec<String> {
             let (mutant, change) = (mutant.name(), *change);
             if found != 1 {
                 misfits.push(
-                    Misfit {
+                    StaleMutation {
                         mutant,
                         change,
                         found,
@@ -68,7 +67,7 @@ fn misfits() -> Vec<String> {
     misfits
 }
 
-/// Makes `copy` what the folder `inside` the workspace is, mutants included.
+/// Mirrors the workspace directory `inside` to `copy`, with the mutants inserted.
 fn mirror(inside: &Path, copy: &Path) -> io::Result<()> {
     fs::create_dir_all(copy)?;
     let mut names = BTreeSet::new();
@@ -80,7 +79,7 @@ fn mirror(inside: &Path, copy: &Path) -> io::Result<()> {
             continue;
         }
         let (path, to) = (inside.join(&name), copy.join(&name));
-        // A link to a folder is one too: `guest-sdk/rust/wit` leads to the contract.
+        // Follow symbolic links to directories, such as `guest-sdk/rust/wit`.
         if entry.path().is_dir() {
             mirror(&path, &to)?;
         } else {
@@ -102,7 +101,7 @@ fn mirror(inside: &Path, copy: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What the copy holds in the place of a file.
+/// Returns the contents that a file has in the copy.
 fn with_mutants(path: &Path, contents: Vec<u8>) -> Vec<u8> {
     let Ok(text) = std::str::from_utf8(&contents) else {
         return contents;
@@ -132,16 +131,16 @@ fn with_mutants(path: &Path, contents: Vec<u8>) -> Vec<u8> {
     text.into()
 }
 
-/// The root of the crate that a source belongs to.
+/// Returns the root of the crate that a source belongs to.
 fn library(file: &str) -> PathBuf {
     let (package, _) = file.split_once("/src/").unwrap_or_default();
     Path::new(package).join("src/lib.rs")
 }
 
-/// Another version, so that cargo keeps what it compiles of the copy apart from the rest of its
-/// target folder. Mutants leave variables unused: nobody wants to read that.
+/// Rewrites the manifest with a different version, so that cargo keeps the copy's artifacts separate. Also silences
+/// warnings, because mutants leave variables unused.
 fn manifest(text: &str) -> String {
-    // Build metadata makes another version that still meets what the packages ask of each other.
+    // Build metadata changes the version but still satisfies the packages' version requirements.
     let version = concat!("\nversion = \"", env!("CARGO_PKG_VERSION"));
     text.replacen(version, &format!("{version}+mutants"), 1)
         .replacen(
@@ -151,7 +150,7 @@ fn manifest(text: &str) -> String {
         )
 }
 
-/// What the mutants ask. A process has one of them on, or none.
+/// Returns the source of the function that selects the active mutant. A process has at most one.
 fn switch() -> String {
     format!(
         "
@@ -164,7 +163,7 @@ pub(crate) fn mutant(name: &str) -> bool {{
     )
 }
 
-/// Where `text` says `words`; spaces and line breaks do not count.
+/// Returns the ranges where `words` occurs in `text`, ignoring whitespace.
 fn places(text: &str, words: &str) -> Vec<Range<usize>> {
     let letters = text
         .char_indices()
@@ -185,13 +184,13 @@ fn places(text: &str, words: &str) -> Vec<Range<usize>> {
     .collect()
 }
 
-/// `says` becomes `(if crate::mutant("name") { instead } else { says })`. What the product says stays
-/// where it is, so several mutants may change one place, and one may change a part of another's.
+/// Replaces `says` with `(if crate::mutant("name") { instead } else { says })`. The original code stays in place, so
+/// mutations may share a location or be nested.
 fn changed<'a>(text: &str, changes: impl Iterator<Item = &'a (&'a str, Change)>) -> String {
     let mut additions = Vec::new();
     for (name, change) in changes {
         for place in places(text, change.says) {
-            // The semicolon of a statement stays behind it.
+            // A statement's semicolon stays outside the inserted expression.
             let end = place.end - usize::from(change.says.ends_with(';'));
             let instead = change.instead.trim_end_matches(';');
             let begin = format!("(if crate::mutant(\"{name}\") {{ {instead} }} else {{ ");
@@ -199,7 +198,7 @@ fn changed<'a>(text: &str, changes: impl Iterator<Item = &'a (&'a str, Change)>)
             additions.push((end, false, Reverse(end), " })".to_owned()));
         }
     }
-    // What ends somewhere comes before what begins there, and the longer before what is in it.
+    // At the same offset, ends sort before starts, and an outer range starts before a nested one.
     additions.sort();
     let mut changed = String::new();
     let mut done = 0;
@@ -267,13 +266,13 @@ mod tests {
     fn a_misfit_says_what_to_do() {
         let change = change("a && b", "true");
         let (mutant, found) = ("one", 0);
-        let text = Misfit {
+        let text = StaleMutation {
             mutant,
             change,
             found,
         }
         .to_string();
-        assert!(text.contains("proto/src/core.rs no longer says"), "{text}");
+        assert!(text.contains("proto/src/core.rs has no match"), "{text}");
         assert!(text.contains("tests/mutants/src/list/"), "{text}");
     }
 }

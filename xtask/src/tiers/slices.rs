@@ -19,7 +19,8 @@ const HOSTILE: &[Program] = &[Node, Tests("--test hostile")];
 const LANGUAGES: &[Program] = &[Node, Tests("--test languages")];
 const RELEASES: &[Program] = &[Node, Tests("--test releases")];
 
-/// What only one slice builds, and keeps: the slice, where it is in cargo's target folder, and the minutes that it takes.
+/// The cached builds that only one slice needs: the slice, the path in Cargo's target directory, and the build time in
+/// minutes.
 pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
     ("aarch64", "aarch64-unknown-linux-gnu", 5),
     ("macos", "aarch64-apple-darwin", 5),
@@ -36,7 +37,7 @@ pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
 pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "cluster",
-        about: "members, recovery, snapshots, tenants and the rest with real processes",
+        about: "membership, recovery, snapshots, tenants and other multi-process tests",
         minutes: 7,
         programs: IT,
         rules: &[("tests/it", "")],
@@ -44,7 +45,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "machines",
-        about: "hosts with names, wrong clocks, full disks, limits and a proxy; the recipes of the manual",
+        about: "host names, wrong clocks, full disks, limits and a proxy; the manual's procedures",
         minutes: 3,
         programs: IT,
         rules: &[
@@ -62,7 +63,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "answers",
-        about: "answers through nodes that join, wait for memory or have a hung disk; overdue timers; what is reported",
+        about: "responses from nodes that are joining, lack memory or have a hung disk; overdue timers; reports",
         minutes: 4,
         programs: IT,
         rules: &[("tests/it", "answers::")],
@@ -70,7 +71,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "backups",
-        about: "backups to a real S3 server that is slow or away; kills at each step of backups and rollbacks",
+        about: "backups to a slow or unavailable S3 server; crashes at each step of backups and rollbacks",
         minutes: 8,
         programs: IT,
         rules: &[("tests/it", "backup_faults::"), ("tests/it", "rollback::")],
@@ -78,7 +79,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "messages",
-        about: "links and hooks through faults and floods, and what operators do with them",
+        about: "links and webhooks under faults and overload, and their administration",
         minutes: 6,
         programs: &[Node, Tests("--test it"), Tests("--test hostile")],
         rules: &[
@@ -99,7 +100,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "sim",
-        about: "the simulator: fixed seeds, runs that failed once, and fresh seeds",
+        about: "the simulator: fixed seeds, the regression corpus, and new seeds",
         minutes: 5,
         programs: &[Tests("--test sim")],
         rules: &[("tests/sim", "seeds::")],
@@ -123,7 +124,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "greedy",
-        about: "plugins that take all the time or memory that they may, beside a healthy fsm",
+        about: "plugins that use their full time or memory limit, alongside a healthy fsm",
         minutes: 4,
         programs: HOSTILE,
         rules: &[
@@ -166,7 +167,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "failpoints",
-        about: "nodes that fail at places in their code, diverge, or run another epoch",
+        about: "nodes that hit failpoints, diverge, or run another epoch",
         minutes: 3,
         programs: IT,
         rules: &[("tests/it", "divergence::"), ("tests/it", "epochs::")],
@@ -185,7 +186,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "languages",
-        about: "the SDKs: their pages, one state through all of them, `coracle dev`",
+        about: "the SDKs: their documentation, one state upgraded through every language, and `coracle dev`",
         minutes: 17,
         programs: &[Node, Tests("--test languages"), Tests("--bin xtask")],
         rules: &[("tests/languages", ""), ("xtask", "lint::planted::")],
@@ -212,7 +213,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "model",
-        about: "every state of small clusters, and the core beside the raft crate",
+        about: "model checking of small clusters, and differential tests against the raft crate",
         minutes: 3,
         programs: &[],
         rules: &[],
@@ -291,7 +292,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "flaws",
-        about: "the flaws of plugins that `coracle test` has to name",
+        about: "the plugin defects that `coracle test` must report",
         minutes: 4,
         programs: LANGUAGES,
         rules: &[("tests/languages", "flawed::")],
@@ -299,7 +300,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "endurance",
-        about: "ten million commands for each language, in flat memory",
+        about: "ten million commands for each language, without memory growth",
         minutes: 6,
         programs: LANGUAGES,
         rules: &[("tests/languages", "endurance::")],
@@ -323,7 +324,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "capacity-python",
-        about: "the same in Python",
+        about: "machines in Python fill their memory, are upgraded, and are drained",
         minutes: 16,
         programs: LANGUAGES,
         rules: &[("tests/languages", "capacity::python::")],
@@ -331,7 +332,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "mutants",
-        about: "every deliberate bug, which the tests have to notice",
+        about: "mutation tests: the tests must detect every deliberate bug",
         minutes: 4,
         programs: &[],
         rules: &[],
@@ -471,7 +472,7 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "portable",
-        about: "the program without what only Linux has",
+        about: "the build without Linux-specific features",
         minutes: 4,
         programs: IT,
         rules: &[],
@@ -505,7 +506,7 @@ pub(crate) const SLICES: &[Tier] = &[
 
 /// Runs tests of a mixed cluster with the program of a release.
 fn roll(suite: &Suite, tests: &[&Test], release: &str) -> Result<(), Failure> {
-    // Each test has nodes compile, and judges by whether any command fails meanwhile.
+    // Run the tests one at a time, because each makes nodes compile plugins and fails if any command fails meanwhile.
     let alone = ("RUST_TEST_THREADS", Path::new("1"));
     let program = releases::build(release)?;
     suite.run(tests, &[(releases::VARIABLE, &program), alone])

@@ -1,4 +1,4 @@
-//! The test programs of the workspace: built, asked for their tests, and run in parts.
+//! Builds the workspace's test binaries, lists their tests, and runs selected tests.
 
 use std::{
     fmt,
@@ -27,13 +27,13 @@ pub(crate) enum Program {
     Tests(&'static str),
 }
 
-/// One function that is a test.
+/// A test function.
 #[derive(Debug)]
 pub(crate) struct Test {
     pub(crate) program: PathBuf,
     /// How cargo selects its program, as in [`Program::Tests`].
     pub(crate) target: String,
-    /// The folder of its package, inside the workspace.
+    /// The directory of its package, inside the workspace.
     pub(crate) package: String,
     pub(crate) name: String,
     pub(crate) is_ignored: bool,
@@ -118,23 +118,32 @@ impl Suite {
                 name,
             }));
         }
-        // Cargo names them in the order in which they became ready.
+        // Cargo lists binaries in order of completion, which varies.
         tests.sort_by(|a, b| (&a.package, &a.program).cmp(&(&b.package, &b.program)));
         Ok(tests)
     }
 
-    /// Returns the tests whose names begin in one of these ways, whichever tier has them. Each way must have one.
+    /// Returns the tests, from any tier, whose names start with one of these prefixes. Fails if a prefix matches no
+    /// test.
     pub(crate) fn named(&self, beginnings: &[&str]) -> Result<Vec<&Test>, Failure> {
         for beginning in beginnings {
-            if !self.tests.iter().any(|it| it.name.starts_with(beginning)) {
+            if !self
+                .tests
+                .iter()
+                .any(|test| test.name.starts_with(beginning))
+            {
                 return Err(Failure::Other(format!("no test begins with `{beginning}`")));
             }
         }
-        let is_named = |test: &&Test| beginnings.iter().any(|it| test.name.starts_with(it));
+        let is_named = |test: &&Test| {
+            beginnings
+                .iter()
+                .any(|prefix| test.name.starts_with(prefix))
+        };
         Ok(self.tests.iter().filter(is_named).collect())
     }
 
-    /// Runs `tests` as cargo would, program by program, and goes on after one that fails.
+    /// Runs `tests` one binary at a time, and continues after a failure.
     pub(crate) fn run(&self, tests: &[&Test], variables: &[(&str, &Path)]) -> Result<(), Failure> {
         if tests.is_empty() {
             return Err(Failure::Other("no test was selected".into()));
@@ -163,7 +172,7 @@ impl Suite {
         passed.ok_or(Failure::Failed { what })
     }
 
-    /// The examples in doc comments, which are in no test program.
+    /// Runs the doc tests, which are not part of any test binary.
     pub(crate) fn run_doc_tests() -> Result<(), Failure> {
         step(
             "testing the examples in doc comments",
@@ -172,7 +181,7 @@ impl Suite {
     }
 }
 
-/// The package, the target and the file of the test program that a message of cargo is about.
+/// Extracts the package, target and path of a test binary from one of cargo's JSON messages.
 fn test_program(message: &str) -> Option<(String, String, PathBuf)> {
     let (profile, _) = message.split_once("\"profile\":{")?.1.split_once('}')?;
     profile.contains("\"test\":true").then_some(())?;
@@ -191,7 +200,9 @@ fn test_program(message: &str) -> Option<(String, String, PathBuf)> {
 
 fn names(program: &mut Command) -> Result<Vec<String>, Failure> {
     let listed = output(program.args(["--list", "--format", "terse"]))?;
-    let names = listed.lines().filter_map(|it| it.strip_suffix(": test"));
+    let names = listed
+        .lines()
+        .filter_map(|line| line.strip_suffix(": test"));
     Ok(names.map(str::to_owned).collect())
 }
 

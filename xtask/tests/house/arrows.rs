@@ -1,10 +1,10 @@
-//! Which crate may use which (docs/internals/design.md, "Crate dependencies").
+//! Checks the allowed dependencies between crates (docs/internals/design.md, "Crate dependencies").
 
 use std::collections::BTreeMap;
 
 use crate::metadata::{Package, packages};
 
-/// For each package that is no plugin, which others of ours it may use.
+/// The workspace crates that each non-plugin package may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
     ("coracle-proto", &[]),
     ("coracle-contract", &[]),
@@ -109,7 +109,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-transport",
         ],
     ),
-    // Its tests make certificates that are about to end.
+    // This crate's tests create certificates that are about to expire.
     (
         "coracle-it",
         &["coracle-client", "coracle-proto", "coracle-transport"],
@@ -182,14 +182,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// What a plugin may use, and its tests besides.
+/// The allowed dependencies of a plugin. Its tests may use a few more.
 const PLUGIN: &[&str] = &["coracle-guest"];
 const PLUGIN_TESTS: &[&str] = &["kv"];
 
-/// What the tests of every package may use.
+/// The crates that any package may use in tests.
 const TESTS: &[&str] = &["coracle-golden", "coracle-hostile"];
 
-/// Dependencies with a type or a runtime that must not spread: only these may use them directly.
+/// The dependencies whose types or runtime must stay contained, each with the crates that may use it directly.
 const KEPT_IN: &[(&str, &[&str])] = &[
     ("lsm-tree", &["coracle-store"]),
     ("redb", &["coracle-log"]),
@@ -232,7 +232,7 @@ const KEPT_IN: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The core, the contract and the driver neither keep time, nor draw lots, nor write logs, nor run anything.
+/// The crates that must not use clocks, randomness, logging or a runtime.
 const PURE: &[&str] = &["coracle-proto", "coracle-contract", "coracle-driver"];
 const IMPURE: &[&str] = &[
     "async-trait",

@@ -5,10 +5,10 @@ use std::fs;
 
 use crate::files::{files, none};
 
-/// Sources that read what others wrote.
+/// The source directories that decode external input.
 const READERS: &[&str] = &["host/", "guest-sdk/", "proto/src/"];
 
-/// What a decoder is known by.
+/// The source patterns that identify a decoder.
 const MARKS: &[&str] = &[
     "postcard::from_bytes",
     "take_from_bytes",
@@ -23,7 +23,7 @@ const TABLE: &str = "tests/fuzz/README.md";
 
 const TARGETS: &str = "tests/fuzz/tests/fuzz/";
 
-/// What stands between backticks in the rows of the table.
+/// Returns the backticked names in the table's rows.
 fn table() -> BTreeSet<String> {
     let text = fs::read_to_string(crate::root().join(TABLE)).expect("the table");
     let rows = text.lines().filter(|line| line.starts_with('|'));
@@ -31,7 +31,7 @@ fn table() -> BTreeSet<String> {
     spans.map(str::to_owned).collect()
 }
 
-/// The targets there are, as `part::name`.
+/// Returns all fuzz targets, as `part::name`.
 fn targets() -> BTreeSet<String> {
     let mut targets = BTreeSet::new();
     for file in files(&[".rs"]) {
@@ -60,9 +60,9 @@ fn the_table_of_fuzz_targets_names_them_all_and_no_others() {
     let targets = targets();
     assert!(!targets.is_empty(), "there are targets");
     let missing = targets.difference(&named);
-    let missing = missing.map(|it| format!("{TABLE} does not name the target {it}"));
+    let missing = missing.map(|target| format!("{TABLE} does not name the target {target}"));
     let gone = named.difference(&targets);
-    let gone = gone.map(|it| format!("{TABLE} names {it}, which is no target"));
+    let gone = gone.map(|target| format!("{TABLE} names {target}, which is no target"));
     none(missing.chain(gone).collect());
 }
 

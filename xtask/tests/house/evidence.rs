@@ -1,16 +1,15 @@
-//! The product and what proves it are apart: a release holds no mutant, no way in for a fuzzer, no
-//! test double and no failpoint.
+//! Checks that releases contain no test code: no mutants, fuzzing entry points, test doubles or failpoints.
 
 use crate::files::{File, files, none};
 use crate::metadata::{Package, packages};
 
-/// Folders of what is shipped.
+/// The directories of shipped code.
 const PRODUCT: &[&str] = &["guest-sdk/", "host/", "proto/"];
 
-/// Features for tests, and the package that may ask for them.
+/// The test-only features, each with the packages that may enable it.
 const FOR_TESTS: &[(&str, &[&str])] = &[("failpoints", &[]), ("fuzzing", &["coracle-fuzz"])];
 
-/// What may stand above `mod fuzzing;`: the feature, and a file of the fuzzer's.
+/// The attributes required above `mod fuzzing;`: the feature gate, and a path into the fuzz tests.
 const GUARD: &str = "#[cfg(feature = \"fuzzing\")]\n#[path = \"";
 const ENTRIES: &str = "/tests/fuzz/entries/";
 
@@ -31,7 +30,9 @@ fn only_the_tests_of_the_product_use_packages_for_tests() {
         let lines = uses.map(|used| format!("{} must not use {}", package.name, used.name));
         lines.collect::<Vec<_>>()
     };
-    let product = packages.iter().filter(|it| is_product(&it.folder));
+    let product = packages
+        .iter()
+        .filter(|package| is_product(&package.folder));
     none(product.flat_map(used).collect());
 }
 
@@ -40,10 +41,11 @@ fn features_for_tests_are_off() {
     for (feature, askers) in FOR_TESTS {
         for package in packages() {
             let mut asked = package.uses.iter().flat_map(|used| &used.features);
-            // The feature of `coracle` hands itself on to the node.
+            // `coracle` may forward its feature of the same name to the node.
             let others = package.features.iter().filter(|(name, _)| name != feature);
             let mut implied = others.flat_map(|(_, implied)| implied);
-            let turns_on = |it: &String| it == feature || it.ends_with(&format!("/{feature}"));
+            let turns_on =
+                |enabled: &String| enabled == feature || enabled.ends_with(&format!("/{feature}"));
             assert!(
                 askers.contains(&package.name.as_str())
                     || !asked.any(turns_on) && !implied.any(turns_on),

@@ -2,20 +2,20 @@
 
 use std::{fs, path::Path};
 
-/// Lines of a source file.
+/// The maximum number of lines in a source file.
 const MAX_LINES: usize = 800;
 
-/// Spelled apart, so that this file keeps its own rules.
+/// The markers of unfinished work. They are split so that this file passes the check.
 const UNFINISHED: &[&str] = &[
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
     concat!("db", "g!("),
 ];
 
-/// Types of these never leave their crate, so none is exported again.
+/// The dependencies whose types must not be re-exported.
 const KEPT: &[&str] = &["redb", "quinn", "wasmtime"];
 
-/// Module names that say nothing.
+/// Module names that are too vague to allow.
 const VAGUE: &[&str] = &[
     "util", "utils", "common", "helper", "helpers", "manager", "misc",
 ];
@@ -25,12 +25,12 @@ pub(crate) struct File {
     pub(crate) text: String,
 }
 
-/// The files with one of these endings.
+/// Returns the repository's files that have one of these suffixes.
 pub(crate) fn files(endings: &[&str]) -> Vec<File> {
     files_in(crate::root(), endings)
 }
 
-/// The files below `top` with one of these endings, named from there.
+/// Returns the files below `top` that have one of these suffixes, with paths relative to `top`.
 pub(crate) fn files_in(top: &Path, endings: &[&str]) -> Vec<File> {
     let mut files = Vec::new();
     collect(top, top, endings, &mut files);
@@ -39,7 +39,7 @@ pub(crate) fn files_in(top: &Path, endings: &[&str]) -> Vec<File> {
     files
 }
 
-/// Without git, so that it works on an unpacked archive too.
+/// Collects files recursively. It does not use git, so that it also works in an unpacked archive.
 fn collect(top: &Path, folder: &Path, endings: &[&str], files: &mut Vec<File>) {
     for entry in fs::read_dir(folder).expect("a folder of the workspace") {
         let entry = entry.expect("an entry of the workspace");
@@ -60,12 +60,12 @@ fn collect(top: &Path, folder: &Path, endings: &[&str], files: &mut Vec<File>) {
     }
 }
 
-/// Fails with all of them, each as `path:line: what`.
+/// Asserts that there are no findings, and otherwise prints each as `path:line: what`.
 pub(crate) fn none(found: Vec<String>) {
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
 }
 
-/// Each line of each file for which `rule` says what is wrong with it.
+/// Applies `rule` to every line of every file, and returns the findings.
 fn lines(files: &[File], rule: impl Fn(&str) -> Option<String>) -> Vec<String> {
     let check = |file: &File| {
         let lines = file.text.lines().enumerate();
@@ -106,7 +106,7 @@ fn sources_are_ascii() {
 
 #[test]
 fn every_module_says_what_it_is() {
-    // The tests of a module are told by the module.
+    // A test module is described by the module that it tests.
     let is_test = |file: &File| file.path.ends_with("/tests.rs") || file.path.contains("/tests/");
     let sources = files(&[".rs"]).into_iter().filter(|file| !is_test(file));
     let silent = sources.filter(|file| {
@@ -120,13 +120,13 @@ fn every_module_says_what_it_is() {
     );
 }
 
-/// What sentences are called in the sources, and what nobody asks of one.
+/// The identifiers that hold human-readable messages. Code must not branch on their text.
 const SENTENCES: &[&str] = &[
     "cause", "detail", "error", "failure", "message", "reason", "refusal", "words",
 ];
 const QUESTIONS: &[&str] = &["contains(", "starts_with(", "ends_with(", "split_once("];
 
-/// Where sentences are shown: there a hint is left out that the sentence has already.
+/// The code that displays messages. It may inspect a message to avoid repeating a hint.
 const SHOWN: &[&str] = &["host/crates/cli/src/", "host/crates/client/"];
 
 #[test]
@@ -136,7 +136,7 @@ fn nothing_that_decides_reads_a_sentence() {
         let asked = |word: &&&str| {
             QUESTIONS
                 .iter()
-                .any(|it| line.contains(&format!("{word}.{it}")))
+                .any(|method| line.contains(&format!("{word}.{method}")))
         };
         let word = SENTENCES.iter().find(asked)?;
         Some(format!("reads the sentence `{word}`: let it be data"))
@@ -222,7 +222,7 @@ fn paths_named_in_the_docs_exist() {
     }));
 }
 
-/// Whether it is meant as a path of this repository: it begins with one of its folders.
+/// Returns whether `text` looks like a repository path, based on its first directory.
 fn is_path(text: &str) -> bool {
     const FOLDERS: &[&str] = &[
         "docs/",
@@ -238,7 +238,7 @@ fn is_path(text: &str) -> bool {
     FOLDERS.iter().any(|folder| text.starts_with(folder))
         && text.chars().all(plain)
         && !text.ends_with(".wasm")
-        // That is a file of the reader's project.
+        // This path refers to the reader's own project.
         && text != "tests/test_main.py"
 }
 

@@ -7,7 +7,7 @@ use crate::files::{files, none};
 /// Sources whose encodings are stored, replicated or sent.
 const PRODUCT: &[&str] = &["host/", "proto/src/"];
 
-/// What an encoding is known by.
+/// The source patterns that identify an encoding.
 const MARKS: &[&str] = &["postcard::", "fn decode("];
 
 fn page() -> String {
@@ -29,7 +29,12 @@ fn every_encoding_is_in_the_table_of_formats() {
     });
     none(
         unlisted
-            .map(|file| format!("{}: list its format in docs/internals/formats.md", file.path))
+            .map(|file| {
+                format!(
+                    "{}: list its format in docs/internals/formats.md",
+                    file.path
+                )
+            })
             .collect(),
     );
 }

@@ -1,4 +1,4 @@
-//! Rules for the modules of the worker: their imports run one way, and one of them calls machines.
+//! Checks that the worker's modules have no import cycles, and that only one of them calls state machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,13 @@ const FOLDER: &str = "host/crates/driver/src/fsm/";
 /// The only module that may name the trait `Machine`.
 const CALLER: &str = "instance";
 
-/// The source of each module in the folder, with its own parts and without tests and comments.
+/// Returns the source of each module, including its submodules but without tests and comments.
 fn modules() -> BTreeMap<String, String> {
     let mut modules = BTreeMap::<String, String>::new();
     for file in files(&[".rs"]) {
         let inside = file.path.strip_prefix(FOLDER);
-        let Some(path) = inside.filter(|it| !it.contains("tests") && *it != "golden.rs") else {
+        let Some(path) = inside.filter(|path| !path.contains("tests") && *path != "golden.rs")
+        else {
             continue;
         };
         let name = path.split(['/', '.']).next().unwrap_or(path);
@@ -27,7 +28,7 @@ fn modules() -> BTreeMap<String, String> {
     modules
 }
 
-/// The words that follow `super::` or `fsm::`.
+/// Returns the words that follow `super::` or `fsm::`.
 fn imports(source: &str) -> BTreeSet<&str> {
     let paths = ["super::", "fsm::"].map(|prefix| source.split(prefix).skip(1));
     let first_words = paths.into_iter().flatten().filter(|rest| !rest.is_empty());
@@ -45,20 +46,20 @@ fn no_circle_of_imports_joins_the_modules_of_the_worker() {
     let mut hidden = Vec::new();
     for (name, source) in &modules {
         let (mut known, others): (BTreeSet<_>, BTreeSet<_>) =
-            (imports(source).into_iter()).partition(|it| modules.contains_key(*it));
-        // Others in lower case are a module's own parts.
-        if (others.iter()).any(|it| !it.starts_with(char::is_lowercase)) {
+            (imports(source).into_iter()).partition(|import| modules.contains_key(*import));
+        // Other lowercase names are the module's own submodules.
+        if (others.iter()).any(|import| !import.starts_with(char::is_lowercase)) {
             hidden.push(format!("{name}: import each item from its own module"));
         }
-        // A part of a module may import from that module.
+        // A submodule may import from its parent.
         known.remove(name.as_str());
         left.insert(name, known);
     }
     none(hidden);
-    // What imports nothing that is left, or is imported by nothing that is left, is in no circle.
+    // A module is not in a cycle if it imports no remaining module, or if no remaining module imports it.
     while let Some(free) = left.keys().copied().find(|name| {
-        left[name].iter().all(|it| !left.contains_key(it))
-            || left.values().all(|it| !it.contains(name))
+        left[name].iter().all(|import| !left.contains_key(import))
+            || left.values().all(|imports| !imports.contains(name))
     }) {
         left.remove(free);
     }
@@ -69,6 +70,6 @@ fn no_circle_of_imports_joins_the_modules_of_the_worker() {
 fn one_module_of_the_worker_calls_machines() {
     let modules = modules();
     let callers = modules.iter();
-    let callers = callers.filter(|(_, source)| words(source).any(|it| it == "Machine"));
-    assert_eq!(callers.map(|it| it.0).collect::<Vec<_>>(), [CALLER]);
+    let callers = callers.filter(|(_, source)| words(source).any(|word| word == "Machine"));
+    assert_eq!(callers.map(|module| module.0).collect::<Vec<_>>(), [CALLER]);
 }

@@ -1,4 +1,4 @@
-//! Imports in `host/crates/node/src/server` run downwards, by the table in its `mod.rs`.
+//! Checks that imports in `host/crates/node/src/server` follow the layers in the table in its `mod.rs`.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,22 @@ use crate::files::{File, files, none};
 
 const SERVER: &str = "host/crates/node/src/server/";
 
-/// What is only in builds for tests, and has its hooks in every layer.
+/// The test-only modules, which every layer may import.
 const HOOKS: &[&str] = &["failpoints", "fuzzing"];
 
-/// The row of each module in the table; 0 is the top.
+/// Returns the row of each module in the table; 0 is the top.
 fn rows(table: &str) -> BTreeMap<&str, usize> {
-    let rows = table.lines().filter_map(|it| it.strip_prefix("//! | `"));
+    let rows = table
+        .lines()
+        .filter_map(|line| line.strip_prefix("//! | `"));
     let cells = rows.filter_map(|row| row.split(" | ").next()).enumerate();
-    let modules = cells.flat_map(|(row, cell)| cell.split('`').step_by(2).map(move |it| (it, row)));
+    let modules =
+        cells.flat_map(|(row, cell)| cell.split('`').step_by(2).map(move |module| (module, row)));
     modules.filter(|(name, _)| !name.is_empty()).collect()
 }
 
-/// The modules of the server that a line names, in a file which is so many levels below it. An empty name stands for a list
-/// of them, or for something of `mod.rs` itself.
+/// Returns the server modules that a line refers to, in a file `depth` levels below the server module. An empty name
+/// represents an import list or an item of `mod.rs` itself.
 fn named(line: &str, depth: usize) -> Vec<&str> {
     let code = line.split("//").next().unwrap_or_default();
     let up = "super::".repeat(depth);
@@ -42,7 +45,11 @@ fn upward(file: &File, rows: &BTreeMap<&str, usize>) -> Vec<String> {
     let lines = product.unwrap_or_default().lines().zip(1..);
     let depth = path.split('/').count();
     let is_below = |name: &str| rows.get(name).is_some_and(|its| its > row);
-    let names = lines.flat_map(|(line, at)| named(line, depth).into_iter().map(move |it| (it, at)));
+    let names = lines.flat_map(|(line, at)| {
+        named(line, depth)
+            .into_iter()
+            .map(move |module| (module, at))
+    });
     let wrong = names.filter(|(name, _)| *name != own && !HOOKS.contains(name) && !is_below(name));
     wrong
         .map(|(name, at)| format!("{}:{at}: `{name}` is no module below `{own}`", file.path))
@@ -55,12 +62,17 @@ fn imports_in_the_server_run_downwards() {
     sources.retain(|file| file.path.starts_with(SERVER));
     let table = sources
         .iter()
-        .find(|it| it.path == format!("{SERVER}mod.rs"));
+        .find(|file| file.path == format!("{SERVER}mod.rs"));
     let rows = rows(&table.expect("the server has a mod.rs").text);
     let bad = File {
         path: format!("{SERVER}cluster/lag.rs"),
         text: "use super::super::router::Router;\nuse crate::server::{data, rpc};".into(),
     };
     assert_eq!(upward(&bad, &rows).len(), 2);
-    none(sources.iter().flat_map(|it| upward(it, &rows)).collect());
+    none(
+        sources
+            .iter()
+            .flat_map(|file| upward(file, &rows))
+            .collect(),
+    );
 }

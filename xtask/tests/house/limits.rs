@@ -1,11 +1,11 @@
-//! The numbers in the table of `docs/reference/limits.md` are those of the code.
+//! Checks that the values in `docs/reference/limits.md` match the code.
 
 use std::fs;
 
 use crate::files::{File, files, none};
 
-/// The fixed limits: how a row begins, and the name of its constant or field, by the place in which that is set.
-/// The first setting there counts, so a name that others have too needs its file.
+/// The fixed limits, grouped by source path: the start of each table row, and the name of its constant or field. The
+/// first definition under the path is used, so an ambiguous name needs the exact file.
 #[rustfmt::skip]
 const FIXED: &[(&str, &[(&str, &str)])] = &[
     ("host/crates/backup/src/", &[("manifest of a backup", "MAX_MANIFEST_BYTES")]),
@@ -113,16 +113,16 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ]),
 ];
 
-/// Where the limits of an fsm have their defaults, and where their ceilings.
+/// The files that define the defaults and the maximums of an fsm's limits.
 const DEFAULTS: &str = "host/crates/contract/src/limits.rs";
 const NEW_DEFAULTS: &str = "host/crates/node/src/config/defaults";
 const CEILINGS: &str = "host/crates/node/src/config/ceilings.rs";
 
-/// Where the two sizes are from which the code computes the ceilings that are no numbers.
+/// The files that define the two sizes from which the remaining maximums are computed.
 const FRAME: &str = "host/crates/transport/src/limits.rs";
 const FRAMING: &str = "host/crates/node/src/config/check.rs";
 
-/// A quantity of the page, such as `1,024` or `16 MiB`, in bytes or seconds.
+/// Parses a documented quantity, such as `1,024` or `16 MiB`, into bytes or seconds.
 fn quantity(text: &str) -> Option<u64> {
     let (number, unit) = text.split_once(' ').unwrap_or((text, ""));
     let unit = match unit {
@@ -136,24 +136,27 @@ fn quantity(text: &str) -> Option<u64> {
     Some(number.replace(',', "").parse::<u64>().ok()? * unit)
 }
 
-/// The value of an expression such as `16 << 20` or `Duration::from_secs(20 * 60)`.
+/// Returns the value of an expression such as `16 << 20` or `Duration::from_secs(20 * 60)`.
 fn evaluate(text: &str) -> Option<u64> {
     let text = text.trim_start_matches("Duration::from_secs(");
     let text = text.trim_end_matches([')', ',', ';']).replace('_', "");
     let (factors, shift) = text.split_once(" << ").unwrap_or((&text, "0"));
     let product: Option<u64> = factors
         .split(" * ")
-        .map(|it| it.parse::<u64>().ok())
+        .map(|factor| factor.parse::<u64>().ok())
         .product();
     Some(product? << shift.parse::<u32>().ok()?)
 }
 
-/// The first value that a source below `place` gives the constant or field `name`. Later ones are of tests, or of the past.
+/// Returns the first value of the constant or field `name` below `place`. Later values belong to tests or older
+/// versions.
 fn value(sources: &[File], place: &str, name: &str) -> Option<u64> {
     let sources = sources.iter().filter(|file| file.path.starts_with(place));
     let mut lines = sources.flat_map(|file| file.text.lines());
     lines.find_map(|line| {
-        let line = line.split_once("const ").map_or(line.trim(), |it| it.1);
+        let line = line
+            .split_once("const ")
+            .map_or(line.trim(), |parts| parts.1);
         let rest = line.strip_prefix(name)?;
         let rest = rest.strip_prefix(": ").or(rest.strip_prefix(" = "))?;
         evaluate(rest.rsplit(" = ").next()?)

@@ -14,7 +14,7 @@ mod released_links; // links to the manual in earlier releases
 
 use std::path::Path;
 
-/// The folder of the workspace.
+/// Returns the directory of the workspace.
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()

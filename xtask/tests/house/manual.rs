@@ -20,7 +20,7 @@ fn index() -> String {
     fs::read_to_string(crate::root().join(INDEX)).expect("the index")
 }
 
-/// The targets of a page's links within the repository.
+/// Returns the targets of a page's links within the repository.
 pub(crate) fn links(text: &str) -> impl Iterator<Item = &str> {
     let prose = text.split("```").step_by(2);
     let prose = prose.flat_map(|part| part.split('`').step_by(2));
@@ -29,7 +29,7 @@ pub(crate) fn links(text: &str) -> impl Iterator<Item = &str> {
     targets.filter(|target| !target.contains("://"))
 }
 
-/// The anchors of a page's headings, as GitHub makes them.
+/// Returns the anchors of a page's headings, as GitHub makes them.
 pub(crate) fn anchors(text: &str) -> impl Iterator<Item = String> {
     let headings = text.lines().filter(|line| line.starts_with('#'));
     headings.map(|line| {
@@ -135,9 +135,9 @@ fn the_reference_of_the_rust_client_has_each_public_function() {
     none(missing);
 }
 
-/// The package that a line would have a registry look up under one of our names.
+/// Returns the Coracle package that a line would fetch from a public registry, if any.
 ///
-/// Nothing is published, so such a name is a stranger's or may become one. Ours are installed from files.
+/// Coracle's packages are unpublished and installed from files, so a third party could own that name.
 fn fetched_by_our_name(line: &str) -> Option<&str> {
     const INSTALLERS: &[&str] = &[
         "pip install ",
@@ -169,7 +169,7 @@ fn fetched_by_our_name(line: &str) -> Option<&str> {
         let is_file = [".whl", ".tgz", ".deb"]
             .iter()
             .any(|suffix| word.contains(suffix));
-        // A name that is filled in could be any.
+        // A placeholder could expand to any name.
         let is_filled_in = word.starts_with('{') && word.contains('}');
         (word.starts_with("coracle") || is_filled_in) && !is_file
     })

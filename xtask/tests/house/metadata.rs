@@ -1,4 +1,4 @@
-//! The packages and what they use, as cargo knows them.
+//! Reads the workspace's packages and dependencies from `cargo metadata`.
 
 use std::{collections::BTreeMap, path::Path, process::Command};
 
@@ -6,24 +6,24 @@ use serde_json::Value;
 
 pub(crate) struct Package {
     pub(crate) name: String,
-    /// Relative to the workspace.
+    /// The package's directory, relative to the workspace.
     pub(crate) folder: String,
     pub(crate) uses: Vec<Use>,
-    /// What each of its features turns on.
+    /// The features that each feature enables.
     pub(crate) features: BTreeMap<String, Vec<String>>,
 }
 
 pub(crate) struct Use {
     pub(crate) name: String,
-    /// Whether it is a package of the workspace.
+    /// Whether the dependency is a workspace member.
     pub(crate) ours: bool,
-    /// Whether only tests have it.
+    /// Whether this is a dev-dependency.
     pub(crate) dev: bool,
-    /// The features it is wanted with.
+    /// The features enabled on the dependency.
     pub(crate) features: Vec<String>,
 }
 
-/// The packages of the workspace.
+/// Returns the packages of the workspace.
 pub(crate) fn packages() -> Vec<Package> {
     let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .current_dir(crate::root())
@@ -62,7 +62,10 @@ fn package(package: &Value) -> Package {
 }
 
 fn texts(value: &Value) -> Vec<String> {
-    list(value).iter().map(|it| text(it).to_owned()).collect()
+    list(value)
+        .iter()
+        .map(|item| text(item).to_owned())
+        .collect()
 }
 
 fn text(value: &Value) -> &str {
