@@ -1,10 +1,8 @@
-//! A simulated disk: everything that is allowed to go wrong, from a seed.
+//! A simulated disk with deterministic fault injection.
 //!
-//! What is written goes to a cache. A sync moves a file's cache to the platter; a power cut keeps
-//! of the rest what it likes: some writes and not others, parts of a write, in any order. Names
-//! are a folder's content and have a cache of their own, kept in order as journalling file
-//! systems do: a power cut keeps a prefix of the unsynced changes. Folders themselves are durable
-//! at once.
+//! Writes go to a cache, and a sync makes a file's cached writes durable. A power failure keeps an arbitrary subset of
+//! the unsynced writes, and may tear them. Directory entries have their own cache, which is ordered as in a journalling
+//! file system: a power failure keeps a prefix of the unsynced changes. Directories themselves are durable at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,26 +17,25 @@ const SECTOR_BYTES: usize = 512;
 /// A misdirected write lands at a multiple of this.
 const BLOCK_BYTES: usize = 4096;
 
-/// What goes wrong, once, with the operation it is set for.
+/// A fault that affects one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The power goes: this and everything after it fails until
-    /// [`crash`](MemoryDisk::crash) or [`restart`](MemoryDisk::restart).
+    /// The power fails. This and all later operations fail until [`crash`](MemoryDisk::crash) or
+    /// [`restart`](MemoryDisk::restart) is called.
     Crash,
     /// The next write fails, having written nothing.
     Write,
     /// The next read fails.
     Read,
-    /// The next sync of a file fails, and what was to be synced is dropped: the cache shows it
-    /// still, no later sync writes it.
+    /// The next file sync fails. The unsynced data stays visible in the cache, but no later sync writes it.
     Sync,
-    /// The next read gives one wrong bit; what is stored is right.
+    /// The next read returns a flipped bit. The stored data is unchanged.
     ReadFlip,
-    /// The next write lands at another block of its file, and not where it should.
+    /// The next write goes to the wrong block of its file.
     Misdirect,
 }
 
-/// The disk. Clones share it.
+/// An in-memory disk. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryDisk(Arc<Mutex<State>>);
 
@@ -50,7 +47,7 @@ struct State {
     durable_names: BTreeMap<PathBuf, u64>,
     renames: Vec<NameChange>,
     next_file: u64,
-    /// Files opened before the last crash are of an older life, and dead.
+    /// The incarnation number. Handles that were opened before the last crash are invalid.
     life: u64,
     dead: bool,
     operations: u64,
@@ -68,7 +65,7 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Content {
-    /// How many hold it open.
+    /// The number of open handles.
     handles: usize,
     cache: Vec<u8>,
     platter: Vec<u8>,
@@ -81,7 +78,7 @@ enum Change {
     SetLen(usize),
 }
 
-/// A name that now means this file, or none.
+/// An unsynced change that points a name at a file or removes the name.
 #[derive(Debug, Clone)]
 struct NameChange {
     bindings: Vec<(PathBuf, Option<u64>)>,
@@ -108,7 +105,7 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Cuts the power: open files die, and of what was not synced the seed decides what is left.
+    /// Simulates a power failure. Open handles become invalid, and `seed` decides which unsynced writes survive.
     pub fn crash(&self, seed: u64) {
         let mut state = self.state();
         let mut random = Random(seed);
@@ -126,25 +123,25 @@ impl MemoryDisk {
         state.revive();
     }
 
-    /// Kills the process: open files die, the cache stays.
+    /// Simulates a process crash. Open handles become invalid, but cached writes survive.
     pub fn restart(&self) {
         self.state().revive();
     }
 
-    /// Sets a fault for the operation after the next `operations` ones it can happen to.
+    /// Schedules `fault` to occur after `operations` more operations to which it applies.
     pub fn fail_after(&self, operations: u64, fault: Fault) {
         let mut state = self.state();
         state.fault = Some((state.operations + operations, fault));
     }
 
-    /// Takes back a fault that did not happen yet.
+    /// Cancels a scheduled fault.
     pub fn clear_fault(&self) {
         let mut state = self.state();
         state.fault = None;
         (state.flip_next, state.misdirect_next) = (false, false);
     }
 
-    /// An empty disk takes the place of this one; open files die.
+    /// Replaces the disk with an empty one. Open handles become invalid.
     pub fn wipe(&self) {
         let mut state = self.state();
         state.folders.clear();
@@ -156,33 +153,33 @@ impl MemoryDisk {
         state.revive();
     }
 
-    /// The files there are.
+    /// Returns the paths of all files.
     pub fn files(&self) -> Vec<PathBuf> {
         self.state().names.keys().cloned().collect()
     }
 
-    /// Bytes in all files.
+    /// Returns the total size of all files.
     pub fn used_bytes(&self) -> u64 {
         self.state().used_bytes()
     }
 
-    /// From now on syncs of this file, or of all files in this folder, succeed without doing
-    /// anything; `None`: all are honest.
+    /// Makes syncs of this file, or of all files in this directory, succeed without effect. `None` restores normal
+    /// syncs.
     pub fn set_lying(&self, path: Option<&Path>) {
         self.state().lying = path.map(Path::to_owned);
     }
 
-    /// Writes so far that landed elsewhere.
+    /// Returns the number of misdirected writes so far.
     pub fn misdirected_writes(&self) -> u64 {
         self.state().misdirected
     }
 
-    /// Bytes that fit; `None`: any number.
+    /// Sets the capacity in bytes. `None` means unlimited.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
     }
 
-    /// Turns one bit of a file, in the cache and on the platter. `false` if it is not that long.
+    /// Flips one bit in both the cached and the durable contents of a file. Returns false if the file is too short.
     pub fn flip_bit(&self, path: &Path, bit: u64) -> bool {
         let mut state = self.state();
         let Some(content) = state.content(path) else {
@@ -205,7 +202,7 @@ impl MemoryDisk {
         state.content(path).map(|content| content.cache.clone())
     }
 
-    /// Replaces a file's bytes, durably: somebody restored an old copy.
+    /// Durably replaces a file's contents, as if an old copy had been restored.
     pub fn restore(&self, path: &Path, bytes: &[u8]) {
         let mut state = self.state();
         if let Some(content) = state.content(path) {
@@ -215,7 +212,7 @@ impl MemoryDisk {
         }
     }
 
-    /// Operations so far; what [`fail_after`](Self::fail_after) counts.
+    /// Returns the number of operations so far, as counted by [`fail_after`](Self::fail_after).
     pub fn operations(&self) -> u64 {
         self.state().operations
     }
@@ -245,12 +242,15 @@ impl State {
 
     fn lies_to(&self, file: u64) -> bool {
         let lying = self.lying.iter();
-        let mut names =
-            lying.flat_map(|path| self.names.iter().filter(move |it| it.0.starts_with(path)));
+        let mut names = lying.flat_map(|path| {
+            self.names
+                .iter()
+                .filter(move |entry| entry.0.starts_with(path))
+        });
         names.any(|(_, id)| *id == file)
     }
 
-    /// Where a write of these bytes really goes, in a file of this length.
+    /// Applies any pending misdirection to a write into a file of length `len`.
     fn aim(&mut self, at: usize, mut data: Vec<u8>, len: usize) -> Change {
         let blocks = (len / BLOCK_BYTES) as u64;
         if blocks < 2 || !std::mem::take(&mut self.misdirect_next) {
@@ -272,7 +272,7 @@ impl State {
         self.files.get_mut(id)
     }
 
-    /// Counts an operation and lets the fault happen if its time has come.
+    /// Counts an operation, and triggers the scheduled fault if it is due.
     fn begin(&mut self, operation: Operation) -> io::Result<()> {
         if self.dead {
             return Err(no_power());
@@ -308,7 +308,7 @@ impl State {
         self.renames.push(change);
     }
 
-    /// Forgets files that have no name, not even after a power cut, and that nobody holds open.
+    /// Frees the files that are not open and have no name, including names that a power failure could restore.
     fn forget_unnamed(&mut self) {
         let renamed = self.renames.iter().flat_map(|change| &change.bindings);
         let renamed = renamed.filter_map(|(_, file)| *file);
@@ -345,7 +345,7 @@ impl Content {
         }
     }
 
-    /// Keeps nothing, all, whole writes or sectors of what was not synced.
+    /// Keeps a random part of the unsynced data: none, all, some whole writes or some sectors.
     fn lose_power(&mut self, random: &mut Random) {
         let mood = random.below(4);
         for change in std::mem::take(&mut self.unsynced) {

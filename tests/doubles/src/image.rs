@@ -1,4 +1,5 @@
-//! Images of a native machine: its bytes, spread thinly over pages so that a small state has several.
+//! Memory images of the native state machine. Each page holds few bytes, so that even a small state spans several
+//! pages.
 
 use std::sync::Arc;
 
@@ -8,10 +9,10 @@ use coracle_contract::{FailureClass, Fault, Generation, Image, PAGE_BYTES, Page,
 /// Bytes of the state in one page.
 const PIECE: usize = 200;
 
-/// Pages that never change, as a plugin's constants.
+/// The number of pages that never change, like a plugin's constants.
 const CONSTANT: usize = 6;
 
-/// The pages of an instance as of its last freeze, each with when it has changed.
+/// The pages of an instance at its last freeze, each with the generation in which it last changed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NativeImage {
     len: usize,
@@ -21,7 +22,7 @@ pub(crate) struct NativeImage {
 }
 
 impl NativeImage {
-    /// The image that follows this one.
+    /// Returns the next image, which contains `state` and `rows`.
     pub(crate) fn then(&self, state: &[u8], rows: Option<Rows>) -> Self {
         let generation = Generation(self.generation.0 + 1);
         let constants = std::iter::repeat_n(&b"constant"[..], CONSTANT);
@@ -41,7 +42,7 @@ impl NativeImage {
 
     pub(crate) fn state(&self) -> Vec<u8> {
         let pieces = self.pages.iter().skip(CONSTANT);
-        pieces.flat_map(|it| &it.0).copied().collect()
+        pieces.flat_map(|page| &page.0).copied().collect()
     }
 
     pub(crate) fn load(outline: &[u8], pages: &mut dyn Pages) -> Result<Arc<dyn Image>, Fault> {
@@ -79,8 +80,8 @@ impl Image for NativeImage {
     fn changed_since(&self, older: Generation) -> Vec<u32> {
         let pages = (0..).zip(&self.pages);
         pages
-            .filter(|(_, it)| it.1 > older)
-            .map(|it| it.0)
+            .filter(|(_, page)| page.1 > older)
+            .map(|page| page.0)
             .collect()
     }
 

@@ -1,13 +1,24 @@
-//! A small key-value machine without a sandbox, and with every kind of failure on demand.
+//! A small key-value state machine that runs without a sandbox and can fail in every way on demand.
 //!
-//! Commands: `put KEY VALUE`, `get KEY`, `del KEY`, `cas KEY OLD NEW`, `add KEY NUMBER`, `append KEY
-//! VALUE`, `time`, `random`, `who`; failing: `trap`, `fuel`, `memory`, `stack`, `miscount`, `trap-in-group`
-//! (only if it is not alone), `host-fault` (only where it is not stood: [`NativeKvs::set_immune`]). Queries: `get KEY`, `len`, `time`, `history` (a digest of all that
-//! this instance went through), `spoil KEY` (which writes), `trap`, `fuel`. Settings: `init=refuse|trap`,
-//! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
-//! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has),
-//! `methods` (it has methods, timers and events: see `kv/methods.rs`), `rows` (and tables: see `kv/rows.rs`),
-//! `messages` (and sends: see `kv/messages.rs`), `declared` (and declares tables: see `kv/declared.rs`).
+//! Commands: `put KEY VALUE`, `get KEY`, `del KEY`, `cas KEY OLD NEW`, `add KEY NUMBER`, `append KEY VALUE`, `time`,
+//! `random` and `who`.
+//!
+//! Failing commands: `trap`, `fuel`, `memory`, `stack`, `miscount`, `trap-in-group` (only in a batch with other
+//! commands) and `host-fault` (unless disabled by [`NativeKvs::set_immune`]).
+//!
+//! Queries: `get KEY`, `len`, `time`, `history` (a digest of all calls to this instance), `spoil KEY` (which writes),
+//! `trap` and `fuel`.
+//!
+//! Settings:
+//!
+//! - `init=refuse|trap`, `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault` and `apply=trap` make the
+//!   named call fail.
+//! - `version=TEXT` adds a prefix to the results of `get`.
+//! - `caller=ask` requests one command per call, together with its caller.
+//! - `memory_mib=NUMBER` sets the reported memory use.
+//! - `methods` enables methods, timers and events (`kv/methods.rs`).
+//! - `rows` adds tables (`kv/rows.rs`), `messages` adds messages (`kv/messages.rs`), and `declared` adds declared
+//!   tables (`kv/declared.rs`).
 
 pub mod declared;
 mod messages;
@@ -33,14 +44,14 @@ use crate::image::NativeImage;
 /// Bytes of state read or written at once.
 const CHUNK: usize = 16 << 10;
 
-/// A reader twin that has applied a multiple of so many commands cannot undo its queries.
+/// A query instance cannot undo its queries when the number of applied commands is a multiple of this.
 const UNDONE_UNTIL: u64 = 16;
 
-/// Makes [`NativeKv`] instances, for the plugins it is told to have.
+/// A factory for [`NativeKv`] instances, with a configurable set of available plugins.
 #[derive(Debug, Default)]
 pub struct NativeKvs {
     absent: std::sync::Mutex<Vec<Digest>>,
-    /// Epochs above it are not known, unless it is 0.
+    /// The newest supported epoch. 0 means that all epochs are supported.
     newest_epoch: AtomicU32,
     immune: Arc<AtomicBool>,
     flaw: Arc<AtomicU32>,
@@ -51,12 +62,12 @@ pub struct NativeKvs {
 }
 
 impl NativeKvs {
-    /// Has every plugin.
+    /// Creates a factory for which every plugin is available.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether it has this plugin from now on.
+    /// Sets whether a plugin is available.
     pub fn set_present(&self, plugin: Digest, present: bool) {
         let mut absent = self.absent();
         absent.retain(|other| *other != plugin);
@@ -65,38 +76,38 @@ impl NativeKvs {
         }
     }
 
-    /// Knows no epoch above this one from now on.
+    /// Sets the newest supported epoch.
     pub fn set_newest_epoch(&self, epoch: u32) {
         self.newest_epoch.store(epoch, Ordering::Relaxed);
     }
 
-    /// Whether `host-fault` does nothing here from now on, as on a host that has what another one lacks.
+    /// Sets whether the command `host-fault` is harmless here, so that it can fail on only some hosts.
     pub fn set_immune(&self, immune: bool) {
         self.immune.store(immune, Ordering::Relaxed);
     }
 
-    /// From now on the command `astray` is answered with this number, unless it is 0: the replicas here diverge. The command
-    /// `aside` has them diverge in a way that only their images show.
+    /// Makes replicas diverge, unless `flaw` is 0. The command `astray` then returns `flaw`, and the command `aside`
+    /// causes a difference that only memory images reveal.
     pub fn set_flaw(&self, flaw: u32) {
         self.flaw.store(flaw, Ordering::Relaxed);
     }
 
-    /// Whether there is no memory for a further instance from now on.
+    /// Sets whether creating an instance fails for lack of memory.
     pub fn set_starved(&self, starved: bool) {
         self.starved.store(starved, Ordering::Relaxed);
     }
 
-    /// Whether its instances can be frozen. All replicas of an fsm must be told the same, before it is created.
+    /// Sets whether instances support memory images. All replicas of an fsm need the same value before it is created.
     pub fn set_imaged(&self, imaged: bool) {
         self.imaged.store(imaged, Ordering::Relaxed);
     }
 
-    /// Where its instances keep their rows. Only the first store counts.
+    /// Sets the store for the instances' rows. Only the first call has an effect.
     pub fn set_store(&self, store: Arc<dyn Store>) {
         self.store.get_or_init(|| store);
     }
 
-    /// Calls of `apply` and `call` so far, on all its instances.
+    /// Returns the number of calls of `apply` and `call` on all instances.
     pub fn calls(&self) -> u32 {
         self.calls.load(Ordering::Relaxed)
     }
@@ -143,7 +154,7 @@ impl NativeKvs {
     }
 }
 
-/// One instance.
+/// An instance of the key-value state machine.
 #[derive(Debug)]
 pub struct NativeKv {
     map: BTreeMap<String, String>,
@@ -151,9 +162,9 @@ pub struct NativeKv {
     schema: Option<Arc<Schema>>,
     variant: Option<declared::Variant>,
     settings: BTreeMap<String, String>,
-    /// Everything this instance went through, one after the other.
+    /// A running digest of all calls to this instance.
     history: [u8; 32],
-    /// Its last one, if it is imaged.
+    /// The last memory image, if images are enabled.
     image: Option<NativeImage>,
     calls: Arc<AtomicU32>,
     fuel: u64,
@@ -373,11 +384,11 @@ impl Machine for NativeKv {
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
         self.usable()?;
         self.pay_for_state()?;
-        // As a guest's allocator would remember it.
+        // Taking a snapshot changes the instance, as it changes the allocator of a real guest.
         self.went_through(environment, b"snapshot");
         let state = postcard::to_stdvec(&self.map).expect("invariant: plain data encodes");
         let (first, second) = state.split_at(state.len() / 2);
-        // As a guest that does not come back from the call.
+        // Behave like a guest whose call did not return.
         self.poisoned = true;
         write_all(sink, first)?;
         self.fail_if_set("snapshot")?;
@@ -515,7 +526,7 @@ impl NativeKv {
         self.history = hasher.finalize().into();
     }
 
-    /// Saving or restoring a key costs a unit.
+    /// Charges one unit of fuel for each key that is saved or restored.
     fn pay_for_state(&mut self) -> Result<(), Fault> {
         match self.map.len() as u64 > self.limits.state_fuel_per_mib {
             true => Err(self.fail(FailureClass::Fuel)),
@@ -548,7 +559,7 @@ impl NativeKv {
     }
 }
 
-/// All of a source.
+/// Reads a source to its end.
 fn read_all(source: &mut dyn Source) -> Result<Vec<u8>, Fault> {
     let mut state = Vec::new();
     loop {
@@ -560,7 +571,7 @@ fn read_all(source: &mut dyn Source) -> Result<Vec<u8>, Fault> {
     }
 }
 
-/// All of this into a sink.
+/// Writes all of `state` to a sink.
 fn write_all(sink: &mut dyn Sink, state: &[u8]) -> Result<(), Fault> {
     state
         .chunks(CHUNK)

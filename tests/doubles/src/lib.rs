@@ -1,5 +1,5 @@
-//! Test doubles: a simulated disk and store in the place of real ones, and a key-value machine in the place of
-//! a sandboxed plugin. All fail on demand.
+//! Test doubles with fault injection: a simulated disk, an in-memory row store, and a key-value state machine that
+//! replaces a sandboxed plugin.
 
 pub mod disk;
 mod image;

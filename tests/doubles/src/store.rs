@@ -11,10 +11,10 @@ use coracle_contract::rows::{
     Changes, Entries, Live, Store, StoreError, Tree, TreeFile, TreeFiles,
 };
 
-/// A tree keeps so many deletions and rows of cleared tables, as one on disk does until a merge.
+/// The maximum number of tombstones and rows of cleared tables that a tree keeps, like an on-disk tree before a merge.
 const MAX_DEAD: usize = 64;
 
-/// Makes trees in memory, and runs out of room on demand.
+/// A store of in-memory trees that can simulate a full disk.
 #[derive(Debug)]
 pub struct MemoryStore {
     flush_bytes: u64,
@@ -30,7 +30,7 @@ struct MemoryTree {
 }
 
 impl MemoryStore {
-    /// Makes a store in which a flush is due at so many bytes. With 1, each write flushes the one before it.
+    /// Creates a store in which a flush is due at `flush_bytes`. With 1, each write flushes the previous one.
     pub fn new(flush_bytes: u64) -> Arc<Self> {
         let full = Arc::default();
         Arc::new(Self {
@@ -58,7 +58,7 @@ impl MemoryStore {
         })
     }
 
-    /// Makes every flush fail for lack of room from now on, or ends that.
+    /// Sets whether flushes fail for lack of disk space.
     pub fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }
@@ -103,7 +103,7 @@ impl Tree for MemoryTree {
         let found = self
             .places
             .range::<[u8], _>((Included(start), Excluded(end)));
-        let mut found = Vec::from_iter(found.map(|(place, it)| (place.clone(), it.clone())));
+        let mut found = Vec::from_iter(found.map(|(place, value)| (place.clone(), value.clone())));
         if is_reverse {
             found.reverse();
         }
@@ -116,10 +116,10 @@ impl Tree for MemoryTree {
         }
         let (mut next, copy) = (self.clone(), Bytes::copy_from_slice);
         next.places
-            .extend(changes.map(|(place, it)| (copy(place), it.map(copy))));
+            .extend(changes.map(|(place, value)| (copy(place), value.map(copy))));
         if next.places.len() > live.rows as usize + MAX_DEAD {
             next.places
-                .retain(|place, it| it.is_some() && live.has(place));
+                .retain(|place, value| value.is_some() && live.has(place));
         }
         Ok(Arc::new(next))
     }

@@ -1,24 +1,24 @@
-//! What clients ask of a key, and what a single copy would answer.
+//! The operations on a key, and their sequential semantics.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
 
-/// What a client asks of one key.
+/// An operation on one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     /// Sets the value.
     Put(String),
-    /// Adds to the end of the value, which is empty if there is none; answers the new value.
+    /// Appends to the value and returns the new value. A missing value counts as empty.
     Append(String),
-    /// Adds to the value as a number, which is 0 if there is none; answers the sum.
+    /// Adds to the numeric value and returns the sum. A missing value counts as 0.
     Add(i64),
     /// Sets the value if it is `old`.
     Cas {
-        /// What it must be.
+        /// The expected value.
         old: String,
-        /// What it becomes.
+        /// The new value.
         new: String,
     },
     /// Removes the value.
@@ -29,36 +29,36 @@ pub enum Action {
     Read(ReadKind),
 }
 
-/// What was asked of a query.
+/// The consistency level of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadKind {
-    /// Sees everything answered before it began; by a round of the quorum.
+    /// Sees every operation that completed before the query began. A quorum confirms the read.
     Linearizable,
-    /// The same promise, by the leader's lease.
+    /// A linearizable read that relies on the leader's lease.
     Lease,
-    /// A prefix of the log.
+    /// Sees some prefix of the log.
     Stale {
-        /// Everything answered so many nanoseconds before it began is in it.
+        /// The read sees every operation that completed at least this many nanoseconds before it began.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_staleness: Option<u64>,
-        /// At least so long (what the client saw last: its reads never go back).
+        /// The minimum index to see. Clients pass the last index they saw, which makes their reads monotonic.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         min_index: Option<u64>,
     },
 }
 
-/// What an action does to a value, and what it answers.
+/// The new value and the response that an action produces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Results {
-    /// The value after it; `None`: no value.
+    /// The value after the action, or `None` if the key is absent.
     pub value: Option<String>,
     /// The answer.
     pub outcome: Outcome,
 }
 
 impl Action {
-    /// Does it on a single copy: `value` is what the key has before.
+    /// Applies the action to a key whose current value is `value`.
     pub fn apply(&self, value: Option<&str>) -> Results {
         let set = |value: String, outcome| Results {
             value: Some(value),
@@ -96,22 +96,22 @@ impl Action {
         }
     }
 
-    /// Whether it is a query and so has no entry in the log.
+    /// Returns whether the action is a query, and so has no log entry.
     pub fn is_query(&self) -> bool {
         matches!(self, Self::Read(_))
     }
 
-    /// Whether it may be answered with old state.
+    /// Returns whether the action may read stale state.
     pub fn is_stale(&self) -> bool {
         matches!(self, Self::Read(ReadKind::Stale { .. }))
     }
 
-    /// Whether it never changes the value.
+    /// Returns whether the action never changes the value.
     pub fn only_reads(&self) -> bool {
         matches!(self, Self::Get | Self::Read(_))
     }
 
-    /// As the body of a command or a query: `put KEY VALUE`, `get KEY`.
+    /// Formats the action as the body of a command or query, such as `put KEY VALUE`.
     pub fn body(&self, key: &str) -> String {
         match self {
             Self::Put(value) => format!("put {key} {value}"),
@@ -123,7 +123,7 @@ impl Action {
         }
     }
 
-    /// The command that has this body, and its key. `None`: it is no command of one key.
+    /// Parses a command body into its key and action. Returns `None` if it is not a single-key command.
     pub fn parse(body: &str) -> Option<(&str, Self)> {
         let words: Vec<_> = body.split(' ').collect();
         let action = match words[..] {

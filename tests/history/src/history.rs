@@ -1,4 +1,4 @@
-//! A history, and its form in a file: one JSON record a line.
+//! Client histories and their file format, which has one JSON record per line.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};
@@ -7,38 +7,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Operation, Session};
 
-/// Of the format of a file.
+/// The version of the file format.
 const VERSION: u32 = 1;
 
-/// Bytes of a line, beyond which it is no record of ours.
+/// The maximum length of a line, in bytes.
 const MAX_LINE: u64 = 16 << 20;
 
-/// What the clients of one run saw.
+/// The operations that the clients of one run observed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
-    /// Where it comes from, for people: a seed, a scenario.
+    /// A human-readable source, such as a seed or a scenario.
     pub origin: String,
     /// The operations, in any order.
     pub operations: Vec<Operation>,
-    /// The committed commands of all groups, in any order, from the first to beyond all that was
-    /// answered. `None`: not known; then unknown operations may or may not have happened, and the
-    /// order within an entry is worked out from the answers.
+    /// The committed commands of all groups, in any order, from the first through at least the last acknowledged one.
+    ///
+    /// `None` means that the log is unavailable. Operations with unknown outcomes then may or may not have happened,
+    /// and the order within an entry is inferred from the responses.
     pub log: Option<Vec<Logged>>,
 }
 
 /// A committed command that reached the state machine, or repeated one that did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logged {
-    /// In which group.
+    /// The group whose log contains the command.
     pub group: String,
-    /// Index of its entry.
+    /// The index of the command's entry.
     pub index: u64,
-    /// Its place within the entry.
+    /// The command's position within the entry.
     pub ordinal: u32,
-    /// Its idempotency key. Only the first with a key takes effect.
+    /// The idempotency key. Only the first command with a given key takes effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<Session>,
-    /// Its body, as [`Action::body`](crate::Action::body) has it; others touch no key.
+    /// The body, in the format of [`Action::body`](crate::Action::body). A body in any other format affects no key.
     pub body: String,
 }
 
@@ -60,19 +61,19 @@ struct Header {
     log: bool,
 }
 
-/// Why a file is no history.
+/// An error from reading a history file.
 #[derive(Debug)]
 pub enum FormatError {
-    /// It cannot be read.
+    /// The file cannot be read.
     Io(io::Error),
     /// A line is not a record.
     Line {
-        /// Which, from 1.
+        /// The line number, starting at 1.
         line: u64,
-        /// What is wrong with it.
+        /// The reason why the line is invalid.
         reason: String,
     },
-    /// It is a history of no operation: there is nothing to judge.
+    /// The history contains no operations.
     Empty,
 }
 
@@ -95,7 +96,7 @@ impl From<io::Error> for FormatError {
 }
 
 impl History {
-    /// Writes it, one record a line.
+    /// Writes the history, one record per line.
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
         line(
             to,
@@ -114,7 +115,7 @@ impl History {
         to.flush()
     }
 
-    /// Reads what was [written](Self::write).
+    /// Reads a history in the format of [`write`](Self::write).
     pub fn read(from: &mut impl BufRead) -> Result<Self, FormatError> {
         let mut history = None;
         let mut number = 0;

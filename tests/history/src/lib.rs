@@ -1,18 +1,17 @@
-//! What clients of a key-value state machine saw, and whether a single copy could have shown it.
+//! A linearizability checker for the client histories of a key-value state machine.
 //!
-//! A harness (the simulator, or a test with real processes) gives each client a [`Recorder`], joins
-//! them to a [`History`], adds the committed log if it has it, and calls [`check`]. The same
-//! history, [saved](History::write) one record a line, is checked by `coracle-check FILE`.
+//! A harness (the simulator, or a test with real processes) gives each client a [`Recorder`], merges the records into a
+//! [`History`], adds the committed log if available, and calls [`check`]. `coracle-check FILE` checks a
+//! [saved](History::write) history.
 //!
-//! Two checks that share the [model](Action::apply), but not their way through a history, must agree:
+//! Two checks must both pass. They share the [model](Action::apply) but use different algorithms:
 //!
-//! - the [witness](check_witness): the log's own order explains every result, and respects who was
-//!   answered before who asked. It sees all keys of a group at once and costs a sort;
-//! - the [search](check_search): per key, some order explains every result, whatever the log says.
-//!   It knows nothing of indexes. What it cannot decide within its bounds is a violation.
+//! - The [witness check](check_witness) verifies that the log order explains every result and respects real-time order.
+//!   It covers all keys of a group at once, at the cost of a sort.
+//! - The [search](check_search) looks for any order that explains the results of each key, without using indexes.
+//!   Exceeding its limits counts as a violation.
 //!
-//! Values are only worth checking if they differ: every `put`, `append` and `cas` writes a value of
-//! its own.
+//! For the checks to be effective, every `put`, `append` and `cas` must write a unique value.
 
 mod action;
 mod history;
@@ -35,7 +34,7 @@ pub use violation::{Report, Rule, Violation};
 
 use place::Places;
 
-/// Checks a history both ways.
+/// Runs both the witness check and the search.
 pub fn check(history: &History) -> Result<Report, Violation> {
     let places = Places::of(history)?;
     let mut report = report(history, &places);
@@ -45,14 +44,14 @@ pub fn check(history: &History) -> Result<Report, Violation> {
     Ok(report)
 }
 
-/// Checks that the log's order explains every answer and respects time.
+/// Checks that the log order explains every response and respects real-time order.
 pub fn check_witness(history: &History) -> Result<(), Violation> {
     let places = Places::of(history)?;
     real_time::check(history, &places)?;
     witness::check(history, &places)
 }
 
-/// Checks that each key has an order that explains every answer. Stale reads have no part in it.
+/// Checks that each key has an order that explains every response. Stale reads are excluded.
 pub fn check_search(history: &History) -> Result<Report, Violation> {
     let places = Places::of(history)?;
     let mut report = report(history, &places);

@@ -24,10 +24,10 @@ examples:
   coracle-check report/history.ndjson
   coracle-check -o json reports/ | jq 'select(.violation)'";
 
-/// Files of a report folder that are histories end like this.
+/// The file name suffix of histories in a report directory.
 const HISTORY: &str = "history.ndjson";
 
-/// Folders within folders that are looked into.
+/// The maximum directory depth to search.
 const MAX_DEPTH: usize = 8;
 
 #[derive(Debug, Default)]
@@ -36,9 +36,9 @@ struct Arguments {
     paths: Vec<PathBuf>,
 }
 
-/// What is said of one file; with `-o json`, a line.
+/// The result for one file, which `-o json` prints as one line.
 #[derive(Debug, Serialize)]
-struct Said {
+struct FileResult {
     file: String,
     origin: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -103,7 +103,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
     }
 }
 
-/// The file itself, or the histories in a folder, in the order of their names.
+/// Returns `path` if it is a file, or else the histories in that directory, sorted by name.
 fn histories(path: &Path, depth: usize) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -128,9 +128,9 @@ fn histories(path: &Path, depth: usize) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn look(path: &Path) -> Said {
+fn look(path: &Path) -> FileResult {
     let file = path.display().to_string();
-    let mut said = Said {
+    let mut said = FileResult {
         file,
         origin: String::new(),
         report: None,
@@ -158,7 +158,7 @@ fn read(path: &Path) -> Result<History, FormatError> {
     }
 }
 
-fn say(said: &Said, json: bool) {
+fn say(said: &FileResult, json: bool) {
     if json {
         let line = serde_json::to_string(said).expect("invariant: plain data encodes");
         println!("{line}");
@@ -166,7 +166,7 @@ fn say(said: &Said, json: bool) {
     }
     let (file, origin) = (&said.file, &said.origin);
     match said {
-        Said {
+        FileResult {
             report: Some(report),
             ..
         } => {
@@ -183,11 +183,11 @@ fn say(said: &Said, json: bool) {
                  {unknown} unknown of which {resolved} happened ({origin})"
             );
         }
-        Said {
+        FileResult {
             violation: Some(violation),
             ..
         } => println!("{file}: VIOLATION {violation} ({origin})"),
-        Said { error, .. } => {
+        FileResult { error, .. } => {
             let error = error.as_deref().unwrap_or_default();
             println!("{file}: cannot be judged: {error}");
         }

@@ -1,10 +1,10 @@
-//! Each operation has one effect and one answer, however often it was asked and answered.
+//! Checks that each operation has one effect and one result, however often it was retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{History, Operation, Rule, Violation};
 
-/// The history makes sense, and nobody was told two things.
+/// Checks that the history is well formed, and that no operation got conflicting responses.
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let mut ids = BTreeSet::new();
     let mut sessions = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! One operation of a client, with everything it was told about it.
+//! A client operation and all responses to it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,30 +7,29 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Action;
 
-/// One operation. Attempts with the same [session](Self::session) are one operation; an attempt
-/// without is one of its own.
+/// A client operation. Attempts with the same [session](Self::session) are one operation. Each attempt without a
+/// session is a separate operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Its name, unlike that of any other of the history.
+    /// An id that is unique within the history.
     pub id: u64,
-    /// Who asked.
+    /// The client that issued the operation.
     pub client: u64,
-    /// The Raft group or fsm that was asked.
+    /// The target Raft group or fsm.
     pub group: String,
-    /// Of which key.
+    /// The target key.
     pub key: String,
-    /// For what.
+    /// The requested action.
     pub action: Action,
-    /// The idempotency key, if it has one. A command without must have a body of its own.
+    /// The idempotency key. A command without one must have a unique body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<Session>,
-    /// When it was first asked, in nanoseconds of the harness's one clock.
+    /// The time of the first attempt, in nanoseconds on the harness's clock.
     pub invoked: u64,
-    /// Every definite answer, in the order in which they came: more than one if it was asked again
-    /// after it was answered, or if an answer came late.
+    /// All definite responses, in order of arrival. Retries and late responses can produce several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replies: Vec<Reply>,
-    /// Every attempt was answered with "not applied": it has not happened and will not.
+    /// Whether every attempt was answered with "not applied", so that the operation never takes effect.
     #[serde(default, skip_serializing_if = "is_false")]
     pub not_applied: bool,
 }
@@ -38,52 +37,52 @@ pub struct Operation {
 /// A definite answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// When it came.
+    /// The time of arrival.
     pub at: u64,
-    /// The index it names: of the command's entry, or that a query was answered at.
+    /// The index of the command's entry, or the index at which a query was served.
     pub index: u64,
-    /// What it says.
+    /// The result.
     pub outcome: Outcome,
 }
 
-/// What the state machine answered.
+/// A result returned by the state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was done.
+    /// The command succeeded.
     Done,
-    /// This is the value.
+    /// The key has this value.
     Value(String),
-    /// Refused: there is no value.
+    /// Rejected because the key has no value.
     Missing,
-    /// Refused: the value is another one.
+    /// Rejected because the value differs from the expected one.
     Mismatch,
-    /// Refused: the value is no number.
+    /// Rejected because the value is not a number.
     NotANumber,
 }
 
-/// What a client knows of its operation in the end.
+/// The final status of an operation, as known to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate<'a> {
-    /// It happened; the first answer.
+    /// The operation took effect. Contains the first response.
     Answered(&'a Reply),
-    /// It has not happened and will not.
+    /// The operation did not take effect and never will.
     NotApplied,
-    /// It may or may not have happened.
+    /// The operation may or may not have taken effect.
     Unknown,
 }
 
-/// An idempotency key: the client that made it and its number there. As text `CLIENT.SEQUENCE`.
+/// An idempotency key, formatted as `CLIENT.SEQUENCE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Session {
     /// The client.
     pub client: u64,
-    /// Counts its operations.
+    /// The number of the operation within its client.
     pub sequence: u64,
 }
 
 impl Operation {
-    /// What the client knows of it in the end.
+    /// Returns the final status of the operation, as known to its client.
     pub fn fate(&self) -> Fate<'_> {
         match (self.replies.first(), self.not_applied) {
             (Some(reply), _) => Fate::Answered(reply),
@@ -92,7 +91,7 @@ impl Operation {
         }
     }
 
-    /// When the client was first told the answer.
+    /// Returns the time of the first response.
     pub fn returned(&self) -> Option<u64> {
         self.replies.first().map(|reply| reply.at)
     }
@@ -128,8 +127,8 @@ impl fmt::Display for Operation {
 }
 
 impl Outcome {
-    /// What `bytes` mean as the state machine's answer to `action`, refused or not: of the plugin
-    /// `kv` and of the native machine of the driver. `None`: neither answers like this.
+    /// Parses a response to `action` from the `kv` plugin or the native test machine. Returns `None` if neither could
+    /// have produced it.
     pub fn of(action: &Action, refused: bool, bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
         let answers_value =
@@ -151,7 +150,7 @@ impl fmt::Display for Session {
     }
 }
 
-/// Not `CLIENT.SEQUENCE`.
+/// The error for a session that is not in the format `CLIENT.SEQUENCE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NoSession(String);
 

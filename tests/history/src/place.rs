@@ -1,30 +1,30 @@
-//! Where each operation stands in the order of the log.
+//! Determines the position of each operation in the log order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Action, Fate, History, Logged, Operation, Rule, Session, Violation, once};
 
-/// A place in the order of a group.
+/// A position in the log of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
-    /// Of the entry; a query sees all up to it.
+    /// The index of the entry. A query sees all entries up to this index.
     pub(crate) index: u64,
-    /// Within the entry. If the log is not known, that of all commands is 0.
+    /// The position within the entry. It is 0 for all commands if the log is unavailable.
     ordinal: u32,
 }
 
-/// The places of all operations.
+/// The positions of all operations.
 #[derive(Debug)]
 pub(crate) struct Places<'a> {
     places: Vec<Option<Place>>,
-    /// The log is known.
+    /// Whether the log is available.
     resolved: bool,
-    /// Per group, ascending: a place, and when something at it or later was first answered.
+    /// For each group, in ascending order: a position, and the time of the first response at or after that position.
     answered: BTreeMap<&'a str, Vec<(Place, u64)>>,
 }
 
 impl<'a> Places<'a> {
-    /// Works them out, and finds what is wrong on the way.
+    /// Computes the positions, and reports any violation found in the process.
     pub(crate) fn of(history: &'a History) -> Result<Self, Violation> {
         once::check(history)?;
         let mut places = Self {
@@ -39,25 +39,24 @@ impl<'a> Places<'a> {
         Ok(places)
     }
 
-    /// Of each operation of the history; `None`: it has not happened, or nobody knows where.
+    /// Returns the position of each operation. `None` means that it did not happen or that its position is unknown.
     pub(crate) fn all(&self) -> &[Option<Place>] {
         &self.places
     }
 
-    /// Whether the log is known: what has no place then has not happened.
+    /// Returns whether the log is available, in which case an operation without a position did not happen.
     pub(crate) fn resolved(&self) -> bool {
         self.resolved
     }
 
-    /// When something at this place or behind it was first answered: what stands before it had
-    /// happened by then.
+    /// Returns the time of the first response at or after `place`. All earlier positions had taken effect by then.
     pub(crate) fn answered_from(&self, group: &str, place: Place) -> Option<u64> {
         let answered = self.answered.get(group)?;
         let next = answered.partition_point(|(other, _)| *other < place);
         answered.get(next).map(|(_, at)| *at)
     }
 
-    /// With the log, commands stand where it has them, and have not happened if it has not.
+    /// Takes the commands' positions from the log. A command that is not in the log did not happen.
     fn resolve(&mut self, history: &'a History, log: &'a [Logged]) -> Result<(), Violation> {
         let mut found = follow(history, log)?;
         for (number, operation) in history.operations.iter().enumerate() {
@@ -89,7 +88,7 @@ impl<'a> Places<'a> {
     }
 }
 
-/// Where its answer says that an operation stands.
+/// Returns the position that an operation's response claims.
 fn claimed(operation: &Operation) -> Option<Place> {
     match operation.fate() {
         Fate::Answered(reply) => Some(Place {
@@ -103,7 +102,7 @@ fn claimed(operation: &Operation) -> Option<Place> {
     }
 }
 
-/// Goes through the log; says where it has which operation.
+/// Scans the log and returns the position of each operation in it.
 fn follow<'a>(
     history: &'a History,
     log: &'a [Logged],
@@ -137,7 +136,7 @@ fn follow<'a>(
     Ok(found)
 }
 
-/// How a command in the log is recognised.
+/// The lookup tables that match logged commands to operations.
 struct Names<'a> {
     sessions: BTreeMap<(&'a str, Session), usize>,
     bodies: BTreeMap<(&'a str, String), usize>,
@@ -176,7 +175,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// What a client was told is what the log says.
+/// Checks that the response to an operation agrees with the log.
 fn agrees(operation: &Operation, place: Option<Place>) -> Result<(), Violation> {
     let violated = |rule, detail| Err(Violation::new(rule, &[operation.id], detail));
     match (operation.fate(), place) {

@@ -1,7 +1,8 @@
-//! The points that a check has reached, without those that can lead nowhere new.
+//! The set of visited search states, with pruning of dominated states.
 //!
-//! An operation of unknown fate never has to happen. Of two points that differ only in such operations, the one that has
-//! spent a subset of the other's can do all that the other can. Without this, sixteen of them are 65,536 points.
+//! An operation with an unknown outcome is optional. If two states differ only in the optional operations that they
+//! have used, the one that used a subset can reach everything that the other can. Without pruning, sixteen such
+//! operations produce 65,536 states.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +15,9 @@ pub(crate) struct Reached {
 }
 
 impl Reached {
-    /// Notes a point, and returns true if it has to be followed. Both sets have a bit for each operation.
+    /// Records a state, and returns true if it must be explored. Both sets have one bit per operation.
     ///
-    /// Points should come breadth first, so that small sets are known before their supersets.
+    /// Insert states breadth first, so that small sets are known before their supersets.
     pub(crate) fn insert(&mut self, state: State, required: u64, optional: u64) -> bool {
         let known = self.spent.entry((state, required)).or_default();
         if known.iter().any(|other| other & !optional == 0) {

@@ -1,15 +1,16 @@
-//! Who was answered before another asked stands before the other: across all keys of a group.
+//! Checks real-time order across all keys of a group: an operation that completed before another began must precede it
+//! in the log.
 //!
-//! With the order given, the strictest bound on an operation is the latest place of all that was
-//! answered before it was asked, so one sort and one search per operation are enough. An entry is
-//! complete when anything of it is answered: a command asked after that stands behind it.
+//! The tightest bound on an operation is the highest position acknowledged before it began, so one sort and one search
+//! per operation suffice. Once any command of an entry is acknowledged, the entry is complete, and later commands must
+//! be in later entries.
 
 use std::collections::BTreeMap;
 
 use crate::place::{Place, Places};
 use crate::{Action, History, Operation, ReadKind, Rule, Violation};
 
-/// What was answered in a group, by time: the latest place up to each, and whose it is.
+/// A group's responses in time order, each with the highest position so far and the operation at that position.
 type Floors = Vec<(u64, Place, usize)>;
 
 pub(crate) fn check(history: &History, places: &Places<'_>) -> Result<(), Violation> {
@@ -48,7 +49,7 @@ fn min_index(operation: &Operation) -> Option<u64> {
     }
 }
 
-/// Everything answered before this must stand before the operation.
+/// Returns the time before which all completed operations must precede `operation`.
 fn covers_until(operation: &Operation) -> Option<u64> {
     match operation.action {
         Action::Read(ReadKind::Stale { max_staleness, .. }) => {

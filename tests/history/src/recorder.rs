@@ -1,8 +1,8 @@
-//! How a client writes down what it does.
+//! Records the operations of one client.
 
 use crate::{Action, Operation, Outcome, Reply, Session};
 
-/// Numbers of operations that one client may record.
+/// The number of operation ids reserved for each client.
 const PER_CLIENT: u64 = 1 << 32;
 
 /// The operations of one client; those of all clients make a [history](crate::History).
@@ -13,7 +13,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Of a client with this number, unlike that of any other, which has done nothing yet.
+    /// Creates an empty recorder. `client` must be unique within the history.
     pub fn new(client: u64) -> Self {
         Self {
             client,
@@ -21,7 +21,7 @@ impl Recorder {
         }
     }
 
-    /// It asks for something new. Returns the operation's id.
+    /// Records the start of an operation and returns its id.
     pub fn invoke(
         &mut self,
         now: u64,
@@ -45,7 +45,7 @@ impl Recorder {
         id
     }
 
-    /// An answer came to any attempt of an operation of this client, first or not.
+    /// Records a response to any attempt of an operation.
     pub fn answered(&mut self, id: u64, now: u64, index: u64, outcome: Outcome) {
         if let Some(operation) = self.find(id) {
             let at = now;
@@ -53,8 +53,8 @@ impl Recorder {
         }
     }
 
-    /// Every attempt of the operation was answered with "not applied", and there will be no other.
-    /// (With an attempt of unknown fate among them, say nothing.)
+    /// Records that every attempt was answered with "not applied" and that no more will be made. Do not call this if
+    /// any attempt has an unknown outcome.
     pub fn not_applied(&mut self, id: u64) {
         if let Some(operation) = self.find(id) {
             operation.not_applied = true;
@@ -66,12 +66,12 @@ impl Recorder {
         self.operations.get(self.position(id)?)
     }
 
-    /// What was recorded.
+    /// Returns the recorded operations.
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// What was recorded.
+    /// Consumes the recorder and returns its operations.
     pub fn into_operations(self) -> Vec<Operation> {
         self.operations
     }

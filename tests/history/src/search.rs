@@ -1,10 +1,10 @@
-//! Some order of the operations of a key explains every answer: the search of Wing and Gong with
-//! Lowe's two improvements ("Testing for linearizability", 2017). An operation is put into the
-//! order only when another one that was answered needs it there, and what was tried is remembered.
+//! Searches for a linearization of each key's operations, using the algorithm of Wing and Gong with Lowe's two
+//! improvements ("Testing for linearizability", 2017). An operation is linearized only when a completed operation
+//! requires it, and visited states are memoized.
 //!
-//! The operations that are open at one time have a bit each; a configuration is a value and the
-//! open ones that have happened. Between two events only the configurations matter, so a key may
-//! have any number of operations: only what is open at once counts.
+//! Each operation in progress has one bit. A configuration consists of a value and the operations in progress that have
+//! taken effect. Only configurations are carried between events, so the limit is on concurrent operations and not on
+//! their total number.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,24 +13,24 @@ use crate::reached::Reached;
 use crate::values::{MISSING, State, Values};
 use crate::{Fate, History, Operation, Outcome, Report, Rule, Violation};
 
-/// Steps for one key, beyond which it counts as undecided. Eight that are open at once, for ever,
-/// take about 300 for each that is answered.
+/// The step limit for one key, beyond which the result is undecided. With eight concurrent operations, each completed
+/// operation takes about 300 steps.
 const MAX_STEPS: u64 = 200_000;
 
-/// Operations of one key that may be open at once.
+/// The maximum number of concurrent operations on one key.
 const MAX_OPEN: usize = 32;
 
-/// An operation, as far as it matters here.
+/// The parts of an operation that the search needs.
 #[derive(Debug)]
 struct Call<'a> {
     operation: &'a Operation,
     from: u64,
-    /// Nobody knows until when, if it has no end.
+    /// The latest time at which the call can take effect, or `None` if unbounded.
     to: Option<u64>,
 }
 
 impl<'a> Call<'a> {
-    /// `None`: it has not happened, or promises nothing.
+    /// Returns `None` if the operation did not happen or does not constrain the order.
     fn of(
         operation: &'a Operation,
         place: Option<crate::place::Place>,
@@ -42,7 +42,7 @@ impl<'a> Call<'a> {
         let to = match (operation.fate(), place) {
             (Fate::Answered(reply), _) => Some(reply.at),
             (Fate::NotApplied, _) => return None,
-            // The log has it: by the time that something behind it was answered, it had happened.
+            // The operation is in the log, so it took effect before any later position was acknowledged.
             (Fate::Unknown, Some(place)) => {
                 let at = places.answered_from(&operation.group, place);
                 at.map(|at| at.max(operation.invoked))
@@ -63,7 +63,7 @@ impl<'a> Call<'a> {
         self.operation.replies.first().map(|reply| &reply.outcome)
     }
 
-    /// It changes nothing, wherever it stands.
+    /// Returns whether the call leaves the value unchanged at any position.
     fn is_pure(&self) -> bool {
         let refused = [Outcome::Missing, Outcome::Mismatch, Outcome::NotANumber];
         let refused = self
@@ -107,7 +107,7 @@ struct Search<'a> {
     most_open: u64,
 }
 
-/// At the same time calls begin before others end: that is no order.
+/// The start or end of a call. At equal times, starts sort before ends, so that the calls count as concurrent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Begin,
@@ -151,13 +151,15 @@ impl<'a> Search<'a> {
         self.most_open = self.most_open.max(open);
         if self.calls[number].is_pure() {
             let before = std::mem::take(&mut self.configurations);
-            let after = before.into_iter().map(|it| self.settle(it));
+            let after = before
+                .into_iter()
+                .map(|configuration| self.settle(configuration));
             self.configurations = after.collect();
         }
         Ok(())
     }
 
-    /// The call was answered: only configurations in which it has happened are left.
+    /// Completes a call, and keeps only the configurations in which it has taken effect.
     fn end(&mut self, number: usize) -> Result<(), Violation> {
         let slot = self.open.iter().position(|slot| *slot == Some(number));
         let slot = slot.expect("invariant: what ends has begun");
@@ -196,11 +198,11 @@ impl<'a> Search<'a> {
     /// Returns the bits of the open calls that never end, and so need not happen.
     fn endless(&self) -> u32 {
         let has_no_end =
-            |slot: &usize| self.open[*slot].is_some_and(|it| self.calls[it].to.is_none());
+            |slot: &usize| self.open[*slot].is_some_and(|call| self.calls[call].to.is_none());
         (0..MAX_OPEN).filter(has_no_end).map(|slot| 1 << slot).sum()
     }
 
-    /// One more open call happens.
+    /// Returns the configurations in which one more open call has taken effect.
     fn steps_from(&mut self, (state, happened): Configuration) -> Vec<Configuration> {
         let mut next = Vec::new();
         for slot in 0..MAX_OPEN {
@@ -217,7 +219,7 @@ impl<'a> Search<'a> {
         next
     }
 
-    /// What changes nothing and can happen now does: nothing that is possible without is lost.
+    /// Linearizes every read-only call that is possible now. This never rules out a valid order.
     fn settle(&mut self, (state, mut happened): Configuration) -> Configuration {
         for slot in 0..MAX_OPEN {
             let Some(number) = self.open[slot].filter(|_| happened & 1 << slot == 0) else {

@@ -1,16 +1,16 @@
-//! Values as numbers, so that states are cheap to compare and to keep.
+//! Interns values as numbers, so that states are cheap to compare and store.
 
 use std::collections::BTreeMap;
 
 use crate::{Action, Outcome};
 
-/// What a key has: 0 for no value.
+/// The interned value of a key. 0 means that the key is absent.
 pub(crate) type State = u32;
 
 /// No value.
 pub(crate) const MISSING: State = 0;
 
-/// The values that were met.
+/// The table of interned values.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
     numbers: BTreeMap<String, State>,
@@ -18,14 +18,14 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    /// The text of a state.
+    /// Returns the text of a state.
     pub(crate) fn text(&self, state: State) -> Option<&str> {
         let number = state.checked_sub(1)?;
         self.texts.get(number as usize).map(String::as_str)
     }
 
-    /// The state after an action that was answered like this (`None`: nobody knows). `None`: it
-    /// would have been answered otherwise.
+    /// Returns the state after an action with the given outcome, which is `None` if unknown. Returns `None` if the
+    /// action cannot have that outcome in this state.
     pub(crate) fn step(
         &mut self,
         state: State,
@@ -52,7 +52,7 @@ impl Values {
         number
     }
 
-    /// States for people.
+    /// Formats states for an error message.
     pub(crate) fn show(&self, states: impl Iterator<Item = State>) -> String {
         let all: std::collections::BTreeSet<_> = states.collect();
         let all = all.into_iter().map(|state| match self.text(state) {

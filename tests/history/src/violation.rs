@@ -1,49 +1,49 @@
-//! What a check says.
+//! The results of checking a history.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// Which promise is broken.
+/// A guarantee that a history can violate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// The history itself makes no sense: a mistake of the harness.
+    /// The history is malformed, which is a bug in the harness.
     Malformed,
     /// An operation took effect twice, or its answers differ.
     ExactlyOnce,
     /// An operation was answered, but is not in the log, or at another index.
     Lost,
-    /// An operation was called not applied, but is in the log.
+    /// An operation was reported as not applied, but is in the log.
     NotApplied,
-    /// The log has a command of no operation.
+    /// The log contains a command that no client issued.
     Unasked,
-    /// A command lies in the log before what was answered before it was asked.
+    /// A command precedes, in the log, an operation that completed before the command began.
     RealTime,
-    /// A read saw what was asked only after it was answered.
+    /// A read saw an operation that began after the read completed.
     Future,
-    /// A linearizable or lease read missed what was answered before it was asked.
+    /// A linearizable or lease read missed an operation that completed before the read began.
     StaleRead,
     /// A stale read was older than its bound.
     TooStale,
-    /// A read went back behind the index that its client had asked for.
+    /// A read was served below the minimum index that its client requested.
     WentBack,
     /// The order of the log does not explain an answer.
     Value,
     /// No order of the operations of a key explains the answers.
     NoOrder,
-    /// The search gave up: more steps or more open operations than its bounds.
+    /// The search exceeded its limit on steps or on concurrent operations.
     Undecided,
 }
 
-/// A history that a single copy could not have shown, or that could not be decided.
+/// The reason why a history is not linearizable, or could not be decided.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// Which promise is broken.
+    /// The violated guarantee.
     pub rule: Rule,
-    /// With the values.
+    /// A description that includes the offending values.
     pub detail: String,
-    /// The operations it shows in, by id.
+    /// The ids of the operations involved.
     pub operations: Vec<u64>,
 }
 
@@ -58,7 +58,7 @@ impl Violation {
 }
 
 impl Rule {
-    /// Its name, as in the JSON form.
+    /// Returns the rule's name, as used in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::Malformed => "malformed",
@@ -92,25 +92,25 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// What was checked, of a history without a violation.
+/// Statistics on a history that passed the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct Report {
-    /// Operations.
+    /// The total number of operations.
     pub operations: u64,
-    /// Of these, answered.
+    /// The number of operations that got a response.
     pub answered: u64,
-    /// Of these, commands whose fate their client does not know.
+    /// The number of commands whose outcome is unknown to their client.
     pub unknown: u64,
-    /// Of the unknown, those that the log has.
+    /// The number of commands with unknown outcomes that are in the log.
     pub resolved: u64,
     /// Queries that were answered.
     pub reads: u64,
-    /// Answers to what was answered before.
+    /// The number of repeated responses.
     pub retries: u64,
     /// Pairs of group and key.
     pub keys: u64,
     /// Steps of the search, over all keys.
     pub steps: u64,
-    /// Operations of one key that were open at once, at most.
+    /// The highest number of concurrent operations on one key.
     pub open: u64,
 }

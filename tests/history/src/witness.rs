@@ -1,8 +1,8 @@
-//! The order of the log explains every answer.
+//! Checks that the log order explains every response, by replaying each key's operations in that order.
 //!
-//! Per key the operations are done one after the other as the log has them. Where the log is not
-//! known, two things are open: the order within an entry, and whether and where operations of
-//! unknown fate happened. Then all that the answers allow is followed at once.
+//! If the log is unavailable, the order within an entry is unknown, and operations with unknown outcomes ("floating"
+//! operations) may have happened anywhere or not at all. The check then tracks every possibility that the responses
+//! allow.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,10 +11,10 @@ use crate::reached::Reached;
 use crate::values::{MISSING, State, Values};
 use crate::{Fate, History, Operation, Rule, Violation};
 
-/// Steps for one key, beyond which it counts as undecided.
+/// The step limit for one key, beyond which the result is undecided.
 const MAX_STEPS: u64 = 100_000;
 
-/// Operations of unknown fate, or commands of one entry, that are followed for one key.
+/// The maximum number of floating operations, or of commands in one entry, for one key.
 const MAX_CHOICES: usize = 64;
 
 pub(crate) fn check(history: &History, places: &Places<'_>) -> Result<(), Violation> {
@@ -40,13 +40,13 @@ fn may_have_happened(history: &History, operation: &Operation) -> bool {
 /// The operations of one key.
 #[derive(Debug, Default)]
 struct Key<'a> {
-    /// Those at one place: a command, the commands of an entry in no order, or queries.
+    /// The operations at each position: a command, the unordered commands of an entry, or queries.
     order: BTreeMap<Place, Vec<&'a Operation>>,
     floating: Vec<&'a Operation>,
 }
 
-/// A way in which everything so far may have been: the value, and the floating ones that happened.
-type Way = (State, u64);
+/// A possible state: the value, and the set of floating operations that have taken effect.
+type Candidate = (State, u64);
 
 impl Key<'_> {
     fn check(&self, group: &str, places: &Places<'_>) -> Result<(), Violation> {
@@ -68,7 +68,7 @@ impl Key<'_> {
         Ok(())
     }
 
-    /// The floating ones that were asked before something that stands behind was answered.
+    /// Returns the floating operations that began before an operation at a later position completed.
     fn allowed(&self, latest: u64) -> u64 {
         let early = |operation: &&Operation| operation.invoked <= latest;
         let bits = self.floating.iter().enumerate();
@@ -76,16 +76,16 @@ impl Key<'_> {
             .fold(0, |all, (bit, _)| all | 1 << bit)
     }
 
-    /// All ways to do these together, with floating ones before and between.
+    /// Returns all states reachable by running the operations of one position, interleaved with floating operations.
     fn follow(
         &self,
-        ways: &BTreeSet<Way>,
+        ways: &BTreeSet<Candidate>,
         together: &[&Operation],
         allowed: u64,
         values: &mut Values,
         steps: &mut u64,
-    ) -> Result<BTreeSet<Way>, Violation> {
-        // Queries at one place are one choice, however many: nothing comes between them.
+    ) -> Result<BTreeSet<Candidate>, Violation> {
+        // All queries at one position count as one choice, because nothing can happen between them.
         let choices = match together.first() {
             Some(first) if first.action.is_query() => &together[..1],
             _ => together,
@@ -156,7 +156,7 @@ fn undecided(operation: &Operation, why: &str) -> Violation {
     Violation::new(Rule::Undecided, &[operation.id], detail)
 }
 
-fn unexplained(together: &[&Operation], ways: &BTreeSet<Way>, values: &Values) -> Violation {
+fn unexplained(together: &[&Operation], ways: &BTreeSet<Candidate>, values: &Values) -> Violation {
     let ids: Vec<_> = together.iter().map(|operation| operation.id).collect();
     let names: Vec<_> = together
         .iter()

@@ -1,32 +1,31 @@
-//! The abstract specification as a model: its rules themselves are searched, in a small scope.
+//! Model-checks the abstract Raft specification itself, within small bounds.
 //!
-//! Whatever `coracle-spec` takes as the next event of a trace is tried from every state. If the rules
-//! let something through that breaks leader completeness or state machine safety, a trace that is
-//! explained by them would show nothing.
+//! Every event that `coracle-spec` accepts is tried from every state. Validating traces would be meaningless if the
+//! specification allowed a violation of leader completeness or state machine safety.
 
 use coracle_spec::event::{Configuration, Entry, HardState};
 use coracle_spec::{Index, LogId, ReplicaId, Spec, Term};
 use stateright::{Model, Property};
 
-/// The name of all writes: each is durable before the next.
+/// The id of every write. One id suffices, because each write is durable before the next begins.
 const WRITE: &str = "w";
 
-/// How far the search goes.
+/// The bounds of the search.
 #[derive(Debug, Clone)]
 pub struct AbstractRaft {
-    /// Voters.
+    /// The number of voters.
     pub voters: u64,
-    /// Terms.
+    /// The maximum term.
     pub terms: Term,
-    /// Entries of a log.
+    /// The maximum log length.
     pub entries: Index,
-    /// Snapshots that are installed.
+    /// The maximum number of snapshot installations.
     pub installs: u8,
-    /// A bug: the first replica believes that it is alone.
+    /// Injects a bug: the first replica believes that it is the only voter.
     pub split: bool,
 }
 
-/// The specification's state, and what is left to happen.
+/// The specification's state and the remaining budget.
 #[derive(Debug, Clone, PartialEq, Hash)]
 pub struct AbstractState {
     spec: Spec,
@@ -74,7 +73,7 @@ impl Model for AbstractRaft {
             let HardState { term, vote } = state.spec.hard_state(id);
             for term in term..=self.terms.min(term + 1) {
                 let votes = ids.iter().copied().map(Some).chain([None]);
-                // With equal voters, two candidates are enough.
+                // The voters are symmetric, so two candidates suffice.
                 let votes = votes.filter(|vote| *vote != Some(id) || id.node <= 2);
                 let moves = votes.map(|vote| HardState { term, vote });
                 actions.extend(moves.map(|to| AbstractAction::Move(id, to)));

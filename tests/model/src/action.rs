@@ -1,4 +1,4 @@
-//! What can happen next.
+//! The transitions of the model.
 
 use std::fmt;
 
@@ -9,32 +9,32 @@ use coracle_proto::{Change, ReplicaId, TimeoutKind};
 pub enum Action {
     /// A message arrives.
     Deliver {
-        /// Its name in the network.
+        /// The message's fingerprint.
         name: u64,
-        /// It will arrive once more.
+        /// Whether the message stays in the network as a duplicate.
         again: bool,
     },
     /// A message is lost.
     Lose(u64),
-    /// This replica is cut off from all others, for good.
+    /// This replica is permanently partitioned from all others.
     Cut(ReplicaId),
     /// The oldest write of this replica becomes durable.
     Persist(ReplicaId),
     /// A timer of this replica runs out.
     Timeout(ReplicaId, TimeoutKind),
-    /// Half an election timeout passes, for everybody.
+    /// Half an election timeout passes on all replicas.
     Pass,
     /// A client proposes something here.
     Propose(ReplicaId),
     /// A client reads here.
     Read(ReplicaId),
-    /// An administrator asks for the change of the slice here.
+    /// An administrator requests the slice's membership change on this replica.
     Change(ReplicaId, Vec<Change>),
     /// An administrator asks this leader to hand over to that replica.
     Transfer(ReplicaId, ReplicaId),
     /// This replica replaces its applied entries by a snapshot.
     Compact(ReplicaId),
-    /// The first sent its snapshot to the second.
+    /// The first replica has sent its snapshot to the second.
     Sent(ReplicaId, ReplicaId),
     /// This replica stops at once and starts again.
     Crash(ReplicaId),

@@ -1,28 +1,28 @@
-//! Bugs put in on purpose, around the core rather than in it: what finds nothing proves nothing.
+//! Deliberate bugs, injected around the Raft core, which show that the model checker can find violations.
 
 /// A way to break a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Bug {
-    /// Whom it voted for is forgotten before the next request for a vote.
+    /// A replica forgets its vote before the next vote request.
     VoteForgotten,
-    /// A write is said to be durable before it is.
+    /// A write is reported as durable too early.
     WriteAcknowledgedEarly,
-    /// Every heartbeat of a leader is taken as echoed before it was sent.
+    /// A leader's heartbeats count as acknowledged before they are sent.
     EchoInvented,
-    /// A candidate is believed to have every entry there is.
+    /// A candidate's log is always considered up to date.
     CandidateBelieved,
     /// An acknowledgement is taken as if it came from another replica as well.
     AcknowledgementCountedTwice,
     /// A snapshot claims to cover one entry more than it does.
     SnapshotClaimsMore,
-    /// A leader's promises are taken to last for ever.
+    /// A leader's lease never expires.
     LeaseNeverEnds,
-    /// Every node is taken to stand in a zone of its own.
+    /// Every node is considered to be in a separate zone.
     ZonesMistaken,
 }
 
 impl Bug {
-    /// All of them.
+    /// All bugs.
     pub const ALL: [Self; 8] = [
         Self::VoteForgotten,
         Self::WriteAcknowledgedEarly,
@@ -34,7 +34,7 @@ impl Bug {
         Self::ZonesMistaken,
     ];
 
-    /// Its name on the command line.
+    /// Returns the bug's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::VoteForgotten => "vote-forgotten",

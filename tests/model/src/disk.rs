@@ -1,11 +1,11 @@
-//! What is durable at one replica, and what is on its way there.
+//! The durable state and the pending writes of a replica.
 
 use coracle_proto::{
     Configuration, Entry, EntryKind, HardState, Index, Initial, LogId, PersistId, SnapshotMeta,
     Term,
 };
 
-/// What a replica would find after a crash.
+/// The state that a replica would recover after a crash.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Disk {
     pub(crate) hard_state: HardState,
@@ -16,7 +16,7 @@ pub(crate) struct Disk {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// A write on its way to the disk.
+/// A pending write.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Write {
     pub(crate) id: PersistId,
@@ -24,7 +24,7 @@ pub(crate) struct Write {
     pub(crate) what: What,
 }
 
-/// What else a write does.
+/// The part of a write other than the hard state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum What {
     Append(Vec<Entry>),
@@ -32,7 +32,7 @@ pub(crate) enum What {
 }
 
 impl Disk {
-    /// The disk of a member of a new group.
+    /// Returns the disk of a member of a new group.
     pub(crate) fn new(base: Configuration) -> Self {
         Self {
             base,
@@ -56,7 +56,7 @@ impl Disk {
         }
     }
 
-    /// Whether this entry is here or covered by the snapshot.
+    /// Returns whether this entry is here or covered by the snapshot.
     pub(crate) fn holds(&self, id: LogId) -> bool {
         id.index < self.floor.index || self.term_at(id.index) == Some(id.term)
     }
@@ -113,7 +113,7 @@ impl Disk {
         }
     }
 
-    /// The configuration at the floor and those set above it, up to `through`.
+    /// Returns the configuration at the floor and those set above it, up to `through`.
     fn configurations(&self, through: Index) -> Vec<Configuration> {
         let set = self
             .entries

@@ -1,4 +1,4 @@
-//! What an omniscient observer remembers of a history. No replica sees it.
+//! Ghost state: facts about the execution so far, which the invariants use and replicas cannot see.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,16 @@ use coracle_proto::{Configuration, Index, LogId, ReplicaId, Term};
 
 use crate::invariants::Broken;
 
-/// The memory of the observer; a part of the state, for what is yet to come is judged by it.
+/// The ghost state. It is part of the model's state, because later steps are checked against it.
 #[derive(Debug, Clone, Hash, Default)]
 pub(crate) struct Ghost {
-    /// Who led which term.
+    /// The leader of each term.
     pub(crate) leaders: BTreeMap<Term, ReplicaId>,
-    /// What is committed, from index 1 on.
+    /// The committed entries, starting at index 1.
     pub(crate) committed: Vec<Committed>,
     /// The newest configuration that is committed.
     pub(crate) configuration: Configuration,
-    /// Reads under way: where, and what was committed when they began.
+    /// The pending reads, each with its replica and the commit index when it began.
     pub(crate) reads: BTreeMap<u64, (ReplicaId, Index)>,
     pub(crate) seen: Seen,
     pub(crate) broken: Option<Broken>,
@@ -30,7 +30,7 @@ pub(crate) struct Committed {
     pub(crate) by: Term,
 }
 
-/// What has happened at least once and does not show in the state.
+/// Flags for events that have occurred but leave no other trace in the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Seen {
     pub(crate) stepped_down: bool,
@@ -46,7 +46,7 @@ impl Ghost {
         self.committed.len() as Index
     }
 
-    /// The committed entry at this index.
+    /// Returns the committed entry at this index.
     pub(crate) fn at(&self, index: Index) -> Option<LogId> {
         let at = usize::try_from(index.checked_sub(1)?).ok()?;
         let term = self.committed.get(at)?.term;

@@ -1,18 +1,18 @@
-//! What a slice has to reach at least once.
+//! Coverage goals, which a slice must reach at least once.
 
 use crate::search::Search;
 use crate::state::State;
 
-/// Something that has to be seen in some state.
+/// A condition that must hold in at least one state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Somebody leads.
+    /// A leader exists.
     Leader,
-    /// Two replicas have led, in terms of their own.
+    /// Two replicas have led, in different terms.
     TwoLeaders,
     /// An entry is committed.
     Commit,
-    /// A leader gave up, since it heard no quorum.
+    /// A leader stepped down after losing contact with a quorum.
     SteppedDown,
     /// A joint configuration is in force somewhere.
     Joint,
@@ -22,14 +22,14 @@ pub enum Goal {
     SnapshotInstalled,
     /// A read was granted.
     ReadGranted,
-    /// A read was granted without asking anybody.
+    /// A read was granted under a lease.
     ReadByLease,
     /// A transfer ended with another leader.
     TransferDone,
 }
 
 impl Goal {
-    /// Its name in the report.
+    /// Returns the goal's name in the report.
     pub fn name(self) -> &'static str {
         match self {
             Self::Leader => "somebody leads",
@@ -45,7 +45,7 @@ impl Goal {
         }
     }
 
-    /// The condition, as the checker wants it.
+    /// Returns the goal as a predicate for the model checker.
     pub(crate) fn condition(self) -> fn(&Search, &State) -> bool {
         match self {
             Self::Leader => |_, state| !state.ghost.leaders.is_empty(),

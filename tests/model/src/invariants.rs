@@ -1,4 +1,4 @@
-//! What must hold in every state.
+//! The invariants that must hold in every state.
 
 use std::collections::BTreeSet;
 
@@ -11,28 +11,28 @@ use crate::ghost::Committed;
 use crate::search::Search;
 use crate::state::State;
 
-/// Something that must hold.
+/// A safety property of Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Invariant {
     /// At most one leader in a term.
     ElectionSafety,
     /// Two logs that hold the same entry are equal up to it.
     LogMatching,
-    /// Who leads a later term has every entry that was committed in an earlier one.
+    /// A leader has every entry that was committed in an earlier term.
     LeaderCompleteness,
-    /// What one replica commits at an index all commit.
+    /// All replicas commit the same entry at an index.
     StateMachineSafety,
-    /// What is committed is durable at a quorum, of both halves of a joint configuration.
+    /// A committed entry is durable on a quorum, in both halves of a joint configuration.
     CommitOnQuorum,
-    /// Where nodes have zones, it is durable in two of them, in both halves as well.
+    /// With zones, a committed entry is durable in two zones, in both halves of a joint configuration.
     CommitInZones,
-    /// A vote or an acknowledgement is durable before it is said.
+    /// A vote or an acknowledgement is durable before it is sent.
     DurableFirst,
     /// A read sees everything that was committed when it began.
     ReadFreshness,
     /// Quorums of the newest leader and of the committed configuration have a member in common.
     ConfigurationOverlap,
-    /// No core finds its state impossible.
+    /// No Raft core reports a fatal error.
     NoFatal,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Broken {
 }
 
 impl Invariant {
-    /// All of them.
+    /// All invariants.
     pub const ALL: [Self; 10] = [
         Self::ElectionSafety,
         Self::LogMatching,
@@ -58,7 +58,7 @@ impl Invariant {
         Self::NoFatal,
     ];
 
-    /// Its name in the report.
+    /// Returns the invariant's name in the report.
     pub fn name(self) -> &'static str {
         match self {
             Self::ElectionSafety => "election safety",
@@ -74,7 +74,7 @@ impl Invariant {
         }
     }
 
-    /// The condition, as the checker wants it.
+    /// Returns the invariant as a predicate for the model checker.
     pub(crate) fn condition(self) -> fn(&Search, &State) -> bool {
         match self {
             Self::ElectionSafety => |_, state| state.keeps(Self::ElectionSafety),
@@ -102,7 +102,7 @@ impl State {
         self.ghost.broken.get_or_insert(broken);
     }
 
-    /// After a step of `id`, which had `before` in force.
+    /// Checks the invariants after a step of `id`, whose previous configuration was `before`.
     pub(crate) fn check(&mut self, id: ReplicaId, before: Option<&Configuration>) {
         self.check_leader(id);
         self.check_commit(id, before);
@@ -187,7 +187,7 @@ impl State {
         let durable = |id: &ReplicaId| self.replica(*id).is_some_and(|r| r.disk.holds(last));
         let then = before.is_some_and(|before| quorum(before, durable));
         let now = replica.raft.configuration();
-        let in_zones = |it| self.is_in_two_zones(it, durable);
+        let in_zones = |configuration| self.is_in_two_zones(configuration, durable);
         let is_spread = before.is_some_and(in_zones) || in_zones(now);
         if !then && !quorum(now, durable) {
             let detail = format!("{id} commits {last}, which no quorum has");
@@ -271,7 +271,7 @@ impl State {
         }
     }
 
-    /// `envelope` leaves its sender.
+    /// Checks an outgoing message.
     pub(crate) fn check_said(&mut self, envelope: &Envelope) {
         let Some(sender) = self.replica(envelope.from) else {
             return;
@@ -324,7 +324,7 @@ fn match_up_to(one: &Disk, other: &Disk) -> Result<(), Index> {
     Ok(())
 }
 
-/// Whether these are a majority of both halves.
+/// Returns whether the replicas that satisfy `has` are a majority of both halves.
 pub(crate) fn quorum(configuration: &Configuration, has: impl Fn(&ReplicaId) -> bool) -> bool {
     let majority = |half: &BTreeSet<ReplicaId>| {
         half.is_empty() || 2 * half.iter().filter(|id| has(id)).count() > half.len()
@@ -332,8 +332,8 @@ pub(crate) fn quorum(configuration: &Configuration, has: impl Fn(&ReplicaId) -> 
     majority(&configuration.voters) && majority(&configuration.outgoing)
 }
 
-/// Whether any quorum of the one and any of the other have a member in common: tried with every
-/// set of voters, of which the complement must not be a quorum of the other.
+/// Returns whether all quorums of two configurations intersect. The complement of a quorum of `one` must never be a
+/// quorum of `other`.
 pub(crate) fn overlap(one: &Configuration, other: &Configuration) -> bool {
     let voters: BTreeSet<_> = one
         .all_voters()

@@ -1,10 +1,8 @@
-//! Exhaustive search of small slices of what the real core can do.
+//! Model-checks the production Raft core exhaustively in small, bounded scenarios called slices.
 //!
-//! The core is the state of a stateright model as it is: [`coracle_proto::Raft`] can be cloned,
-//! compared and hashed. Timers, writes, crashes and the arrival of each message are steps of the
-//! search; the network is a set of which any message may arrive next, twice, or never. What must
-//! hold ([`Invariant`]) is judged by an observer that sees every disk, and every slice has
-//! [goals](Goal) that it must reach.
+//! [`coracle_proto::Raft`] can be cloned, compared and hashed, so it serves directly as the state of a stateright
+//! model. Timers, writes, crashes and message deliveries are the transitions. Any message may arrive next, twice or
+//! never. Each [`Invariant`] is checked with access to every disk, and every slice must reach its [goals](Goal).
 
 mod abstract_raft;
 mod action;

@@ -1,4 +1,4 @@
-//! `coracle-model`: searches slices of what the core can do.
+//! `coracle-model`: model-checks bounded scenarios (slices) of the Raft core.
 //!
 //! ```text
 //! coracle-model [SLICE ...] [--bug NAME] [--states N] [--flights N] [--list]
@@ -25,7 +25,7 @@ examples:
   coracle-model election
   coracle-model election --bug vote-forgotten";
 
-/// States generated per slice, beyond which a search counts as not finished.
+/// The maximum number of states generated per slice. A search that exceeds it is incomplete.
 const MAX_STATES: usize = 30_000_000;
 
 #[derive(Debug, Default)]

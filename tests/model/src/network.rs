@@ -1,28 +1,28 @@
-//! Messages on their way.
+//! The messages in flight.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use coracle_proto::{Envelope, ReplicaId};
 
-/// One message on its way, with a name by which equal ones are known.
+/// A message in flight, with a fingerprint that identifies equal messages.
 #[derive(Debug, Clone)]
 pub(crate) struct Flight {
     pub(crate) name: u64,
     pub(crate) envelope: Arc<Envelope>,
 }
 
-/// A set: any message may arrive next, or never. Equal messages are one, and what nobody takes is
-/// lost, so that loss and reordering need no actions of their own.
+/// The set of messages in flight. Any message may arrive next or never, so loss and reordering need no separate
+/// actions. Equal messages are merged.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Network {
     flights: Vec<Flight>,
-    /// Nothing reaches it or comes from it.
+    /// The replica that is partitioned from all others.
     cut: Option<ReplicaId>,
 }
 
 impl Network {
-    /// Whatever this replica says or is told from now on is lost.
+    /// Drops all further messages to and from this replica.
     pub(crate) fn cut(&mut self, id: ReplicaId) {
         self.cut = Some(id);
         self.retain(|envelope| envelope.from != id && envelope.to != id);
@@ -74,7 +74,7 @@ impl Hash for Network {
     }
 }
 
-/// The same for equal values, in every run.
+/// Returns a hash that is stable across runs.
 pub(crate) fn fingerprint(value: &impl Hash) -> u64 {
     let mut hasher = Folding(0);
     value.hash(&mut hasher);

@@ -1,4 +1,4 @@
-//! One replica: the real core on a disk.
+//! A replica: the production Raft core with a modelled disk.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -12,23 +12,23 @@ use crate::disk::{Disk, Write};
 use crate::network::fingerprint;
 use crate::slice::Slice;
 
-/// The election timeout: the unit in which time passes is half of it.
+/// The election timeout. Time advances in steps of half this value.
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_nanos(2);
 
-/// The one group there is.
+/// The only group in the model.
 pub(crate) const GROUP: GroupId = GroupId(1);
 
-/// Of everything that is bounded by size: far more than a slice reaches.
+/// The value of every size limit, which is far above what any slice reaches.
 const PLENTY: usize = 1 << 20;
 
-/// A replica of the core, with what is around it.
+/// A Raft core with its disk and its pending work.
 #[derive(Debug, Clone)]
 pub(crate) struct Replica {
     pub(crate) raft: Raft,
     pub(crate) disk: Disk,
-    /// On their way to the disk, oldest first.
+    /// The pending writes, oldest first.
     pub(crate) writes: VecDeque<Write>,
-    /// To whom it was asked to send a snapshot.
+    /// The peers to which the core has asked to send a snapshot.
     pub(crate) offers: BTreeSet<ReplicaId>,
     name: u64,
 }
@@ -48,7 +48,7 @@ impl Replica {
         replica
     }
 
-    /// Whatever was not durable is gone.
+    /// Restarts the replica from its durable state.
     pub(crate) fn restart(&mut self, id: ReplicaId, slice: &Slice, now: Instant) {
         *self = Self::new(id, std::mem::take(&mut self.disk), slice, now);
     }
@@ -57,7 +57,7 @@ impl Replica {
         self.raft.role() == Role::Leader
     }
 
-    /// To be called after every change: states are told apart by this name.
+    /// Recomputes the fingerprint. Call this after every change, because states are compared by fingerprint.
     pub(crate) fn rename(&mut self) {
         self.name = fingerprint(&(&self.raft, &self.disk, &self.writes, &self.offers));
     }
@@ -69,7 +69,8 @@ impl Hash for Replica {
     }
 }
 
-/// A member of the initial configuration has no birthday; who is added is born where it is added.
+/// Returns the id of an initial member. Its `born` index is 0, whereas an added replica has the index of the entry that
+/// added it.
 pub(crate) fn member(node: u64) -> ReplicaId {
     ReplicaId {
         node: NodeId(node),
@@ -81,11 +82,11 @@ pub(crate) fn initial_configuration(voters: u64) -> Configuration {
     Configuration::initial((1..=voters).map(NodeId))
 }
 
-/// The rule for nodes from 1 on that stand in these zones.
+/// Returns the zone rule for nodes 1, 2 and so on in the given zones.
 pub(crate) fn zones(names: &[&str]) -> Zones {
     let named = (1..)
         .zip(names)
-        .map(|(node, it)| (NodeId(node), (*it).to_owned()));
+        .map(|(node, zone)| (NodeId(node), (*zone).to_owned()));
     Zones::new(names.len().min(2), named)
 }
 

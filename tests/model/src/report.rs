@@ -1,4 +1,4 @@
-//! Runs a search to its end and says what came of it.
+//! Runs a search and reports its result.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -9,26 +9,26 @@ use crate::action::Action;
 use crate::search::Search;
 use crate::state::State;
 
-/// What came of one search.
+/// The result of one search.
 #[derive(Debug)]
 pub struct Outcome {
     /// States generated, most of them more than once.
     pub generated: usize,
-    /// Different states.
+    /// The number of distinct states.
     pub unique: usize,
     /// Steps of the longest history.
     pub depth: usize,
-    /// How long it took.
+    /// The duration of the search.
     pub time: Duration,
     /// The whole slice was searched.
     pub complete: bool,
-    /// The invariant that is broken, and how it came to that.
+    /// The violated invariant, and the steps that led to the violation.
     pub broken: Option<(&'static str, Vec<String>)>,
     /// Goals that were not reached.
     pub missed: Vec<&'static str>,
 }
 
-/// Searches until everything is seen, something is broken, or so many states were generated.
+/// Searches until all states are visited, an invariant is violated, or `limit` states were generated.
 pub fn check(search: &Search, limit: usize) -> Outcome {
     let begun = Instant::now();
     let builder = search.clone().checker().threads(1);
@@ -54,7 +54,7 @@ pub fn check(search: &Search, limit: usize) -> Outcome {
     }
 }
 
-/// The steps to a state, and what the observer said there.
+/// Describes the steps to a state, and the violation found there.
 fn story(search: &Search, path: Path<State, Action>) -> Vec<String> {
     let last = path.last_state().ghost.broken.clone();
     let steps = path.into_vec().into_iter();
@@ -76,7 +76,7 @@ fn describe(_: &Search, state: &State, action: &Action) -> String {
 }
 
 impl Outcome {
-    /// Everything was seen, nothing broken, every goal reached.
+    /// Returns whether the search completed, found no violation and reached every goal.
     pub fn passed(&self) -> bool {
         self.complete && self.broken.is_none() && self.missed.is_empty()
     }

@@ -1,4 +1,4 @@
-//! A slice as a model for stateright: what can happen next, and what comes of it.
+//! Implements the stateright model for a slice: its enabled actions and their effects.
 
 use bytes::Bytes;
 use coracle_proto::{
@@ -15,15 +15,15 @@ use crate::replica::member;
 use crate::slice::Slice;
 use crate::state::State;
 
-/// Messages of the beginning of an established group, at most.
+/// The maximum number of messages needed to establish the initial leader.
 const MAX_PRELUDE: usize = 1000;
 
 /// A slice to be searched, with or without a bug.
 #[derive(Debug, Clone)]
 pub struct Search {
-    /// What can happen.
+    /// The scenario to explore.
     pub slice: Slice,
-    /// What is broken.
+    /// The bug to inject.
     pub bug: Option<Bug>,
 }
 
@@ -88,7 +88,7 @@ impl Model for Search {
         let mut replicas = state.replicas.iter();
         let inside = state.network.flights().len() <= self.slice.flights
             && replicas.all(|(_, replica)| replica.raft.hard_state().term <= self.slice.terms);
-        // What is broken by the step that leaves the slice is broken all the same.
+        // Report a violation even if the step that causes it leaves the slice's bounds.
         inside || state.ghost.broken.is_some()
     }
 }
@@ -239,7 +239,7 @@ impl Search {
         self.step(state, to, Input::Received(envelope));
     }
 
-    /// What a bug makes of a message before, or a replica when it arrives.
+    /// Applies the injected bug to an arriving message or to its receiver.
     fn break_message(&self, state: &mut State, mut envelope: Envelope) -> Envelope {
         let now = Instant(state.now);
         match (self.bug, &mut envelope.message) {
@@ -315,7 +315,7 @@ impl Search {
         self.step(state, id, Input::SnapshotSent { to, delivered });
     }
 
-    /// Node 1 is elected, and everybody who is not absent gets its first entry.
+    /// Elects node 1, and replicates its first entry to all nodes that are not absent.
     fn establish(&self, state: &mut State) {
         let kind = TimeoutKind::Election;
         let first = member(1);

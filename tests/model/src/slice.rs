@@ -1,10 +1,10 @@
-//! The slices: small parts of what can happen, each searched to its end.
+//! Defines the slices: bounded scenarios that are small enough to search exhaustively.
 
 use coracle_proto::{Change, NodeId, ReadMode};
 
 use crate::goals::Goal;
 
-/// How often what is driven from outside happens in one history, at most.
+/// The maximum number of each kind of external event in one execution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Budget {
     /// Election timers that run out.
@@ -35,26 +35,26 @@ pub struct Budget {
     pub cuts: u8,
 }
 
-/// A small part of what can happen.
+/// A bounded scenario for the model checker.
 #[derive(Debug, Clone)]
 pub struct Slice {
-    /// Its name on the command line.
+    /// The name on the command line.
     pub name: &'static str,
-    /// What it is about.
+    /// A short description.
     pub about: &'static str,
     /// Voters at the beginning.
     pub voters: u64,
-    /// Who may time out: with equal voters, some are enough.
+    /// The nodes whose election timers may fire. The voters are symmetric, so a subset suffices.
     pub campaigners: &'static [u64],
-    /// Node 1 leads at the beginning, and everybody has its first entry.
+    /// Whether node 1 starts as leader, with its first entry replicated.
     pub established: bool,
-    /// Who may crash.
+    /// The nodes that may crash.
     pub crashers: &'static [u64],
-    /// Who may be cut off.
+    /// The nodes that may be partitioned.
     pub cut: &'static [u64],
-    /// Appends arrive; without them a slice of elections goes further.
+    /// Whether appends are delivered. Without them, a slice about elections can search deeper.
     pub appends: bool,
-    /// Who got nothing of what happened before the beginning.
+    /// The nodes that received no messages during setup.
     pub absent: &'static [u64],
     /// See [`Config::pre_vote`](coracle_proto::Config::pre_vote).
     pub pre_vote: bool,
@@ -62,28 +62,28 @@ pub struct Slice {
     pub check_quorum: bool,
     /// Writes take time: anything may happen before one is durable.
     pub slow_disk: bool,
-    /// Election timers run out only when they are due; otherwise at any moment, which is more
-    /// than can happen, and too much where a lease counts on it.
+    /// Whether election timers fire only when due. Otherwise they can fire at any time, which covers more than reality
+    /// allows but would break leases.
     pub on_time: bool,
-    /// Terms beyond this are not looked at.
+    /// The maximum term to explore.
     pub terms: u64,
-    /// Messages on their way, beyond which a state is not looked at.
+    /// The maximum number of messages in flight in an explored state.
     pub flights: usize,
     /// How reads are made.
     pub read_mode: ReadMode,
-    /// Followers are read too, and ask their leader.
+    /// Whether followers also serve reads, by asking their leader.
     pub remote_reads: bool,
-    /// Who is read, and where commands go.
+    /// The nodes that receive reads and commands.
     pub served: &'static [u64],
-    /// What an administrator asks for.
+    /// The membership change that an administrator requests.
     pub change: &'static [Change],
-    /// To whom leadership is handed.
+    /// The target of a leadership transfer.
     pub successor: u64,
     /// The zone of each node from 1 on. If there are any, a commit waits for two of them.
     pub zones: &'static [&'static str],
-    /// How often things happen.
+    /// The limits on external events.
     pub budget: Budget,
-    /// What has to be reached: a slice that reaches nothing shows nothing.
+    /// The goals that the search must reach, which show that the slice is not vacuous.
     pub goals: &'static [Goal],
 }
 
@@ -269,7 +269,7 @@ pub fn slices() -> &'static [Slice] {
     SLICES
 }
 
-/// The slice of that name.
+/// Returns the slice of that name.
 pub fn slice(name: &str) -> Option<&'static Slice> {
     SLICES.iter().find(|slice| slice.name == name)
 }

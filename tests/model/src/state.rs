@@ -1,4 +1,4 @@
-//! One state of the search: replicas, network, and what an observer remembers.
+//! One state of the model: the replicas, the network and the ghost state.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -22,7 +22,7 @@ use crate::slice::{Budget, Slice};
 pub struct State {
     pub(crate) replicas: Vec<(ReplicaId, Arc<Replica>)>,
     pub(crate) network: Network,
-    /// In halves of the election timeout.
+    /// The current time, in halves of the election timeout.
     pub(crate) now: u64,
     pub(crate) left: Budget,
     pub(crate) ghost: Ghost,
@@ -52,7 +52,7 @@ impl Hash for State {
     }
 }
 
-/// As the checker sees it: by what is hashed.
+/// Compares states by their hashed contents, as the model checker does.
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
         fingerprint(self) == fingerprint(other)
@@ -93,7 +93,7 @@ impl State {
         found.map(|(_, replica)| Arc::make_mut(replica))
     }
 
-    /// Whoever is addressed and does not exist yet begins with nothing.
+    /// Creates an empty replica for a message's recipient if it does not exist yet.
     pub(crate) fn host(&mut self, id: ReplicaId, slice: &Slice) {
         if self.replica(id).is_none() {
             let disk = Disk::new(Configuration::default());
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    /// Feeds one input, and whatever follows from it at the same place at once.
+    /// Feeds one input to a replica, and processes its immediate local consequences.
     pub(crate) fn step(&mut self, id: ReplicaId, input: Input, slice: &Slice, bug: Option<Bug>) {
         let Some(replica) = self.replica(id) else {
             return;
@@ -279,8 +279,8 @@ impl State {
         }
     }
 
-    /// An answer of a term that its addressee has durably left, or in which it is not and cannot
-    /// become what was answered, is ignored now and for ever: as good as lost.
+    /// Drops the responses that `id` will always ignore: those from a term that it has durably left, and those for a
+    /// role that it can no longer have in that term.
     fn forget_dead_letters(&mut self, id: ReplicaId) {
         let Some(replica) = self.replica(id) else {
             return;

@@ -1,4 +1,4 @@
-//! The specification that judges traces is searched itself.
+//! Model-checks the specification that is used to validate traces.
 
 use coracle_model::AbstractRaft;
 use stateright::{Checker, Model};

@@ -1,8 +1,8 @@
-//! The checker is checked: a bug put into a slice is found, and breaks what it should break.
+//! Tests the model checker: each injected bug must violate the expected invariant.
 
 use coracle_model::{Bug, Invariant, Search, check, slice};
 
-/// States generated, beyond which a bug counts as missed.
+/// The maximum number of states within which a bug must be found.
 const MAX_STATES: usize = 2_000_000;
 
 fn breaks(name: &str, bug: Bug) -> Option<&'static str> {

@@ -1,4 +1,4 @@
-//! What operators and tenants want of the rules of access: tokens, tenants, quotas, signatures.
+//! Generates directory commands for access control: tokens, tenants, quotas and signatures.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,16 @@ use coracle_driver::directory::{
 use crate::invariants::access::{TENANTS, places};
 use crate::random::Random;
 
-/// Tokens that there may be, so that commands meet each other.
+/// The number of distinct tokens. It is small so that commands often refer to the same token.
 const TOKENS: u64 = 8;
 
-/// The first token of the cluster. Founding it again changes nothing.
+/// Returns the command that creates the cluster's first token. Repeating the command has no effect.
 pub(crate) fn founded() -> DirectoryCommand {
     let token = Digest([1; 32]);
     DirectoryCommand::FoundAccess { token }
 }
 
-/// The command that follows from a number.
+/// Derives an access control command from a random number.
 pub(crate) fn command(number: u64, now: u64) -> DirectoryCommand {
     use DirectoryCommand as C;
     let random = &mut Random::new(number);

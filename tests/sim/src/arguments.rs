@@ -1,4 +1,4 @@
-//! What `coracle-sim` is asked to do.
+//! Parses the command line of `coracle-sim`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,23 +45,24 @@ examples:
   coracle-sim --seed 30 --history 30.history.ndjson && coracle-check 30.history.ndjson
   coracle-sim --corpus tests/sim/corpus";
 
-/// Seeds that are run if neither a number nor a time is given.
+/// The number of seeds to run if neither a count nor a duration is given.
 const SEEDS: u64 = 200;
 
-/// Seeds are plain, or have methods, numbers of replicas, rows, or links.
+/// The number of seed kinds: plain, and with methods, replica counts, rows or links.
 const KINDS: u64 = 5;
 
-/// The turns of the kinds begin anew after so many seeds. No plan depends on this remainder, so each kind meets all plans.
+/// The rotation of seed kinds restarts after this many seeds. No plan depends on the seed modulo this number, so each
+/// kind is combined with every plan.
 const ROUND: u64 = 17;
 
-/// The longest sweep: a day.
+/// The maximum duration of a sweep.
 const MAX_MINUTES: u64 = 24 * 60;
 
-/// Where tapes are kept.
+/// The directory of saved tapes.
 const CORPUS: &str = "tests/sim/corpus";
 
-/// Words that say what is wanted, with those that may stand beside them; the first one that is
-/// given counts. Without any of them it is a sweep.
+/// The flags that select a command, each with the options that it accepts. The first match wins. The default command is
+/// a sweep.
 const VERBS: [(&str, &[&str]); 5] = [
     ("--seed", &["--trace", "--twice", "--events", "--history"]),
     ("--minimise", &["--corpus"]),
@@ -70,7 +71,7 @@ const VERBS: [(&str, &[&str]); 5] = [
     ("--speed", &[]),
 ];
 
-/// What may be said of a sweep.
+/// The options that a sweep accepts.
 const SWEEP: [&str; 8] = [
     "--seeds",
     "--start",
@@ -82,7 +83,7 @@ const SWEEP: [&str; 8] = [
     "--tapes",
 ];
 
-/// Words that are followed by a value.
+/// The flags that take a value.
 const VALUED: [&str; 10] = [
     "--seed",
     "--seeds",
@@ -96,13 +97,13 @@ const VALUED: [&str; 10] = [
     "--tapes",
 ];
 
-/// What is to be done.
+/// A parsed command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     Help,
     Sweep(Sweep),
     Seed(Seed),
-    /// What the clients of a seed saw is written to a file.
+    /// Writes the client history of a seed to a file.
     History {
         seed: u64,
         file: String,
@@ -119,13 +120,13 @@ pub(crate) enum Command {
     Speed,
 }
 
-/// Many seeds.
+/// The options for running a range of seeds.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Sweep {
     pub(crate) start: u64,
-    /// The first one that is not run.
+    /// The exclusive end of the range.
     pub(crate) end: u64,
-    /// Seeds with methods, with numbers of replicas, with rows and with links take turns with the plain ones.
+    /// Whether seeds with methods, replica counts, rows and links alternate with plain seeds.
     pub(crate) all_kinds: bool,
     pub(crate) limit: Option<Duration>,
     pub(crate) twice: bool,
@@ -146,7 +147,7 @@ impl Sweep {
     }
 }
 
-/// One seed.
+/// The options for running a single seed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Seed {
     pub(crate) seed: u64,
@@ -155,7 +156,7 @@ pub(crate) struct Seed {
     pub(crate) events: Option<String>,
 }
 
-/// Why that cannot be done.
+/// An error in the command line.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UsageError {
     #[error("unknown argument `{0}`")]
@@ -177,13 +178,13 @@ pub(crate) enum UsageError {
     Contradiction(String, String),
 }
 
-/// What the words say.
+/// Parses the command-line arguments.
 pub(crate) fn parse(words: impl Iterator<Item = String>) -> Result<Command, UsageError> {
     let words: Vec<String> = words.collect();
     if words.iter().any(|word| word == "--help" || word == "-h") {
         return Ok(Command::Help);
     }
-    let given = Given::read(words)?;
+    let given = Flags::read(words)?;
     let verb = VERBS.iter().find(|(verb, _)| given.has(verb));
     let Some((verb, beside)) = verb else {
         given.only("a sweep", &SWEEP)?;
@@ -206,17 +207,17 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Result<Command, Usag
     })
 }
 
-/// The words, with their values.
-struct Given(BTreeMap<String, String>);
+/// The flags on the command line, with their values.
+struct Flags(BTreeMap<String, String>);
 
-impl Given {
+impl Flags {
     fn read(words: Vec<String>) -> Result<Self, UsageError> {
         let mut given = BTreeMap::new();
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
             let verbs = VERBS.iter().map(|(verb, _)| verb);
             let beside = VERBS.iter().flat_map(|(_, beside)| *beside);
-            if !verbs.chain(beside).chain(&SWEEP).any(|it| *it == word) {
+            if !verbs.chain(beside).chain(&SWEEP).any(|flag| *flag == word) {
                 return Err(UsageError::Unknown(word));
             }
             let value = match VALUED.contains(&word.as_str()) {
@@ -258,7 +259,7 @@ impl Given {
         }
     }
 
-    /// Nothing stands beside the verb but this.
+    /// Fails if a flag other than `verb` and those in `beside` was given.
     fn only(&self, verb: &str, beside: &[&str]) -> Result<(), UsageError> {
         let allowed = |word: &str| word == verb || beside.contains(&word);
         match self.0.keys().find(|word| !allowed(word)) {

@@ -1,6 +1,7 @@
-//! The fault atlas: which nodes' disks may lose or damage what they promised to keep. It is drawn
-//! before the run, so that a quorum of good copies of everything committed exists at all times;
-//! the idea is TigerBeetle's.
+//! The fault atlas: the nodes whose disks may lose or corrupt durable data.
+//!
+//! The atlas is chosen before the run, so that a quorum always has intact copies of all committed data. The idea comes
+//! from TigerBeetle.
 
 use std::collections::BTreeSet;
 
@@ -8,22 +9,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::random::Random;
 
-/// So many runs in a thousand have no bound: any disk may be damaged, and the cluster may
-/// end up without a quorum. Then nodes must refuse to run, and nothing may be wrong in silence.
+/// The share of runs in which any disk may be damaged, so that the cluster may lose its quorum. Nodes must then refuse
+/// to run instead of silently returning wrong results.
 const UNBOUNDED_PER_MILLE: u64 = 120;
 
-/// Which disks may be damaged.
+/// The set of disks that a run may damage.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Atlas {
-    /// These nodes'.
+    /// The nodes whose disks may be damaged.
     pub nodes: BTreeSet<u64>,
-    /// They may be a majority.
+    /// Whether the damaged nodes may form a majority.
     pub unbounded: bool,
 }
 
 impl Atlas {
-    /// Fewer than half of the voters `1..=nodes`, or now and then all of them.
+    /// Chooses a minority of the voters `1..=nodes`, or occasionally all of them.
     pub(crate) fn draw(nodes: u64, random: &mut Random) -> Self {
         let unbounded = random.chance(UNBOUNDED_PER_MILLE);
         let mut candidates: Vec<u64> = (1..=nodes).collect();
@@ -42,7 +43,7 @@ impl Atlas {
         }
     }
 
-    /// All of the voters `1..=nodes`.
+    /// Returns an atlas that allows damage to all of the voters `1..=nodes`.
     pub(crate) fn all(nodes: u64) -> Self {
         Self {
             nodes: (1..=nodes).collect(),
@@ -50,12 +51,12 @@ impl Atlas {
         }
     }
 
-    /// Whether most of the voters `1..=nodes` keep good disks.
+    /// Returns whether a majority of the voters `1..=nodes` keep intact disks.
     pub(crate) fn keeps_a_quorum(&self, nodes: u64) -> bool {
         2 * (self.nodes.len() as u64) < nodes
     }
 
-    /// Whether the disk of this node may be damaged.
+    /// Returns whether the disk of this node may be damaged.
     pub(crate) fn allows(&self, node: u64) -> bool {
         self.nodes.contains(&node)
     }

@@ -1,4 +1,4 @@
-//! Everything the nemesis can do, as it stands in a [tape](crate::tape).
+//! The faults and operator actions that the nemesis can inject, as stored in a [tape](crate::tape).
 
 use std::collections::BTreeSet;
 
@@ -6,291 +6,291 @@ use coracle_driver::directory::NodeRole;
 use coracle_proto::{Change, NodeId, Transition};
 use serde::{Deserialize, Serialize};
 
-/// One fault. Nodes by their numbers, times in nanoseconds.
+/// An injected fault or operator action. Nodes are identified by number, and times are in nanoseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Attack {
-    /// Cuts between these nodes and the others, for so long.
+    /// Partitions a set of nodes from the others.
     Cut {
-        /// One side.
+        /// The nodes on one side of the partition.
         side: BTreeSet<u64>,
-        /// What leaves it is lost.
+        /// Whether messages from `side` are dropped.
         outwards: bool,
-        /// What would enter it is lost.
+        /// Whether messages to `side` are dropped.
         inwards: bool,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// Cuts between these nodes and the others that come and go.
+    /// Repeatedly partitions a set of nodes from the others.
     Flap {
-        /// One side.
+        /// The nodes on one side of the partition.
         side: BTreeSet<u64>,
-        /// How long each cut lasts, and each time without it.
+        /// The duration of each partition, and of each interval between partitions.
         period: u64,
-        /// How many cuts.
+        /// The number of partitions.
         times: u64,
     },
-    /// Each node hears only its neighbours in a ring.
+    /// Lets each node communicate only with its neighbours in a ring.
     Ring {
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// Two sides that hear each other only through one node, which hears all.
+    /// Partitions the cluster, except for one node that can reach both sides.
     Bridge {
-        /// That node.
+        /// The node that can reach both sides.
         node: u64,
-        /// One side.
+        /// The nodes on one side of the partition.
         side: BTreeSet<u64>,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// What is sent from one node to another piles up and arrives when the time is over.
+    /// Buffers the messages from one node to another, and delivers them when the fault ends.
     Clog {
         /// The sender.
         from: u64,
         /// The receiver.
         to: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// A connection breaks, and what is in flight on it is lost, both ways.
+    /// Resets a connection, which drops the messages in flight in both directions.
     Reset {
-        /// One end.
+        /// The node at one end of the connection.
         node: u64,
-        /// The other.
+        /// The node at the other end.
         peer: u64,
     },
-    /// Stops a process; it comes back after so long.
+    /// Stops a process, and restarts it after `time`.
     Stop {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// What was not synced is lost.
+        /// Whether the power fails, which loses unsynced writes.
         power: bool,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
     /// Stops all processes at once.
     StopAll {
-        /// What was not synced is lost.
+        /// Whether the power fails, which loses unsynced writes.
         power: bool,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
     /// Every new leader is killed as soon as it leads.
     Hunt {
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// The power goes in the middle of an operation of the disk.
+    /// Cuts the power during a disk operation.
     PowerSoon {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// After so many more operations.
+        /// The number of operations that succeed first.
         operations: u64,
     },
-    /// An operation of the disk fails.
+    /// Fails a disk operation.
     DiskError {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// After so many more operations.
+        /// The number of operations that succeed first.
         operations: u64,
-        /// Which.
+        /// The operation that fails.
         kind: DiskOperation,
     },
-    /// No room on a disk but for so many bytes.
+    /// Fills a disk.
     Full {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// Bytes that still fit.
+        /// The free space that remains, in bytes.
         slack: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// A bit of a file turns.
+    /// Flips a bit in a file.
     Flip {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// Which file.
+        /// The file to corrupt.
         file: FileKind,
-        /// Where; taken modulo what there is.
+        /// The position of the bit, modulo the number of possible positions.
         position: u64,
-        /// Only where something stands.
+        /// Whether to target only parts of the file that contain data.
         dense: bool,
         /// The process is killed as well, so that it has to read the file.
         kill: bool,
     },
-    /// Syncs of a file succeed and do nothing, until the power goes after so long.
+    /// Makes syncs of a file succeed without effect, and cuts the power after `time`.
     Lie {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// Which file.
+        /// The file whose syncs are ignored.
         file: FileKind,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// A disk takes so many times as long.
+    /// Slows a disk down.
     SlowDisk {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// How many times.
+        /// The factor by which the latency grows.
         factor: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// A disk does nothing at all.
+    /// Blocks all operations of a disk.
     HungDisk {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
     /// A node loses its disk and never comes back; a spare node takes its place.
     Wipe {
-        /// Which.
+        /// The affected node.
         node: u64,
     },
-    /// A process stands still.
+    /// Suspends a process.
     Pause {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// A disk is said to be nearly full.
+    /// Reports a disk as nearly full.
     LowSpace {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
-    /// A calendar jumps.
+    /// Steps the wall clock of a node.
     Clock {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// To so many nanoseconds ahead (or behind).
+        /// The new offset from the true time, in nanoseconds.
         skew: i64,
     },
-    /// All calendars jump.
+    /// Steps the wall clocks of all nodes.
     Calendars {
-        /// To so many nanoseconds ahead (or behind).
+        /// The new offset from the true time, in nanoseconds.
         skew: i64,
     },
-    /// A clock runs at another rate from now on.
+    /// Changes the rate of a monotonic clock.
     Drift {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// How much too fast, in millionths.
+        /// The drift in parts per million. A positive value makes the clock fast.
         drift: i64,
     },
-    /// A clock jumps ahead.
+    /// Steps a monotonic clock forward.
     Jump {
-        /// Whose.
+        /// The affected node.
         node: u64,
-        /// By how much.
+        /// The size of the step.
         time: u64,
     },
     /// A connection is reported lost although it is not.
     Alarm {
-        /// At whom.
+        /// The node that receives the report.
         node: u64,
-        /// To whom.
+        /// The peer that is reported as disconnected.
         peer: u64,
     },
-    /// An election without need.
+    /// Starts an unnecessary election.
     Campaign {
-        /// By whom.
+        /// The candidate.
         node: u64,
     },
-    /// A change of members, asked of one node.
+    /// Requests a membership change.
     Members {
-        /// Of whom it is asked.
+        /// The node that receives the request.
         node: u64,
-        /// What is to change; nothing: leave the joint configuration.
+        /// The changes. An empty list leaves the joint configuration.
         changes: Vec<Step>,
-        /// How.
+        /// Whether and how the change uses a joint configuration.
         passage: Passage,
     },
-    /// Leadership is to be handed over.
+    /// Requests a leadership transfer.
     Transfer {
-        /// Of whom it is asked.
+        /// The node that receives the request.
         node: u64,
-        /// To whom.
+        /// The requested new leader.
         to: Option<u64>,
     },
-    /// A follower is told to follow nobody.
+    /// Makes a follower forget its leader.
     ForgetLeader {
-        /// Which.
+        /// The affected node.
         node: u64,
     },
-    /// A node gets another priority.
+    /// Changes the election priority of a node.
     Priority {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// What.
+        /// The new priority.
         priority: u8,
     },
-    /// Another state machine takes the place of the running one.
+    /// Upgrades the state machine.
     Upgrade {
-        /// Of whom it is asked.
+        /// The node that receives the request.
         node: u64,
-        /// Its version.
+        /// The new version.
         version: u64,
-        /// Where it fails, if it does.
+        /// How the new version fails, if it does.
         fails: Option<Failure>,
     },
-    /// A user takes the newest snapshot of a group away.
+    /// Exports the newest snapshot of a group.
     Export {
-        /// From which node.
+        /// The node to export from.
         node: u64,
-        /// Which group.
+        /// The group to export.
         group: u64,
     },
-    /// A group is restored from a snapshot that was taken away from it or from another group.
+    /// Restores a group from a snapshot that was exported from any group.
     Restore {
-        /// Of whom it is asked.
+        /// The node that receives the request.
         node: u64,
-        /// Which group.
+        /// The group to restore.
         group: u64,
-        /// Which snapshot, modulo how many there are.
+        /// The index of the snapshot, modulo the number of exported snapshots.
         image: u64,
     },
     /// A group and the next one are restored in one replicated operation.
     BeginRestore {
         /// The first group.
         group: u64,
-        /// Which snapshot, modulo how many there are.
+        /// The index of the snapshot, modulo the number of exported snapshots.
         image: u64,
     },
     /// A new machine joins with a ticket.
     Join {
-        /// What it is to become.
+        /// The role of the new node.
         role: Post,
-        /// For how long the ticket is good.
+        /// The lifetime of the ticket.
         time: u64,
     },
-    /// A node is to get another role.
+    /// Changes the role of a node.
     Role {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// What it is to become.
+        /// The new role.
         role: Post,
     },
-    /// A node is to take the place of another, which leaves.
+    /// Replaces one node with another.
     Replace {
-        /// Who leaves.
+        /// The node that leaves.
         node: u64,
-        /// Who takes its place.
+        /// The replacement node.
         by: u64,
     },
     /// A node is removed from the cluster.
     Remove {
-        /// Which.
+        /// The affected node.
         node: u64,
     },
     /// A node gives up all its leaderships and takes no others.
     Drain {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// For how long.
+        /// The duration of the fault.
         time: u64,
     },
     /// The leaderships are spread over the nodes.
@@ -300,73 +300,73 @@ pub enum Attack {
         /// The number in its name.
         fsm: u64,
     },
-    /// An fsm is to run on some nodes only.
+    /// Restricts an fsm to a set of nodes.
     Place {
-        /// Which, modulo how many there are.
+        /// The index of the fsm, modulo the number of fsms.
         fsm: u64,
-        /// On these nodes; none: on all.
+        /// The nodes that run the fsm. An empty set means all nodes.
         on: BTreeSet<u64>,
     },
     /// An fsm is removed.
     Retire {
-        /// Which, modulo how many there are.
+        /// The index of the fsm, modulo the number of fsms.
         fsm: u64,
     },
     /// Tokens, tenants and quotas are made and revoked.
     Access {
-        /// What exactly follows from it.
+        /// The random number from which the command is derived.
         number: u64,
     },
-    /// A client sends a command at which the state machine stands still on some nodes, until they run another release.
+    /// Sends a command that halts the state machine on some nodes until they run another release.
     Poison {
-        /// Of whom it is asked.
+        /// The node that receives the request.
         node: u64,
         /// Which fsm, modulo how many there are.
         fsm: u64,
-        /// On these nodes.
+        /// The nodes on which the state machine halts.
         weak: BTreeSet<u64>,
     },
-    /// A node comes back at another address.
+    /// Restarts a node at another address.
     Move {
-        /// Which.
+        /// The affected node.
         node: u64,
-        /// After how long.
+        /// The delay before the restart.
         time: u64,
     },
-    /// All nodes come back at other addresses.
+    /// Restarts all nodes at other addresses.
     MoveAll {
-        /// Each gets the one that another has had.
+        /// Whether each node takes the former address of another node.
         swap: bool,
-        /// After how long.
+        /// The delay before the restart.
         time: u64,
     },
     /// A node starts again without the file of the plugin that it runs.
     LosePlugin {
-        /// Which.
+        /// The affected node.
         node: u64,
     },
-    /// An fsm gets a number of replicas.
+    /// Sets the replica count of an fsm.
     Replicas {
-        /// Which, modulo how many there are.
+        /// The index of the fsm, modulo the number of fsms.
         fsm: u64,
-        /// How many.
+        /// The new replica count.
         count: u8,
     },
     /// The replicas of a node that is down are replaced after some time.
     ReplaceAfter {
-        /// The time by the placer's clock; none: never.
+        /// The delay, measured by the placer's clock. `None` disables replacement.
         seconds: Option<u64>,
     },
 }
 
-/// What a node is to the groups.
+/// The role of a node in the groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Post {
-    /// It votes, and runs the fsms.
+    /// Votes and runs the fsms.
     Voter,
-    /// It runs the fsms without a vote.
+    /// Runs the fsms but does not vote.
     Learner,
-    /// It votes, and runs no fsm.
+    /// Votes but runs no fsm.
     Witness,
 }
 
@@ -380,18 +380,18 @@ impl From<Post> for NodeRole {
     }
 }
 
-/// What a disk is asked to do.
+/// A disk operation and the way in which it fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum DiskOperation {
-    /// To read.
+    /// A read returns an error.
     Read,
-    /// To read; the answer has a wrong bit.
+    /// A read returns data with a flipped bit.
     FlippedRead,
-    /// To write.
+    /// A write returns an error.
     Write,
-    /// To write; it lands elsewhere in the file.
+    /// A write goes to the wrong offset in the file.
     MisdirectedWrite,
-    /// To sync; what was to be synced is dropped.
+    /// A sync fails and discards the unsynced data.
     Sync,
 }
 
@@ -406,41 +406,41 @@ pub enum FileKind {
     Snapshot,
 }
 
-/// Where a new version fails.
+/// How a new plugin version fails during an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Failure {
-    /// It refuses the state.
+    /// The plugin rejects the state.
     Refuses,
-    /// It traps while it reads the state.
+    /// The plugin traps while it reads the state.
     Traps,
 }
 
 /// A change of one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Step {
-    /// A voter from now on.
+    /// Makes the node a voter.
     Voter(u64),
-    /// A learner from now on.
+    /// Makes the node a learner.
     Learner(u64),
-    /// A witness from now on.
+    /// Makes the node a witness.
     Witness(u64),
-    /// No member any more.
+    /// Removes the node from the group.
     Remove(u64),
 }
 
-/// How members change.
+/// How a group moves from one configuration to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Passage {
     /// In one step if that is possible.
     Auto,
     /// Through a joint configuration.
     Implicit,
-    /// Through a joint configuration that stays until it is asked to leave.
+    /// Through a joint configuration that lasts until a separate request ends it.
     Explicit,
 }
 
 impl Step {
-    /// The node it is about.
+    /// Returns the node that this change affects.
     pub(crate) fn node(self) -> u64 {
         match self {
             Self::Voter(node) | Self::Learner(node) | Self::Witness(node) | Self::Remove(node) => {
@@ -472,7 +472,7 @@ impl From<Passage> for Transition {
 }
 
 impl Attack {
-    /// Its name, for figures.
+    /// Returns the name of this kind of fault in the statistics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Cut {

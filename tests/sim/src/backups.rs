@@ -1,7 +1,8 @@
-//! Schedules of backups: the production `Scheduler` of several clusters, on one repository that is damaged and fills up.
+//! Simulates scheduled backups. Several clusters run the production `Scheduler` on one repository, which gets corrupted
+//! and fills up.
 //!
-//! Leaders change, nodes are killed within a run, clocks jump, and clusters are restored beside their ancestors. The rules
-//! go by what really happened, which only this module knows.
+//! Leaders change, nodes are killed during a backup, clocks jump, and restored clusters run alongside their source
+//! clusters. The invariants are checked against the true history, which the schedulers cannot see.
 
 mod repository;
 
@@ -26,27 +27,28 @@ const NODES: usize = 3;
 const TICK_SECONDS: u64 = 10;
 const EVERY_SECONDS: u64 = 600;
 
-/// Ticks with faults, and then without.
+/// The number of ticks with faults. A phase without faults follows.
 const STORM: u32 = 2500;
 const CALM: u32 = 1500;
 
-/// From this tick on, a cluster that is alone has room for one backup more than it keeps.
+/// From this tick on, a repository used by a single cluster has space for only one backup more than the cluster
+/// retains.
 const TIGHT: u32 = STORM + 700;
 
-/// The rule that was broken, if one was.
+/// The result of a check. The error describes the violated rule.
 type Outcome = Result<(), String>;
 
 struct Cluster {
     directory: DirectoryState,
     index: Index,
-    /// Seconds since 1970, by its own clock.
+    /// The cluster's wall clock, in seconds since the Unix epoch.
     now: u64,
     leader: usize,
     /// The scheduler of each node, with the step that it is doing.
     nodes: Vec<(Scheduler, Option<Step>)>,
     keep: usize,
     verify_every: u64,
-    /// The clusters that this one descends from, each with the number of the backup at which they parted.
+    /// The clusters that this one descends from, each with the number of the backup at which they diverged.
     ancestors: Vec<(usize, u64)>,
 }
 
@@ -60,11 +62,11 @@ struct World {
     has_faults: bool,
 }
 
-/// Plays one seed.
+/// Runs one seed.
 ///
 /// # Errors
 ///
-/// The first rule that is broken.
+/// Returns the first violated rule.
 pub fn run(seed: u64) -> Outcome {
     let mut random = Random::new(seed);
     let mut world = World {
@@ -89,7 +91,7 @@ pub fn run(seed: u64) -> Outcome {
             (0..NODES).try_for_each(|node| world.turn(cluster, node))?;
         }
     }
-    (0..world.clusters.len()).try_for_each(|it| world.check_calm(it))
+    (0..world.clusters.len()).try_for_each(|cluster| world.check_calm(cluster))
 }
 
 impl Cluster {
@@ -117,7 +119,7 @@ impl Cluster {
 }
 
 impl World {
-    /// A new cluster, or one that is restored from this backup.
+    /// Adds a cluster that is either new or restored from the backup `from`.
     fn found(&mut self, from: Option<&Stored>) {
         let number = self.clusters.len() as u64;
         let mut cluster = Cluster {
@@ -126,7 +128,7 @@ impl World {
             now: 1_000_000_000 + MAX_CLUSTERS as u64 * self.random.below(100_000) + number,
             leader: 0,
             nodes: (1..=NODES as u64)
-                .map(|it| (Scheduler::new(NodeId(it)), None))
+                .map(|node| (Scheduler::new(NodeId(node)), None))
                 .collect(),
             keep: 0,
             verify_every: EVERY_SECONDS * self.random.between(1, 8),
@@ -192,12 +194,12 @@ impl World {
             .repository
             .backups
             .iter()
-            .filter(|it| !it.is_of(0) || !it.listing.is_complete);
+            .filter(|backup| !backup.is_of(0) || !backup.listing.is_complete);
         let room = others.count() + self.clusters[0].keep + 1;
         self.repository.room = Some(room).filter(|_| self.clusters.len() == 1);
     }
 
-    /// A step takes a tick, in which anything may happen.
+    /// Advances the scheduler of a node. Each step takes one tick, during which faults can occur.
     fn turn(&mut self, at: usize, node: usize) -> Outcome {
         let cluster = &mut self.clusters[at];
         let (scheduler, step) = &mut cluster.nodes[node];
@@ -205,7 +207,7 @@ impl World {
             *step = scheduler.poll(cluster.now, cluster.leader == node, &cluster.directory);
             return Ok(());
         };
-        // A node looks only now and then whether it was replaced.
+        // A node checks only occasionally whether its scheduler was replaced.
         if scheduler.is_replaced(&cluster.directory) && self.random.chance(500) {
             return Ok(());
         }
@@ -282,32 +284,33 @@ impl World {
         }
     }
 
-    /// A restore without flags takes the last backup of the one cluster that all others have ended in.
+    /// Checks that a restore without flags selects the last backup of the cluster that has superseded all others.
     fn check_newest(&self) -> Outcome {
         let all = self.repository.backups.iter();
-        let all =
-            Vec::from_iter(all.filter(|it| {
-                !it.listing.is_copy || it.listing.soundness != VerificationStatus::Hurt
-            }));
+        let all = Vec::from_iter(all.filter(|backup| {
+            !backup.listing.is_copy || backup.listing.soundness != VerificationStatus::Hurt
+        }));
         let last = |cluster, all: &mut dyn Iterator<Item = &Stored>| {
-            all.filter(|it| it.cluster == cluster)
-                .map(|it| it.number)
+            all.filter(|backup| backup.cluster == cluster)
+                .map(|backup| backup.number)
                 .max()
         };
         let has_ended_in = |other: usize, heir: usize| {
             let last = last(other, &mut self.repository.backups.iter());
             let mut ancestors = self.clusters[heir].ancestors.iter();
-            other == heir || ancestors.any(|(it, parted)| *it == other && last <= Some(*parted))
+            other == heir
+                || ancestors.any(|(ancestor, parted)| *ancestor == other && last <= Some(*parted))
         };
-        let heir = all
-            .iter()
-            .find(|heir| all.iter().all(|it| has_ended_in(it.cluster, heir.cluster)));
-        let wanted = heir.and_then(|it| last(it.cluster, &mut all.iter().copied()));
+        let heir = all.iter().find(|heir| {
+            all.iter()
+                .all(|backup| has_ended_in(backup.cluster, heir.cluster))
+        });
+        let wanted = heir.and_then(|backup| last(backup.cluster, &mut all.iter().copied()));
         let catalog = self.repository.catalog();
         let chosen = catalog.newest(|_| true).ok().flatten();
         let chosen = chosen
-            .and_then(|it| self.repository.get(&it.listing.id))
-            .map(|it| it.number);
+            .and_then(|backup| self.repository.get(&backup.listing.id))
+            .map(|backup| backup.number);
         match chosen == wanted {
             true => Ok(()),
             false => Err(format!(
@@ -316,7 +319,7 @@ impl World {
         }
     }
 
-    /// Some time after the last fault, backups are fresh, verified and few.
+    /// Checks that backups are recent, verified and pruned some time after the last fault.
     fn check_calm(&self, at: usize) -> Outcome {
         let cluster = &self.clusters[at];
         let backups = cluster
@@ -329,9 +332,9 @@ impl World {
             .repository
             .backups
             .iter()
-            .filter(|it| it.is_of(at) && it.listing.is_complete)
+            .filter(|backup| backup.is_of(at) && backup.listing.is_complete)
             .count();
-        // One may just have been taken, and a large one that is verified stays until the next is.
+        // Allow for a backup that was just taken. A large verified backup also stays until the next one is verified.
         let most = cluster.keep + 1 + usize::from(self.bytes > 1 << 20);
         let rules = [
             (
@@ -344,7 +347,7 @@ impl World {
             ),
             (count <= most, "old backups were not pruned"),
         ];
-        let broken = rules.into_iter().find(|it| !it.0);
+        let broken = rules.into_iter().find(|rule| !rule.0);
         broken.map_or(Ok(()), |(_, rule)| Err(format!("cluster {at}: {rule}")))
     }
 }

@@ -1,5 +1,6 @@
-//! Clients: one operation at a time, tried again at other nodes until its fate is known. Each writes
-//! down what it asked and was told; the histories of all are checked when the run is over.
+//! Simulated clients. Each runs one operation at a time, and retries on other nodes until the outcome is known.
+//!
+//! Clients record their requests and responses. The combined history is checked at the end of the run.
 
 mod load;
 mod outcome;
@@ -18,46 +19,46 @@ use crate::random::Random;
 use load::{Kind, Operation};
 pub(crate) use outcome::{of_outcome, unversioned};
 
-/// Earlier attempts whose late answers are still of interest.
+/// The number of earlier attempts whose late responses are still recorded.
 const LATE_ATTEMPTS: usize = 200;
 
-/// What a client asks of a node.
+/// A request from a client to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Ask {
-    /// Apply this.
+pub(crate) enum ClientRequest {
+    /// Applies a command.
     Command(Command),
-    /// A read point, for a query at another node.
+    /// Requests a read index for a query on another node.
     Read {
-        /// How the leader makes sure that it leads.
+        /// How the leader confirms its leadership.
         mode: ReadMode,
-        /// Where the query will be asked.
+        /// The node that will run the query.
         at: NodeId,
     },
-    /// Answer this from what is applied.
+    /// Queries the applied state.
     Query(Query),
 }
 
-/// A query, and how old the state may be.
+/// A query with its freshness requirements.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Query {
-    /// For the state machine.
+    /// The input for the state machine.
     pub(crate) body: String,
-    /// The state must be at least so long.
+    /// The minimum index that the replica must have applied.
     pub(crate) min_index: Index,
-    /// And no older than so many nanoseconds.
+    /// The maximum age of the state, in nanoseconds.
     pub(crate) max_staleness: Option<u64>,
-    /// A read point that was granted to this node, and when it had asked for it.
+    /// A read index that was granted to the node, and the time at which it was requested.
     pub(crate) confirmed: Option<(Index, Instant)>,
 }
 
-/// What came of a query.
+/// The result of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Found {
-    /// The answer, and the index it was asked at.
+    /// The applied index at the time of the query, and the reply.
     Reply(Index, Reply),
-    /// The state there may be older than the client wants.
+    /// The replica's state may be older than the client allows.
     TooStale,
-    /// No answer there for now.
+    /// The node cannot serve the query at present.
     Nothing,
 }
 
@@ -66,7 +67,7 @@ pub(crate) enum Found {
 pub(crate) struct Client {
     id: u64,
     random: Random,
-    /// Those of the cluster, as it last heard.
+    /// The cluster's nodes, as last known to the client.
     nodes: Vec<NodeId>,
     traps: u64,
     leases: u64,
@@ -76,43 +77,43 @@ pub(crate) struct Client {
     number: u64,
     /// Number of the attempt, over all operations.
     attempt: u64,
-    /// What waits for an answer: its waiter and what was asked.
-    waiting: Option<(WaiterId, Ask)>,
+    /// The request in flight, with its waiter.
+    waiting: Option<(WaiterId, ClientRequest)>,
     recorder: Recorder,
     /// The operations that earlier attempts belong to.
     late: BTreeMap<WaiterId, u64>,
-    /// The last index that it knows of.
+    /// The highest index that the client has seen in each group.
     seen: BTreeMap<GroupId, Index>,
-    /// What it has to ask next.
+    /// The operations that the client must run next to show that each group is live.
     owed: VecDeque<(GroupId, Kind)>,
-    /// Values as it saw them last.
+    /// The last value that the client saw for each key.
     values: BTreeMap<(GroupId, String), String>,
-    /// Operations that ended well.
+    /// The number of operations that succeeded.
     pub(crate) done: u64,
 }
 
-/// What a client wants of the world.
+/// An action that the simulator performs for a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wish {
-    /// Send this, and wake the client if there is no answer for so long.
+pub(crate) enum ClientAction {
+    /// Sends a request, and wakes the client if the request times out.
     Send {
-        /// To whom.
+        /// The destination node.
         to: NodeId,
-        /// In which group.
+        /// The destination group.
         group: GroupId,
-        /// Its waiter.
+        /// The id that matches the response to this request.
         waiter: WaiterId,
-        /// What.
-        ask: Ask,
+        /// The request.
+        ask: ClientRequest,
         /// How long to wait for an answer.
         timeout: u64,
     },
-    /// Wake it after so long.
+    /// Wakes the client after this many nanoseconds.
     Sleep(u64),
 }
 
 impl Client {
-    /// A client that has not asked anything yet.
+    /// Creates an idle client.
     pub(crate) fn new(id: u64, plan: &Plan, random: Random) -> Self {
         Self {
             id,
@@ -134,23 +135,23 @@ impl Client {
         }
     }
 
-    /// Whether this waiter is of this client.
+    /// Returns whether `waiter` belongs to this client.
     pub(crate) fn owns(&self, waiter: WaiterId) -> bool {
         waiter.0 >> 40 == self.id
     }
 
-    /// What it asked and was told so far.
+    /// Returns the operations recorded so far.
     pub(crate) fn recorded(&self) -> &[Recorded] {
         self.recorder.operations()
     }
 
-    /// It woke up: to begin something, or because there was no answer to this waiter.
+    /// Wakes the client, either to begin an operation or because a request timed out.
     pub(crate) fn wake(
         &mut self,
         now: u64,
         invariants: &Invariants,
         unanswered: Option<WaiterId>,
-    ) -> Option<Wish> {
+    ) -> Option<ClientAction> {
         let waiting = self.waiting.as_ref().map(|(waiter, _)| *waiter);
         if waiting != unanswered {
             return None;
@@ -162,18 +163,18 @@ impl Client {
         Some(self.ask(now, invariants))
     }
 
-    fn ask(&mut self, now: u64, invariants: &Invariants) -> Wish {
+    fn ask(&mut self, now: u64, invariants: &Invariants) -> ClientAction {
         self.nodes = invariants.nodes();
-        // Nobody answers for an fsm that was removed.
+        // A removed fsm never responds, so abandon its operation.
         let operation = self.operation.take();
-        let operation = operation.filter(|it| invariants.is_wanted(it.group));
+        let operation = operation.filter(|operation| invariants.is_wanted(operation.group));
         let Some(operation) = operation.or_else(|| self.begin(now, invariants)) else {
-            return Wish::Sleep(self.random.between(5, 80) * MS);
+            return ClientAction::Sleep(self.random.between(5, 80) * MS);
         };
         self.attempt += 1;
         let waiter = WaiterId(self.id << 40 | self.attempt);
         let (to, ask) = self.request(&operation);
-        if let (Ask::Command(_), Some(id)) = (&ask, operation.id) {
+        if let (ClientRequest::Command(_), Some(id)) = (&ask, operation.id) {
             self.late.insert(waiter, id);
             if self.late.len() > LATE_ATTEMPTS {
                 self.late.pop_first();
@@ -182,7 +183,7 @@ impl Client {
         let group = operation.group;
         self.operation = Some(operation);
         self.waiting = Some((waiter, ask.clone()));
-        Wish::Send {
+        ClientAction::Send {
             to,
             group,
             waiter,
@@ -191,8 +192,8 @@ impl Client {
         }
     }
 
-    /// Whom to ask, and what.
-    fn request(&self, operation: &Operation) -> (NodeId, Ask) {
+    /// Returns the next request of an operation and the node to send it to.
+    fn request(&self, operation: &Operation) -> (NodeId, ClientRequest) {
         let query = |max_staleness, confirmed: Option<(Index, Instant)>| {
             let point = confirmed.map_or(0, |(index, _)| index);
             let query = Query {
@@ -201,15 +202,15 @@ impl Client {
                 max_staleness,
                 confirmed,
             };
-            (operation.node, Ask::Query(query))
+            (operation.node, ClientRequest::Query(query))
         };
         let at = operation.node;
-        let read = |mode| (self.target, Ask::Read { mode, at });
+        let read = |mode| (self.target, ClientRequest::Read { mode, at });
         let command = |body: String, key| {
             let body = Bytes::from(body);
             (
                 self.target,
-                Ask::Command(Command {
+                ClientRequest::Command(Command {
                     body,
                     key,
                     caller: None,
@@ -230,21 +231,21 @@ impl Client {
         }
     }
 
-    /// What it just sent asks for a read point: this is the clock of the node that will be queried.
+    /// Records when a read index was requested, by the clock of the node that will be queried.
     pub(crate) fn asked_at(&mut self, clock: Instant) {
         if let Some(operation) = &mut self.operation {
             operation.asked = clock;
         }
     }
 
-    /// An answer came: to what it waits for, or to an earlier attempt.
+    /// Handles the response to the current attempt or to an earlier one.
     pub(crate) fn answered(
         &mut self,
         now: u64,
         invariants: &mut Invariants,
         waiter: WaiterId,
         answer: &Answer,
-    ) -> Result<Option<Wish>, crate::Violation> {
+    ) -> Result<Option<ClientAction>, crate::Violation> {
         self.record(now, waiter, answer);
         let Some((_, ask)) = self.waiting.take_if(|(waiting, _)| *waiting == waiter) else {
             return Ok(None);
@@ -256,7 +257,7 @@ impl Client {
         Ok(Some(self.go_on(now, invariants, answer)))
     }
 
-    fn go_on(&mut self, now: u64, invariants: &Invariants, answer: &Answer) -> Wish {
+    fn go_on(&mut self, now: u64, invariants: &Invariants, answer: &Answer) -> ClientAction {
         match answer {
             Answer::ReadAt { index } => {
                 if let Some(operation) = &mut self.operation {
@@ -281,19 +282,19 @@ impl Client {
             | Answer::Forgotten { .. } => {
                 self.elsewhere();
                 self.give_up_unless_keyed();
-                Wish::Sleep(self.random.between(5, 80) * MS)
+                ClientAction::Sleep(self.random.between(5, 80) * MS)
             }
         }
     }
 
-    /// An answer to a query came.
+    /// Handles the response to a query.
     pub(crate) fn queried(
         &mut self,
         now: u64,
         invariants: &mut Invariants,
         waiter: WaiterId,
         found: &Found,
-    ) -> Result<Option<Wish>, crate::Violation> {
+    ) -> Result<Option<ClientAction>, crate::Violation> {
         let waited = self.waiting.take_if(|(waiting, _)| *waiting == waiter);
         let (Some(_), Some(operation)) = (waited, &mut self.operation) else {
             return Ok(None);
@@ -312,28 +313,28 @@ impl Client {
                 self.ask(now, invariants)
             }
             Found::TooStale => {
-                // Messages take longer than its state may be old.
+                // The network latency exceeds the staleness bound.
                 self.operation = None;
-                Wish::Sleep(self.random.between(5, 80) * MS)
+                ClientAction::Sleep(self.random.between(5, 80) * MS)
             }
             Found::Nothing => {
                 self.elsewhere();
-                Wish::Sleep(self.random.between(5, 80) * MS)
+                ClientAction::Sleep(self.random.between(5, 80) * MS)
             }
         }))
     }
 
-    /// It is done; the next one begins now or soon.
-    fn finish(&mut self, now: u64, invariants: &Invariants) -> Wish {
+    /// Completes the current operation and schedules the next one.
+    fn finish(&mut self, now: u64, invariants: &Invariants) -> ClientAction {
         self.done += 1;
         self.operation = None;
         if self.random.chance(500) {
             return self.ask(now, invariants);
         }
-        Wish::Sleep(self.random.below(20 * MS))
+        ClientAction::Sleep(self.random.below(20 * MS))
     }
 
-    /// A command with a key may be sent once more after it was answered.
+    /// Decides whether to resend a command with an idempotency key after it was answered.
     fn wants_it_again(&mut self) -> bool {
         let again = self.random.chance(80);
         match &mut self.operation {
@@ -345,7 +346,7 @@ impl Client {
         }
     }
 
-    /// Whoever was asked is of no help.
+    /// Picks a new target node after a failed attempt.
     fn elsewhere(&mut self) {
         self.target = *self.random.pick(&self.nodes);
         let node = match self.random.chance(500) {
@@ -353,7 +354,7 @@ impl Client {
             false => *self.random.pick(&self.nodes),
         };
         if let Some(operation) = &mut self.operation {
-            // It was that node's question, at a time of its clock.
+            // A read index is valid only for the node that requested it, because its time refers to that node's clock.
             if node != operation.node {
                 operation.point = None;
             }
@@ -361,19 +362,19 @@ impl Client {
         }
     }
 
-    /// What has no key is not sent twice; neither is what was answered already.
+    /// Abandons the operation if it has no idempotency key or was already answered.
     fn give_up_unless_keyed(&mut self) {
         self.operation
-            .take_if(|it| it.kind == Kind::Bare || it.again);
+            .take_if(|operation| operation.kind == Kind::Bare || operation.again);
     }
 }
 
-/// The idempotency key of a client's operation.
+/// Returns the idempotency key of a client's operation.
 pub(crate) fn session_key(client: u64, number: u64) -> [u8; 16] {
     (u128::from(client) << 64 | u128::from(number)).to_le_bytes()
 }
 
-/// Whose idempotency key this is.
+/// Decodes the client and sequence number from an idempotency key.
 pub(crate) fn session_of(key: [u8; 16]) -> Session {
     let key = u128::from_le_bytes(key);
     Session {
@@ -382,17 +383,24 @@ pub(crate) fn session_of(key: [u8; 16]) -> Session {
     }
 }
 
-fn check(invariants: &mut Invariants, operation: &Operation, ask: &Ask, answer: &Answer) -> Check {
+fn check(
+    invariants: &mut Invariants,
+    operation: &Operation,
+    ask: &ClientRequest,
+    answer: &Answer,
+) -> Check {
     let Operation { group, floor, .. } = *operation;
     match (answer, ask) {
         (
             Answer::Applied {
                 position, outcome, ..
             },
-            Ask::Command(command),
+            ClientRequest::Command(command),
         ) => invariants.acknowledged(group, command, floor, position.index, outcome),
-        (Answer::ReadAt { index }, Ask::Read { .. }) => invariants.read(group, floor, *index),
-        (Answer::NotApplied(why), Ask::Command(command))
+        (Answer::ReadAt { index }, ClientRequest::Read { .. }) => {
+            invariants.read(group, floor, *index)
+        }
+        (Answer::NotApplied(why), ClientRequest::Command(command))
             if operation.kind == Kind::Bare && outcome::has_no_entry(why) =>
         {
             invariants.refused(group, command)
@@ -402,7 +410,7 @@ fn check(invariants: &mut Invariants, operation: &Operation, ask: &Ask, answer: 
 }
 
 impl Client {
-    /// Writes down what was said of a command, now or late.
+    /// Records the response to a command, including a late response.
     fn record(&mut self, now: u64, waiter: WaiterId, answer: &Answer) {
         let Some(id) = self.late.get(&waiter).copied() else {
             return;
@@ -415,7 +423,10 @@ impl Client {
             Answer::Applied {
                 position, outcome, ..
             } => {
-                let waits = self.operation.as_ref().is_some_and(|it| it.id == Some(id));
+                let waits = self
+                    .operation
+                    .as_ref()
+                    .is_some_and(|operation| operation.id == Some(id));
                 match of_outcome(&action, outcome) {
                     Some(heard) if waits => self.heard(now, position.index, Some(heard)),
                     Some(heard) => self.recorder.answered(id, now, position.index, heard),
@@ -429,7 +440,7 @@ impl Client {
         }
     }
 
-    /// Its present operation was answered.
+    /// Records the outcome of the current operation.
     fn heard(&mut self, now: u64, index: Index, heard: Option<coracle_history::Outcome>) {
         let Some(operation) = &self.operation else {
             return;
@@ -447,7 +458,7 @@ impl Client {
         self.recorder.answered(id, now, index, heard);
     }
 
-    /// Writes down what it asks for.
+    /// Records the start of an operation.
     fn invoke(&mut self, now: u64, group: GroupId, key: &str, action: Action, keyed: bool) -> u64 {
         let session = keyed.then_some(Session {
             client: self.id,

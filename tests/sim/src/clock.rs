@@ -1,18 +1,18 @@
-//! The monotonic clock of one node: it runs too fast or too slow, and may jump ahead.
+//! The simulated monotonic clock of a node, which can drift and jump forward.
 
 use coracle_proto::Instant;
 
-/// Millionths.
+/// The denominator of the drift.
 const MILLION: i128 = 1_000_000;
 
-/// A clock.
+/// A monotonic clock with an adjustable rate.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Clock {
-    /// When its rate last changed, in nanoseconds of the world.
+    /// The simulated time of the last rate change, in nanoseconds.
     since: u64,
-    /// What it showed then.
+    /// The clock's reading at `since`.
     shown: u64,
-    /// How much too fast it runs, in millionths.
+    /// The drift in parts per million. A positive value makes the clock fast.
     drift: i64,
 }
 
@@ -25,21 +25,21 @@ impl Clock {
         }
     }
 
-    /// What it shows at this time of the world.
+    /// Returns the clock's reading at the simulated time `now`.
     pub(crate) fn at(&self, now: u64) -> Instant {
         let elapsed = i128::from(now.saturating_sub(self.since));
         let shown = elapsed + elapsed * i128::from(self.drift) / MILLION;
         Instant(self.shown + shown.max(0) as u64)
     }
 
-    /// The time of the world at which it shows `deadline`.
+    /// Returns the simulated time at which the clock reaches `deadline`.
     pub(crate) fn when(&self, deadline: Instant) -> u64 {
         let left = i128::from(deadline.0.saturating_sub(self.shown));
         let rate = MILLION + i128::from(self.drift);
         self.since + (left * MILLION / rate) as u64 + 1
     }
 
-    /// From now on it runs at this rate.
+    /// Changes the drift from `now` on.
     pub(crate) fn set_drift(&mut self, now: u64, drift: i64) {
         *self = Self {
             since: now,
@@ -48,7 +48,7 @@ impl Clock {
         };
     }
 
-    /// It jumps ahead.
+    /// Moves the clock forward by `by` nanoseconds.
     pub(crate) fn jump(&mut self, now: u64, by: u64) {
         *self = Self {
             since: now,

@@ -1,18 +1,17 @@
-//! Deterministic simulator: the production node, workers, steward, core and log on simulated disk,
-//! network and clock, on one thread.
+//! A deterministic simulator. It runs the production node, workers, reconciler, Raft core and log on one thread, with a
+//! simulated disk, network and clock.
 //!
-//! The fsms are those that the directory (group 0) wants. Operators change it by its commands, and
-//! the stewards of the nodes follow it: they decide who joins which group and whose replica is
-//! deleted, and the simulator only carries their wishes out, late, in vain, or without telling.
+//! The cluster directory (group 0) defines which replicated state machines (fsms) exist. Simulated operators change the
+//! directory, and each node's reconciler decides which replicas to add or delete. The simulator executes those
+//! decisions, but may delay them, fail them or lose their results.
 //!
-//! Everything follows from a [seed](plan::Plan::of): the cluster, its settings, the load, and the
-//! faults. First comes a phase of faults, in which the [invariants] are checked at every step, then
-//! one without, in which everything must get well. A seed that fails is run again with
-//! `coracle-sim --seed N --trace`.
+//! A [seed](plan::Plan::of) determines the cluster, its settings, the workload and the faults. A run begins with a
+//! fault phase, in which the [invariants] are checked at every step. In the fault-free phase that follows, the cluster
+//! must recover. To reproduce a failure, run `coracle-sim --seed N --trace`.
 //!
-//! What it is worth is known from deliberate bugs: `cargo xtask mutants` switches them on, one
-//! after the other, and says in how many seeds each was found (`docs/internals/testing.md`). That each
-//! invariant is asked is shown by nodes that lie to the world, in its tests.
+//! `cargo xtask mutants` tests the simulator itself: it enables deliberate bugs one at a time, and reports how many
+//! seeds it took to find each (`docs/internals/testing.md`). Unit tests also falsify the output of nodes, to show that
+//! each invariant is checked.
 
 mod access;
 pub mod atlas;
@@ -53,7 +52,7 @@ pub use tape::Tape;
 pub use total::Total;
 pub use world::{Summary, count_requests, record, recorded, replay, run, witness};
 
-/// The state machine that the groups begin with.
+/// Returns the initial state machine of every group.
 fn spec() -> MachineSpec {
     MachineSpec {
         plugin: Digest([7; 32]),
@@ -64,19 +63,19 @@ fn spec() -> MachineSpec {
     }
 }
 
-/// All versions that there are.
+/// Returns the digests of all plugin versions.
 fn plugins() -> impl Iterator<Item = Digest> {
     (0..=nemesis::VERSIONS).map(|version| Digest([7 + version as u8; 32]))
 }
 
-/// Another version of it, which may be unable to take over.
+/// Returns a version of the state machine. With `fails`, an upgrade to that version fails.
 fn spec_of(version: u64, fails: Option<Failure>) -> MachineSpec {
     let restore = fails.map(|failure| match failure {
         Failure::Refuses => "refuse",
         Failure::Traps => "trap",
     });
     let restore = restore.map(|how| ("restore".to_owned(), how.to_owned()));
-    // What `get` answers begins with it; clients take it off again.
+    // The result of `get` begins with this prefix, which clients strip.
     let name = ("version".to_owned(), format!("{version}:"));
     MachineSpec {
         plugin: Digest([7 + version as u8; 32]),

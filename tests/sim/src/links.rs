@@ -1,8 +1,8 @@
-//! A bank over three fsms, which pay each other and a hook.
+//! Simulates links with a bank of three fsms, which send payments to each other and to webhooks.
 //!
-//! Workers, snapshot files, couriers, operations and the directory are the production ones. Consensus is a model: each
-//! fsm has one committed log, whose next leader keeps or drops what was proposed. The rules see only what the machines
-//! and the hook's server say of themselves.
+//! Workers, snapshot files, outbox relays, operations and the directory use production code. Consensus is modelled:
+//! each fsm has one committed log, and a new leader keeps or drops the pending proposals. The invariants use only what
+//! the state machines and the webhook server report.
 
 mod bank;
 mod cuts;
@@ -25,7 +25,7 @@ use self::bank::Bank;
 use self::cuts::{Restores, Saved};
 use self::fsm::{Fsm, Proposed};
 use self::operator::Operator;
-use self::step::Weather;
+use self::step::StepParameters;
 pub use self::step::{Kind, Luck, Response, Step};
 use self::traffic::Traffic;
 use crate::invariants::{Check, Violation};
@@ -35,19 +35,20 @@ use crate::survive::without_panic;
 use crate::trace::Trace;
 use crate::world::Summary;
 
-/// `coracle-sim` runs the seeds from this one on here.
+/// The first seed for which `coracle-sim` runs this simulation.
 pub const LINKS_FROM: u64 = 4 * METHODS_FROM;
 
 const FSMS: usize = 3;
 const NODES: usize = 2;
 
-/// Steps of a seed, before the faults end.
+/// The number of steps in the fault phase.
 const STEPS: usize = 1500;
 
-/// Rounds without faults, of a second each, in which all must come to rest. A hook may wait for five minutes.
+/// The number of fault-free rounds, of one second each, within which all work must finish. A webhook may back off for
+/// five minutes.
 const CALM_ROUNDS: usize = 700;
 
-/// The links. Steps name one by its place here, and the first three are a ring.
+/// The links, which steps refer to by index. The first three form a ring.
 const LINKS: [Link; 6] = [
     Link::new(0, "next", Some(1)),
     Link::new(1, "next", Some(2)),
@@ -57,17 +58,17 @@ const LINKS: [Link; 6] = [
     Link::new(2, "ordered", None),
 ];
 
-/// The hook whose requests have no order.
+/// The index of the webhook with unordered requests.
 pub const HOOK: usize = 4;
 
-/// The hook that has one request at a time.
+/// The index of the webhook that gets one request at a time.
 pub const ORDERED_HOOK: usize = 5;
 
 #[derive(Debug, Clone, Copy)]
 struct Link {
     from: usize,
     name: &'static str,
-    /// None: a hook.
+    /// The receiving fsm, or `None` for a webhook.
     to: Option<usize>,
 }
 
@@ -96,13 +97,13 @@ struct World {
 /// Runs the steps of a seed.
 ///
 /// # Errors
-/// The first rule that is broken.
+/// Returns the first violated invariant.
 pub fn run(seed: u64, print: bool) -> Result<Summary, Violation> {
     without_panic(|| run_drawn(Random::new(seed), print))
 }
 
 fn run_drawn(mut random: Random, print: bool) -> Result<Summary, Violation> {
-    let weather = Weather::draw(&mut random);
+    let weather = StepParameters::draw(&mut random);
     let mut world = World::new(random.fork(), random.chance(700), print)?;
     for _ in 0..STEPS {
         world.take_all(&weather.steps(&mut random))?;
@@ -121,10 +122,10 @@ fn run_drawn(mut random: Random, print: bool) -> Result<Summary, Violation> {
     })
 }
 
-/// Takes these steps once all links are open, with node 0 as each first leader, and lets all come to rest.
+/// Opens all links with node 0 as every leader, runs `steps`, and continues until all work has finished.
 ///
 /// # Errors
-/// The first rule that is broken.
+/// Returns the first violated invariant.
 pub fn play(steps: &[Step]) -> Check {
     let mut world = World::new(Random::new(0), true, false)?;
     world.take_all(steps)?;
@@ -246,7 +247,7 @@ impl World {
             }
         }
         self.check_rest()?;
-        let balances = self.fsms.iter().map(|it| it.reference.balance()).sum();
+        let balances = self.fsms.iter().map(|fsm| fsm.reference.balance()).sum();
         self.bank.check_sum(self.bank.books.each_ref(), balances)
     }
 

@@ -22,7 +22,7 @@ use coracle_sim::{
 };
 use terminal::{data, failed, say};
 
-/// How often a long run says how far it is.
+/// The interval between progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 fn main() -> ExitCode {
@@ -48,7 +48,7 @@ fn perform(command: Command) -> Result<(), String> {
         Command::Tape { trace, .. } => *trace,
         _ => false,
     };
-    // The log contains what redb panics about on damaged files; everything else is a violation.
+    // The log catches the panics of redb on damaged files. Any other panic is a violation.
     prepare(!traces);
     match command {
         Command::Help => {
@@ -155,8 +155,7 @@ fn many(sweep: &Sweep) -> Result<(), String> {
     }
 }
 
-/// A seed that fails in a sweep may never fail again, with other code: what is needed to look at it
-/// is made and shown at once.
+/// Saves and prints a minimised tape at once, because the seed may no longer fail after the code changes.
 fn left_of(seed: u64, line: &str, tapes: &str) {
     failed(line);
     say("making it smaller, for at most some minutes");
@@ -166,10 +165,10 @@ fn left_of(seed: u64, line: &str, tapes: &str) {
     }
 }
 
-/// What a run came to, also one that the log's engine cut short.
+/// The result of a run, including a run that the storage engine aborted.
 type Run = Result<Result<Summary, CutShort>, Violation>;
 
-/// Runs a seed, twice if wanted; the error is a line for people.
+/// Runs a seed, twice if requested. The error is a human-readable message.
 fn attempt(seed: u64, trace: bool, twice: bool) -> Result<Result<Summary, CutShort>, String> {
     compared(seed, twice, |again| {
         if seed >= LINKS_FROM {
@@ -181,7 +180,7 @@ fn attempt(seed: u64, trace: bool, twice: bool) -> Result<Result<Summary, CutSho
     })
 }
 
-/// The outcome of a seed; `run` is told whether it is the second time.
+/// Runs a seed and, if requested, checks that a second run is identical. `run` receives true for the second run.
 fn compared(
     seed: u64,
     twice: bool,
@@ -194,7 +193,8 @@ fn compared(
     if twice {
         let second = once(true)?;
         if second != summary {
-            let digest = |it: &Result<Summary, _>| it.as_ref().map_or(0, |it| it.digest);
+            let digest =
+                |result: &Result<Summary, _>| result.as_ref().map_or(0, |summary| summary.digest);
             let (first, second) = (digest(&summary), digest(&second));
             return Err(format!(
                 "seed {seed}: two runs differ: {first:016x}, {second:016x}; {replay}"
@@ -204,7 +204,7 @@ fn compared(
     Ok(summary)
 }
 
-/// A run that the process survives. Who is cut short must have a disk that was given a fault.
+/// Runs `work` so that an abort cannot end the process. An abort is a violation unless a disk fault was injected.
 fn judged(work: impl FnOnce() -> Result<Summary, Violation> + Send + 'static) -> Run {
     match survive(work) {
         Ok(outcome) => outcome.map(Ok),
@@ -235,7 +235,10 @@ fn play_all(folder: &Path) -> Result<(), String> {
     for entry in std::fs::read_dir(folder).map_err(failed)? {
         paths.push(entry.map_err(failed)?.path());
     }
-    paths.retain(|path| path.extension().is_some_and(|it| it == "tape"));
+    paths.retain(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "tape")
+    });
     if paths.is_empty() {
         return Err(format!("{}: there is no tape to play", folder.display()));
     }
@@ -246,7 +249,8 @@ fn play_all(folder: &Path) -> Result<(), String> {
 fn measure() -> Result<(), String> {
     for (storage, what) in [(Storage::Memory, "messages"), (Storage::Redb, "commits")] {
         let begun = processor_time();
-        let summary = run(speed::plan(storage), false).map_err(|it| it.to_string())?;
+        let summary =
+            run(speed::plan(storage), false).map_err(|violation| violation.to_string())?;
         let seconds = processor_time().saturating_sub(begun).as_secs_f64();
         let count = match storage {
             Storage::Memory => summary.delivered,
@@ -260,8 +264,7 @@ fn measure() -> Result<(), String> {
     Ok(())
 }
 
-/// How long this process has had a core, so that others on the machine do not count; where the
-/// system does not tell, the time of day.
+/// Returns the CPU time of this process, which excludes other load. Falls back to the wall-clock time.
 fn processor_time() -> Duration {
     let told = std::fs::read_to_string("/proc/self/schedstat").ok();
     let nanos = told.and_then(|text| text.split(' ').next()?.parse().ok());
@@ -273,7 +276,7 @@ fn processor_time() -> Duration {
 mod tests {
     use super::*;
 
-    /// Short, and without damage.
+    /// A seed whose run is short and damages no disk.
     const SEED: u64 = 7;
 
     fn sweep(line: &str) -> Result<(), String> {

@@ -1,5 +1,6 @@
-//! What a sweep must have reached at least once: situations in which bugs live. A mark that many
-//! seeds never hit says that the faults have lost their aim, however green the sweep is.
+//! Coverage marks: error-prone situations that a sweep must reach at least once.
+//!
+//! If many seeds never reach a mark, the faults no longer exercise that situation, even though the sweep passes.
 
 /// The marks, by the names under which a run counts them.
 pub const MARKS: &[&str] = &[

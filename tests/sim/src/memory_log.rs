@@ -1,5 +1,4 @@
-//! A log in memory with the meaning of the production log, for runs that need no redb. A commit
-//! happens as a whole or not at all.
+//! An in-memory log with the semantics of the production log, for runs that do not need redb. Commits are atomic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,7 +29,7 @@ struct Replica {
     entries: VecDeque<Entry>,
     applied: Index,
     known_in: Option<Term>,
-    /// What the entries name.
+    /// The attachments that the entries refer to.
     attachments: BTreeMap<Index, Attachment>,
 }
 
@@ -39,7 +38,7 @@ impl MemoryLog {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a start finds.
+    /// Returns the state that a node recovers at startup.
     pub(crate) fn recovered(&self) -> Recovered {
         let all = self.groups();
         let groups = all.replicas.iter();
@@ -55,12 +54,12 @@ impl MemoryLog {
 }
 
 impl MemoryLog {
-    /// The floor of a group that is hosted.
+    /// Returns the floor of a group that is hosted.
     pub(crate) fn floor(&self, group: GroupId) -> Option<Floor> {
         Some(self.groups().replicas.get(&group)?.floor.clone())
     }
 
-    /// What the entries name, and whether a restart needs it.
+    /// Returns the attachments that the entries refer to, and whether a restart needs each.
     pub(crate) fn attachments(&self) -> BTreeMap<Attachment, bool> {
         let mut all = BTreeMap::new();
         for (attachment, needed) in self
@@ -126,7 +125,7 @@ impl Replica {
         self.floor = floor.clone();
     }
 
-    /// That of the floor, and those that entries above it set.
+    /// Returns the configuration at the log floor and those set by later entries.
     fn configurations(&self) -> Vec<Configuration> {
         let entries = self.entries.iter();
         let entries = entries.filter(|entry| entry.kind == EntryKind::Configuration);
@@ -180,7 +179,8 @@ impl Log for MemoryLog {
                     let former = groups.replicas.get(&write.group);
                     let replica = Replica {
                         born: *born,
-                        hard_state: former.map_or(HardState::default(), |it| it.hard_state),
+                        hard_state: former
+                            .map_or(HardState::default(), |replica| replica.hard_state),
                         floor: floor.clone(),
                         entries: VecDeque::new(),
                         applied: 0,
@@ -237,7 +237,7 @@ impl LogReader for MemoryLog {
     }
 }
 
-/// A bug that can be put in, for the tests of the search and the minimiser.
+/// An injectable bug, for testing the search and the minimiser.
 #[cfg(test)]
 pub(crate) mod planted {
     use std::cell::Cell;

@@ -1,18 +1,18 @@
-//! Making a failing run smaller while it fails the same way: fewer faults first, then fewer
-//! requests, then a smaller cluster (delta debugging: Zeller, Hildebrandt 2002).
+//! Shrinks a failing run while it still violates the same invariant. It reduces the faults, then the requests, then the
+//! cluster size (delta debugging: Zeller, Hildebrandt 2002).
 
 use crate::plan::{Faults, Plan};
 use crate::replay;
 use crate::tape::{Tape, bounds};
 
-/// Runs that are tried for each list that is made shorter.
+/// The maximum number of runs spent on shrinking one list.
 const MAX_ATTEMPTS: usize = 300;
 
-/// Nodes of the clusters that are tried.
+/// The cluster sizes to try.
 const CLUSTERS: [u64; 3] = [1, 2, 3];
 
-/// A smaller tape that violates the same invariant. `tell` hears of every step; lists are made
-/// shorter while `goes_on`.
+/// Returns a smaller tape that violates the same invariant. `tell` receives progress messages. Shrinking of lists stops
+/// when `goes_on` returns false.
 pub fn minimise(tape: Tape, goes_on: &dyn Fn() -> bool, tell: &mut dyn FnMut(&Tape)) -> Tape {
     let mut tape = tape;
     let total = requests(&tape);
@@ -29,7 +29,7 @@ pub fn minimise(tape: Tape, goes_on: &dyn Fn() -> bool, tell: &mut dyn FnMut(&Ta
     tape
 }
 
-/// Whether a tape still violates what it violated when it was recorded.
+/// Returns whether a tape still violates what it violated when it was recorded.
 pub fn still_fails(tape: &Tape) -> bool {
     let violated = replay(tape, false).err();
     violated.is_some_and(|violation| Some(violation.invariant) == tape.violates.as_deref())
@@ -69,7 +69,7 @@ fn fewer_requests(tape: Tape, total: u64, goes_on: &dyn Fn() -> bool) -> Tape {
     }
 }
 
-/// Without what happens to messages, transfers and clocks all the time.
+/// Tries to disable the background faults of messages, transfers and clocks.
 fn fewer_kinds(mut tape: Tape) -> Tape {
     let without: [fn(&mut Faults); 6] = [
         |faults| faults.drop = 0,
@@ -113,11 +113,11 @@ fn smaller_cluster(mut tape: Tape) -> Tape {
     tape
 }
 
-/// The tape with another plan, if it still fails.
+/// Applies `change` to the tape's plan, and keeps the change only if the tape still fails.
 fn attempt(tape: Tape, change: impl FnOnce(&mut Plan)) -> Tape {
     let mut changed = tape.clone();
     change(&mut changed.plan);
-    // Faults of nodes that are gone go with them.
+    // Drop the faults of nodes that no longer exist.
     let plan = &changed.plan;
     let fits = |(_, attack): &(u64, _)| bounds::attack(attack, plan).is_ok();
     changed.attacks.retain(fits);
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(small.violates, tape.violates);
         assert!(small.attacks.len() <= 2, "{small}");
         let requests = small.requests.as_ref().map(std::collections::BTreeSet::len);
-        // Of some hundred: it takes a checkpoint, and so as many commands.
+        // The original has hundreds of requests. The failure needs enough commands to trigger a checkpoint.
         assert!(requests.is_some_and(|requests| requests <= 20), "{small}");
         assert!(!still_fails(&small), "the sound code passes: {small}");
     }

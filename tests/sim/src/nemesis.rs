@@ -1,4 +1,4 @@
-//! What goes wrong next.
+//! The nemesis, which chooses the next fault to inject.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::attack::{Attack, DiskOperation, Failure, FileKind, Passage, Post, Ste
 use crate::plan::{Faults, MS, Plan};
 use crate::random::Random;
 
-/// Versions of the state machine.
+/// The number of state machine versions.
 pub(crate) const VERSIONS: u64 = 3;
 
 /// Draws faults from the kinds that the plan allows.
@@ -25,11 +25,11 @@ pub(crate) struct Nemesis {
     interval: u64,
     election: u64,
     latency: u64,
-    /// What follows the last fault while that is still going on, and after how long.
+    /// The delay and the follow-up fault to inject while the last fault is still in progress.
     sequel: Option<(u64, Attack)>,
-    /// Clocks may jump: nobody trusts them.
+    /// Whether monotonic clocks may jump, which is allowed only if the run does not rely on them.
     jumps: bool,
-    /// Only the calendar of node 1 is ever far wrong.
+    /// Whether large wall-clock errors are limited to node 1.
     one_calendar: bool,
     seed: u64,
 }
@@ -68,7 +68,7 @@ enum Kind {
 }
 
 impl Nemesis {
-    /// The nemesis of a plan.
+    /// Returns the nemesis of a plan.
     pub(crate) fn new(plan: &Plan, random: Random) -> Self {
         Self {
             random,
@@ -95,7 +95,7 @@ impl Nemesis {
         }
     }
 
-    /// The next fault, if any kind is allowed. `leader`: a node that believes it leads.
+    /// Returns the next fault, if any kind is allowed. `leader`: a node that believes it leads.
     pub(crate) fn next(&mut self, leader: Option<NodeId>) -> Option<Attack> {
         if let Some((_, attack)) = self.sequel.take() {
             return Some(attack);
@@ -208,7 +208,7 @@ impl Nemesis {
             (Kind::Power, faults.power),
             (Kind::DiskError, faults.disk_error),
             (Kind::Full, faults.full),
-            // Many find that the log needs no more room just now.
+            // This fault often has no effect, because the log does not need to grow at that moment.
             (Kind::Full, faults.full),
             (Kind::Flip, faults.flip),
             (Kind::Lie, faults.lie),
@@ -241,7 +241,7 @@ impl Nemesis {
         allowed.map(|(kind, _)| kind).collect()
     }
 
-    /// Leaders are hit more often than others.
+    /// Chooses the target node of a fault, with a bias towards the leader.
     fn victim(&mut self, leader: Option<u64>) -> u64 {
         match leader {
             Some(leader) if self.random.chance(400) => leader,
@@ -310,8 +310,8 @@ impl Nemesis {
         }
         let node = *self.random.pick(&self.damageable);
         let operations = self.random.below(30);
-        // The log and the anchor are each other's witnesses: a disk that lies to one and harms the
-        // other can make them agree.
+        // The log and the anchor detect each other's data loss. Faking the syncs of one while damaging the other could
+        // hide a loss.
         let witness = match (node + self.seed).is_multiple_of(2) {
             true => FileKind::Log,
             false => FileKind::Anchor,
@@ -324,7 +324,7 @@ impl Nemesis {
             Kind::DiskError => Attack::DiskError {
                 node,
                 operations,
-                // Few writes that go astray are ever read again.
+                // Few misdirected writes are ever read back.
                 kind: *self.random.pick(&[
                     DiskOperation::Read,
                     DiskOperation::Write,
@@ -386,7 +386,7 @@ impl Nemesis {
         }
     }
 
-    /// Members come rather than go, and one step at a time rather than several.
+    /// Chooses a membership change, with a bias towards additions and single changes.
     fn members(&mut self, node: u64) -> Attack {
         let steps = *self.random.pick(&[0, 1, 1, 1, 1, 2, 2, 3]);
         let mut changes: Vec<Step> = Vec::new();
@@ -431,9 +431,11 @@ impl Nemesis {
         }
     }
 
-    /// What makes the most of a change of leader or members while it is under way, if that is what it is:
-    /// who gave leadership up hears nobody, so that it leads on unawares, or who gets it is asked
-    /// for other members at once; who changes members is asked for more, or cut off, or killed.
+    /// Chooses a fault that interferes with a leadership transfer or membership change in progress.
+    ///
+    /// After a transfer, the old leader stops receiving messages and so keeps acting as leader, or the new leader gets
+    /// a membership change at once. After a membership change, the node gets another change, is partitioned or is
+    /// killed.
     fn sequel(&mut self, attack: &Attack) -> Option<(u64, Attack)> {
         let latency = self.latency;
         let time = self.random.between(self.election / 3, self.election * 4);
@@ -478,7 +480,7 @@ impl Nemesis {
         })
     }
 
-    /// Nodes come rather than go.
+    /// Chooses a change to the cluster's nodes, with a bias towards joins.
     fn cluster(&mut self, node: u64, time: u64) -> Attack {
         let role = *self
             .random
@@ -528,7 +530,7 @@ impl Nemesis {
         }
     }
 
-    /// What gives replicas a reason to move.
+    /// Chooses an action that causes replicas to move.
     fn replicas(&mut self, node: u64, time: u64) -> Attack {
         let fsm = self.random.between(1, self.groups + 1);
         match self.random.below(12) {
@@ -557,7 +559,7 @@ impl Nemesis {
         }
     }
 
-    /// Snapshots are taken away, and what was taken comes back.
+    /// Chooses the export of a snapshot, or a restore from an earlier export.
     fn import(&mut self, node: u64, leader: u64) -> Attack {
         let group = self.random.between(1, self.groups);
         match self.random.chance(500) {

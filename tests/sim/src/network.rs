@@ -1,4 +1,4 @@
-//! The wires between the nodes: every direction of every pair on its own.
+//! The simulated network. Each direction between each pair of nodes has its own state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,7 +7,7 @@ use coracle_proto::{Envelope, Message, NodeId};
 use crate::plan::{MS, Plan};
 use crate::random::Random;
 
-/// Old messages of each kind that are kept to be delivered again.
+/// The number of old messages of each kind that are kept for replay.
 const OLD_MESSAGES: usize = 30;
 
 /// Longest time an old message is held back for.
@@ -27,28 +27,28 @@ pub(crate) struct Network {
     delay: u64,
     replay: u64,
     cut: BTreeSet<Wire>,
-    /// The sender does not know where the receiver is. No mending helps.
+    /// The directions whose sender has a wrong address for the receiver. Healing partitions does not affect them.
     astray: BTreeSet<Wire>,
-    /// Nothing arrives before then.
+    /// The time until which each direction delivers nothing.
     clogged: BTreeMap<Wire, u64>,
     /// How many times each connection was lost; what was sent before does not arrive.
     losses: BTreeMap<Wire, u64>,
-    /// By kind, so that what is seldom said is repeated as often as the rest.
+    /// Old messages for replay, grouped by kind so that rare kinds are replayed as often as common ones.
     old: BTreeMap<u8, VecDeque<Envelope>>,
-    /// What it did to single messages, for figures.
-    pub(crate) harmed: Harmed,
+    /// Statistics on message faults.
+    pub(crate) harmed: MessageFaults,
 }
 
-/// Messages to which something happened.
+/// The numbers of messages affected by each kind of fault.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Harmed {
+pub(crate) struct MessageFaults {
     pub(crate) lost: u64,
     pub(crate) doubled: u64,
     pub(crate) late: u64,
 }
 
 impl Network {
-    /// The network of a plan.
+    /// Returns the network of a plan.
     pub(crate) fn new(plan: &Plan, random: Random) -> Self {
         Self {
             random,
@@ -63,11 +63,11 @@ impl Network {
             clogged: BTreeMap::new(),
             losses: BTreeMap::new(),
             old: BTreeMap::new(),
-            harmed: Harmed::default(),
+            harmed: MessageFaults::default(),
         }
     }
 
-    /// After how much time a message arrives: not at all, once, or twice.
+    /// Returns the delivery delays of a message: none if it is dropped, and two if it is duplicated.
     pub(crate) fn route(&mut self, now: u64, from: NodeId, to: NodeId) -> Vec<u64> {
         if self.is_cut(from, to) {
             return Vec::new();
@@ -84,7 +84,7 @@ impl Network {
         (0..copies).map(|_| self.latency().max(clogged)).collect()
     }
 
-    /// A message that was sent long ago, and after how much time it arrives once more.
+    /// Occasionally returns an old message to deliver again, with its delay.
     pub(crate) fn replay(&mut self, envelope: &Envelope) -> Option<(u64, Envelope)> {
         if self.replay == 0 {
             return None;
@@ -114,12 +114,12 @@ impl Network {
         ordinary
     }
 
-    /// Whether nothing gets from one node to the other.
+    /// Returns whether nothing gets from one node to the other.
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.cut.contains(&(from, to)) || self.astray.contains(&(from, to))
     }
 
-    /// From now on these lead to a wrong address; answers those that no longer do.
+    /// Sets the directions that use a wrong address. Returns those that no longer do.
     pub(crate) fn set_astray(&mut self, astray: BTreeSet<Wire>) -> BTreeSet<Wire> {
         let found = &self.astray - &astray;
         self.astray = astray;
@@ -132,7 +132,7 @@ impl Network {
         self.losses.get(&(from, to)).copied().unwrap_or(0)
     }
 
-    /// The connection breaks.
+    /// Resets the connection between two nodes.
     pub(crate) fn reset(&mut self, one: NodeId, other: NodeId) {
         for wire in [(one, other), (other, one)] {
             *self.losses.entry(wire).or_default() += 1;
@@ -140,7 +140,7 @@ impl Network {
         }
     }
 
-    /// What is sent from now on arrives at `until` at the earliest.
+    /// Delays all new messages in one direction until at least `until`.
     pub(crate) fn clog(&mut self, from: NodeId, to: NodeId, until: u64) {
         self.clogged.insert((from, to), until);
     }
@@ -152,8 +152,7 @@ impl Network {
         }
     }
 
-    /// Cuts between `side` and all others but `bridge`: both ways, or only what leaves it, or
-    /// enters it.
+    /// Partitions `side` from all other nodes except `bridge`, in one or both directions.
     pub(crate) fn isolate(
         &mut self,
         side: &BTreeSet<u64>,
@@ -176,12 +175,12 @@ impl Network {
         }
     }
 
-    /// Mends all cuts.
+    /// Heals all partitions.
     pub(crate) fn mend(&mut self) {
         self.cut.clear();
     }
 
-    /// Mends all cuts and is reliable from now on.
+    /// Heals all partitions and disables all further faults.
     pub(crate) fn heal(&mut self) {
         self.mend();
         self.clogged.clear();
@@ -189,7 +188,7 @@ impl Network {
     }
 }
 
-/// Kinds of message that are repeated alike.
+/// Returns the class under which a message is kept for replay.
 fn kind(message: &Message) -> u8 {
     match message {
         Message::Vote { .. } => 0,
@@ -214,7 +213,7 @@ mod tests {
 
     const WIRE: Wire = (NodeId(1), NodeId(2));
 
-    /// With these rates, and a latency of one millisecond.
+    /// Returns a network with these fault rates and a latency of one millisecond.
     fn network(faults: Faults) -> Network {
         let plan = Plan {
             nodes: 3,
@@ -235,7 +234,7 @@ mod tests {
         for _ in 0..100 {
             assert!(matches!(routed(&mut network)[..], [time] if time <= MS));
         }
-        assert_eq!(network.harmed, Harmed::default());
+        assert_eq!(network.harmed, MessageFaults::default());
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! An exhaustive search of replicated operations: every order in which the steps of concurrent requests can commit.
 //!
-//! The directory, workers, stewards and couriers are the production ones. Consensus is a model: each group has one
+//! The directory, workers, reconcilers and relays are the production ones. Consensus is a model: each group has one
 //! committed log. Most faults need no branch of their own, because every step suffers them:
 //!
 //! - Each entry is applied by a worker or directory that has just restarted from its snapshot.
-//! - Each decision is made by a new steward or courier, as after a change of leader.
+//! - Each decision is made by a new reconciler or relay, as after a change of leader.
 //! - Whatever a leader has proposed can commit at any later time, any number of times, or never.
 //! - The cluster must come to rest from every state without its clients, so any client may be killed.
 

@@ -1,5 +1,6 @@
-//! What a seed means: the cluster, its settings, and the kinds of fault that may happen (a swarm:
-//! each seed draws a set of its own, so that kinds do not hide one another).
+//! Derives the plan of a run from its seed: the cluster, its settings and the enabled kinds of fault.
+//!
+//! Each seed enables a different subset of faults (swarm testing), so that one kind does not mask another.
 
 use coracle_contract::MachineSpec;
 use serde::{Deserialize, Serialize};
@@ -11,17 +12,17 @@ use crate::settings::Settings;
 /// Nanoseconds in a millisecond.
 pub const MS: u64 = 1_000_000;
 
-/// One seed in so many is a [duel](Plan::duel), one a [churn](Plan::churn), one a [rot](Plan::rot).
+/// The period, in seeds, of the scenarios [duel](Plan::duel), [churn](Plan::churn) and [rot](Plan::rot).
 const SPECIAL_EVERY: u64 = 8;
 
-/// One seed in so many is a [relapse](Plan::relapse), one a [plague](Plan::plague), and one a
+/// The period, in seeds, of the scenarios [relapse](Plan::relapse), [plague](Plan::plague) and
 /// [renumbering](Plan::renumbering).
 const RARE_EVERY: u64 = 32;
 
-/// One seed in so many is [in zones](Plan::in_zones), whatever else it is.
+/// The period, in seeds, of runs [with zones](Plan::in_zones). Zones combine with any scenario.
 const ZONES_EVERY: u64 = 9;
 
-/// A seed from this one on is like that which is so much less, [with methods](Plan::with_methods).
+/// The first seed [with methods](Plan::with_methods). Seed `METHODS_FROM + n` is otherwise like seed `n`.
 pub const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 
 /// The first seed whose fsms have [numbers of replicas](Plan::with_replicas).
@@ -30,10 +31,10 @@ pub const REPLICAS_FROM: u64 = 2 * METHODS_FROM;
 /// The first seed whose fsms have [rows](Plan::with_rows).
 pub const ROWS_FROM: u64 = 3 * METHODS_FROM;
 
-/// Room for about a hundred rows.
+/// The size limit of the row store, enough for about a hundred rows.
 const STORE_BYTES: u64 = 3600;
 
-/// In so many of a thousand rots any disk may be damaged, so that most of them often are.
+/// The share of disk corruption runs in which any disk may be damaged, so that a majority often is.
 const ALL_ROT_PER_MILLE: u64 = 250;
 
 /// Which log the nodes of a run have.
@@ -46,27 +47,27 @@ pub enum Storage {
     Memory,
 }
 
-/// The kinds of fault of one run. Zero or false: none of it.
+/// The kinds of fault that a run enables. Zero or false disables a kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Faults {
-    /// Messages lost, in a thousand.
+    /// Dropped messages, per thousand.
     pub drop: u64,
-    /// Messages delivered twice, in a thousand.
+    /// Duplicated messages, per thousand.
     pub duplicate: u64,
-    /// Messages held back for long, in a thousand.
+    /// Messages with a long delay, per thousand.
     pub delay: u64,
-    /// Old messages that arrive again, in a thousand, also after restarts of both ends.
+    /// Replayed old messages, per thousand. A replay can arrive after both ends have restarted.
     pub replay: u64,
-    /// Cuts between nodes, both ways, rings and bridges.
+    /// Symmetric partitions, rings and bridges.
     pub partition: bool,
-    /// Cuts one way.
+    /// One-way partitions.
     pub one_way: bool,
-    /// Cuts that come and go.
+    /// Intermittent partitions.
     pub flap: bool,
-    /// Directions in which everything piles up for a while.
+    /// Connections that buffer all messages in one direction for a while.
     pub clog: bool,
-    /// Connections that break and take everything in flight with them.
+    /// Connection resets, which drop the messages in flight.
     pub reset: bool,
     /// Processes killed.
     pub kill: bool,
@@ -76,9 +77,9 @@ pub struct Faults {
     pub power: bool,
     /// Disks that fail a read, a write or a sync.
     pub disk_error: bool,
-    /// Disks without room.
+    /// Full disks.
     pub full: bool,
-    /// Bits that turn, at rest and on their way from the disk.
+    /// Bit flips in stored data and in reads.
     pub flip: bool,
     /// Syncs that do nothing.
     pub lie: bool,
@@ -86,56 +87,56 @@ pub struct Faults {
     pub slow: bool,
     /// Disks that are lost as a whole; another node takes the place.
     pub wipe: bool,
-    /// Processes that stand still for a while, also for longer than a lease.
+    /// Process pauses, which can outlast a lease.
     pub pause: bool,
     /// Snapshot transfers that break off or arrive damaged.
     pub transfer: bool,
-    /// Disks said to be nearly full.
+    /// Disks that are reported as nearly full.
     pub low_space: bool,
-    /// Calendars that jump, clocks that run too fast or too slow.
+    /// Wall-clock jumps and clock drift.
     pub clock: bool,
-    /// Calendars that are days and years wrong, and nodes that compare them.
+    /// Wall clocks that are wrong by days or years. Nodes compare their clocks in these runs.
     pub calendars: bool,
-    /// Connections reported lost, elections without need.
+    /// False reports of lost connections, and unnecessary elections.
     pub alarm: bool,
     /// Members added, promoted, demoted, removed, alone or several at once, and witnesses.
     pub members: bool,
     /// Leadership handed over, leaders forgotten, priorities changed.
     pub leadership: bool,
-    /// State machines replaced by others, some of which fail.
+    /// Plugin upgrades, some of which fail.
     pub upgrade: bool,
-    /// Snapshots that users take away and restore from later.
+    /// Snapshot exports and later restores.
     pub import: bool,
     /// Nodes that join, get another role, are replaced, drained and removed.
     pub cluster: bool,
     /// Fsms created, placed on some nodes and removed, and plugins that go missing.
     pub fsms: bool,
-    /// Commands at which state machines stand still, and operators who have them skipped.
+    /// Commands that halt state machines, and operators who skip those commands.
     pub poison: bool,
-    /// Changes of leader or members that something else befalls while they are under way.
+    /// Follow-up faults during leadership transfers and membership changes.
     pub sequels: bool,
     /// Nodes that come back at other addresses, alone or all at once.
     pub addresses: bool,
-    /// Fsms with numbers of replicas, and what makes the cluster move those.
+    /// Fsms with replica counts, and events that make the cluster move replicas.
     pub replicas: bool,
 }
 
-/// What the placers of a run go by.
+/// The inputs to replica placement in a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Placing {
     /// Nodes name their zones.
     pub zones: bool,
-    /// Some fsms are said to be large.
+    /// Some fsms are reported as large.
     pub sizes: bool,
     /// The placers' timeouts end sooner.
     pub hasty: bool,
 }
 
-/// Everything about one run.
+/// The complete configuration of one run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What it was drawn from.
+    /// The seed from which the plan was derived.
     pub seed: u64,
     /// Nodes that are voters from the beginning, with the ids 1 to `nodes`.
     pub nodes: u64,
@@ -143,49 +144,49 @@ pub struct Plan {
     pub spares: u64,
     /// Groups, with the ids 1 to `groups`.
     pub groups: u64,
-    /// Clients.
+    /// The number of clients that run one operation at a time.
     pub clients: u64,
-    /// Further clients, which pipeline.
+    /// The number of additional clients that pipeline commands.
     #[serde(default)]
     pub pipelines: u64,
     /// The nodes' log.
     pub storage: Storage,
     /// How long the faults last, in nanoseconds of simulated time.
     pub safety: u64,
-    /// Within how much time after them everything must be well, in nanoseconds.
+    /// The time within which the cluster must recover after the faults, in nanoseconds.
     pub liveness: u64,
     /// The kinds of fault.
     pub faults: Faults,
-    /// Whose disks may be damaged.
+    /// The disks that may be damaged.
     #[serde(default)]
     pub atlas: Atlas,
     /// Mean time between two faults, in nanoseconds.
     pub fault_interval: u64,
-    /// Reads in a thousand that are lease reads.
+    /// Lease reads, per thousand reads.
     pub leases: u64,
-    /// Commands in a thousand that trap the state machine.
+    /// Commands that trap the state machine, per thousand commands.
     pub traps: u64,
     /// Settings of the nodes.
     pub settings: Settings,
     /// Longest time a write takes, in nanoseconds.
     pub disk_latency: u64,
-    /// Longest ordinary time of a message, in nanoseconds.
+    /// The maximum latency of a message without faults, in nanoseconds.
     pub network_latency: u64,
-    /// Longest time until what a steward wants is begun, in nanoseconds.
+    /// The maximum delay before a reconciler's task starts, in nanoseconds.
     #[serde(default)]
     pub errand_time: u64,
-    /// Counts only with [`Faults::replicas`].
+    /// The placement inputs, used only with [`Faults::replicas`].
     #[serde(default)]
     pub placing: Placing,
 }
 
 impl Plan {
-    /// All nodes, spares included.
+    /// Returns the number of nodes, including spares.
     pub fn all_nodes(&self) -> u64 {
         self.nodes + self.spares
     }
 
-    /// What this seed means.
+    /// Derives the plan for a seed.
     pub fn of(seed: u64) -> Self {
         if seed >= ROWS_FROM {
             return Self::of(METHODS_FROM + seed % METHODS_FROM).with_rows();
@@ -195,7 +196,7 @@ impl Plan {
         }
         if seed >= METHODS_FROM {
             let mut plan = Self::of(seed % METHODS_FROM).with_methods();
-            // Both mean much to timers, watchers and waiters.
+            // Upgrades and restores both affect timers, watchers and waiters.
             plan.faults.upgrade |= plan.faults.import;
             plan.faults.import = plan.faults.upgrade;
             return plan;
@@ -207,14 +208,14 @@ impl Plan {
         }
     }
 
-    /// The same with commits that wait for two zones.
+    /// Returns this plan with commits that wait for two zones.
     #[must_use]
     pub fn in_zones(mut self) -> Self {
         self.settings.zones = true;
         self
     }
 
-    /// The same with fsms that have methods.
+    /// Returns this plan with fsms that have methods.
     #[must_use]
     pub fn with_methods(mut self) -> Self {
         self.settings.methods = true;
@@ -236,7 +237,7 @@ impl Plan {
         let loses_disks = self.faults.loses_disks();
         let doomed = self.atlas.nodes.first().copied().filter(|_| loses_disks);
         self.faults.replicas = true;
-        // Nor may the voters dwindle to the node with the bad disk or the wrong calendar.
+        // The node with the bad disk or the wrong wall clock must not become the only voter.
         self.faults.cluster = !(loses_disks || self.faults.calendars || self.faults.members);
         self.settings.methods = random.chance(150);
         Self {
@@ -262,7 +263,7 @@ impl Plan {
         }
     }
 
-    /// This version of the state machine, as the run has it. Each treats hooks and the step `frail` in another way.
+    /// Adapts a state machine version to this run. Each version handles hooks and the step `frail` differently.
     pub(crate) fn spec(&self, version: u64, mut spec: MachineSpec) -> MachineSpec {
         if !self.settings.methods {
             return spec;
@@ -304,9 +305,9 @@ impl Plan {
         }
     }
 
-    /// Leaders that die within a message's time of their election, entries that travel one by
-    /// one, and no other faults: histories like figure 3.7 of the thesis, in which an entry of an
-    /// old term is on a majority and yet not safe.
+    /// A scenario in which leaders crash within one message delay of their election and entries are replicated one at a
+    /// time. It produces histories like figure 3.7 of the Raft thesis, where an entry of an old term is on a majority
+    /// but can still be overwritten.
     fn duel(self) -> Self {
         Self {
             nodes: 3,
@@ -332,8 +333,8 @@ impl Plan {
         }
     }
 
-    /// Leaders that are cut off with an entry of each client that nobody else has, and come back when the
-    /// next one has a snapshot already, but not yet as many entries.
+    /// A scenario in which a leader is partitioned with one unreplicated entry per client. It returns when the next
+    /// leader already has a snapshot but still has a shorter log.
     #[must_use]
     pub fn relapse(self) -> Self {
         Self {
@@ -367,8 +368,7 @@ impl Plan {
         }
     }
 
-    /// One command after the other at which state machines stand still, in a cluster whose nodes restart and
-    /// lose each other now and then.
+    /// A scenario with frequent commands that halt state machines, and occasional restarts and partitions.
     #[must_use]
     pub fn plague(self) -> Self {
         Self {
@@ -396,7 +396,7 @@ impl Plan {
         }
     }
 
-    /// Calendars that are days and years wrong, in a cluster whose nodes restart and lose each other now and then.
+    /// A scenario with wall clocks that are wrong by days or years, and occasional restarts and partitions.
     #[must_use]
     pub fn anachronism(self) -> Self {
         Self {
@@ -437,7 +437,7 @@ impl Plan {
         }
     }
 
-    /// Nodes that come back at other addresses, while others are down, cut off, join or leave.
+    /// A scenario in which nodes restart at new addresses while others are down, partitioned, joining or leaving.
     #[must_use]
     pub fn renumbering(self) -> Self {
         Self {
@@ -459,8 +459,8 @@ impl Plan {
         }
     }
 
-    /// Members and leaders that change all the time, in a cluster that is otherwise well enough
-    /// for most of the changes to be made.
+    /// A scenario with constant membership and leader changes. Other faults are rare enough for most changes to
+    /// succeed.
     fn churn(self) -> Self {
         Self {
             nodes: 3,
@@ -483,7 +483,7 @@ impl Plan {
         }
     }
 
-    /// Nodes and fsms that come and go all the time, in a cluster that is otherwise well enough for that.
+    /// A scenario in which nodes and fsms are constantly added and removed, with few other faults.
     #[must_use]
     pub fn moves(self) -> Self {
         Self {
@@ -506,8 +506,8 @@ impl Plan {
         }
     }
 
-    /// Disks that damage and lose what they hold, one fault after the other, in a cluster that has
-    /// nothing else to do: most damage is noticed only when it is read again.
+    /// A scenario with frequent disk corruption and data loss and little else, because most damage is detected only
+    /// when the data is read again.
     fn rot(self) -> Self {
         let mut random = Random::new(self.seed ^ 0x0007_0770_d15c_0000);
         let all = random.chance(ALL_ROT_PER_MILLE);
@@ -548,8 +548,8 @@ impl Plan {
         let mut faults = faults(&mut random);
         faults.sequels = Random::new(seed ^ 0x0005_e90e_15ea_4000).chance(400);
         let atlas = Atlas::draw(nodes, &mut random);
-        // Who is lost with its disk counts as a voter for ever, or is replaced; either way members
-        // must not change under the atlas' feet.
+        // A node that loses its disk either remains a voter or is replaced. In both cases, other membership changes
+        // would invalidate the fault atlas.
         let mut operators = Random::new(seed ^ 0x0000_09e7_a704_0000);
         faults.cluster = operators.chance(250) && !faults.members;
         faults.fsms = operators.chance(250);
@@ -558,7 +558,7 @@ impl Plan {
         }
         let harmed = faults.harms_disks() || faults.full || faults.wipe;
         faults.poison = !harmed && Random::new(seed ^ 0x0000_b015_0470_0000).chance(300);
-        // The log is on the disk in a quarter of the runs, and where that is the point of it.
+        // Use the on-disk log in a quarter of the runs, and in runs with disk faults.
         let harmed = faults.flip || faults.lie || faults.disk_error || faults.full;
         let storage = match random.below(4) {
             0 => Storage::Redb,
@@ -569,7 +569,7 @@ impl Plan {
             Storage::Redb => random.between(3, 8),
             Storage::Memory => random.between(6, 16),
         };
-        // Nobody could say what is lost with most of the disks.
+        // If a majority of the disks were wiped, the data loss could not be detected.
         faults.wipe &= !atlas.unbounded;
         let mut settings = Settings::draw(&mut random);
         settings.anchor_commits = faults.anchor_commits();
@@ -606,8 +606,8 @@ impl Plan {
 }
 
 impl Faults {
-    /// Commits until the anchor is synced. What is younger is lost and nobody knows if the power
-    /// takes the anchor's notes and the log falls back as well, by a lie or by damage.
+    /// Returns the number of commits between syncs of the anchor. Newer commits can be lost undetected if a power
+    /// failure discards the anchor's unsynced writes while a fake sync or damage also rolls back the log.
     fn anchor_commits(&self) -> u64 {
         match self.lie || (self.flip && self.power) {
             true => 1,
@@ -615,7 +615,7 @@ impl Faults {
         }
     }
 
-    /// Whether disks may give back what was not written to them.
+    /// Returns whether disks may return data that differs from what was written.
     pub fn harms_disks(&self) -> bool {
         self.flip || self.lie || self.disk_error
     }
@@ -624,7 +624,7 @@ impl Faults {
         self.harms_disks() || self.wipe
     }
 
-    /// The numbers of replicas that keep a majority under these faults.
+    /// Returns the numbers of replicas that keep a majority under these faults.
     pub(crate) fn replica_counts(&self) -> &'static [u8] {
         match self.loses_disks() {
             true => &[3, 3, 5],
@@ -632,7 +632,7 @@ impl Faults {
         }
     }
 
-    /// Without what makes a disk lose what it has promised to keep.
+    /// Disables the faults that make a disk lose durable data.
     fn without_damage(self) -> Self {
         Self {
             disk_error: false,

@@ -1,4 +1,4 @@
-//! One node: the production objects, with what a host would put around them.
+//! A simulated node: the production components, wired together as a real host would.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::Discriminant;
@@ -30,81 +30,81 @@ use crate::invariants::{Harm, Refusal};
 use crate::memory_log::MemoryLog;
 use crate::plan::{MS, Plan, Storage};
 use crate::random::Random;
-use crate::watch::Watch;
+use crate::watch::ReconcilerState;
 
-/// So many of a thousand processes that end close their log before.
+/// The share of stopping processes that close their log cleanly.
 const ORDERLY_PER_MILLE: u64 = 300;
 
 /// Wall-clock time at the beginning of a run, nanoseconds since the Unix epoch.
 pub(crate) const EPOCH: u64 = 1_800_000_000_000_000_000;
 
-/// Calendars that differ by more nanoseconds are far from each other.
+/// The maximum tolerated offset between wall clocks, in nanoseconds.
 pub(crate) const MAX_OFFSET: u64 = 5000 * MS;
 
-/// A node of the cluster: what outlives its process, and the process if it runs.
+/// A cluster node: the state that survives restarts, and the process if it is running.
 #[derive(Debug)]
 pub(crate) struct Process {
-    /// Its id.
+    /// The node's id.
     pub(crate) id: NodeId,
-    /// What it stores on.
+    /// The node's simulated disk.
     pub(crate) disk: MemoryDisk,
     memory_log: MemoryLog,
     storage: Storage,
     random: Random,
-    /// Counts its lives, so that what belongs to an earlier one is known.
+    /// The incarnation number, used to recognise events from before a restart.
     pub(crate) life: u64,
-    /// Stands still until then.
+    /// The time until which the process is suspended.
     pub(crate) paused_until: u64,
-    /// What was done to its disk.
+    /// The faults that were injected into the disk.
     pub(crate) harms: BTreeSet<Harm>,
     /// The disk only pretends to sync the anchor.
     pub(crate) fakes_anchor: bool,
-    /// How often it stopped because of damage.
+    /// The number of times that the node stopped because of disk damage.
     pub(crate) damaged_stops: u64,
-    /// The disk takes so many times as long until then.
+    /// The disk's current slowdown factor and the time at which the slowdown ends.
     pub(crate) slow: (u64, u64),
-    /// The disk does nothing until then.
+    /// The time until which the disk is unresponsive.
     pub(crate) hung_until: u64,
-    /// Plugins that are here.
+    /// The plugins stored on this node.
     pub(crate) plugins: Arc<NativeKvs>,
-    /// It runs a release with a bug, and stands still at some commands.
+    /// Whether the node runs a buggy release that halts on some commands.
     pub(crate) weak: bool,
     /// The last quarantine of each replica, as a host has it on the disk.
     pub(crate) quarantines: BTreeMap<GroupId, Quarantine>,
     /// When each plugin was last stored or asked for.
     pub(crate) stored: BTreeMap<Digest, Instant>,
-    /// Its disk has lost what it had promised: it never runs again.
+    /// Whether the disk has lost durable data, in which case the node never runs again.
     pub(crate) lost: bool,
-    /// It has become a node of the cluster.
+    /// Whether the node has joined the cluster.
     pub(crate) joined: bool,
-    /// It was removed from the cluster and knows it: it never runs again.
+    /// Whether the node has learned of its removal, in which case it never runs again.
     pub(crate) removed: bool,
-    /// The nodes whose addresses it has.
+    /// The peers whose addresses the node knows.
     pub(crate) peers: BTreeSet<NodeId>,
-    /// It has the key with which new nodes are let in.
+    /// Whether the node has the certificate authority's key, which is needed to admit new nodes.
     pub(crate) authority: bool,
-    /// Its monotonic clock.
+    /// The monotonic clock.
     pub(crate) clock: Clock,
-    /// By how much its calendar is wrong, in nanoseconds.
+    /// The error of the wall clock, in nanoseconds.
     pub(crate) skew: i64,
     /// The running process.
     pub(crate) running: Option<Running>,
 }
 
-/// Both sides of a log, and what it held.
+/// The writer and reader of an opened log, and the recovered state.
 struct Opened {
     log: Box<dyn Log>,
     reader: Arc<dyn LogReader>,
-    /// Of the log on the disk: knows how much room there is.
+    /// The reader that reports free disk space. Only the on-disk log has one.
     room: Option<Reader>,
     recovered: Recovered,
 }
 
-/// Room that a disk keeps for votes, and below which commands are refused, in runs with full disks.
+/// In runs with full disks: the space reserved for votes, and the threshold below which commands are rejected.
 const BALLAST_BYTES: u64 = 32 << 10;
 const LOW_WATER_BYTES: u64 = 48 << 10;
 
-/// A process that runs.
+/// The volatile state of a running node.
 #[derive(Debug)]
 pub(crate) struct Running {
     id: NodeId,
@@ -112,49 +112,49 @@ pub(crate) struct Running {
     pub(crate) node: Node,
     /// State machines.
     pub(crate) workers: BTreeMap<GroupId, Worker>,
-    /// What answers queries.
+    /// The query handler of each group.
     pub(crate) readers: BTreeMap<GroupId, Queries>,
-    /// What it knows of the directory.
+    /// The node's copy of the cluster directory.
     pub(crate) directory: DirectoryHandle,
-    /// Of the groups that it leads.
+    /// The outcome chain comparisons for the groups that this node leads.
     pub(crate) comparisons: Comparisons,
-    /// Decides its time, in runs whose calendars may be far wrong.
+    /// The source of the node's time, in runs with large wall-clock errors.
     pub(crate) keeper: Option<Timekeeper>,
-    /// What consensus was last told of that.
+    /// The clock status that was last reported to consensus.
     pub(crate) standing: ClockStatus,
-    /// Its steward.
-    pub(crate) watch: Watch,
-    /// The peers that it has a connection with, and their lives.
+    /// The node's reconciler and its polling state.
+    pub(crate) watch: ReconcilerState,
+    /// The connected peers, with their incarnation numbers.
     pub(crate) accepted: BTreeMap<NodeId, u64>,
-    /// What each worker was doing when it was last looked at.
+    /// The last observed state of each worker.
     pub(crate) states: BTreeMap<GroupId, Discriminant<WorkerState>>,
     machines: Arc<dyn Machines>,
-    /// How old the states are.
+    /// Tracks how stale each replica is.
     pub(crate) freshness: Freshness,
     /// The writer's side of the log.
     pub(crate) log: Box<dyn Log>,
     reader: Arc<dyn LogReader>,
     room: Option<Reader>,
-    /// The node was told that there is little room.
+    /// Whether the node was told that disk space is low.
     pub(crate) low: bool,
     /// Snapshot files.
     pub(crate) snapshots: SnapshotFiles,
     /// Events for the next turn.
     pub(crate) inbox: Vec<Event>,
-    /// When that is.
+    /// The time of the next turn.
     pub(crate) turn_at: Option<u64>,
-    /// Being written.
+    /// The writes in progress.
     pub(crate) writing: Vec<Write>,
-    /// To be written next.
+    /// The writes queued for the next commit.
     pub(crate) waiting: Vec<Write>,
-    /// Workers that have a run before them.
+    /// The workers that are scheduled to run.
     pub(crate) busy: BTreeSet<GroupId>,
     /// Terms as the node last reported them.
     pub(crate) terms: BTreeMap<GroupId, Term>,
 }
 
 impl Process {
-    /// A node that never ran.
+    /// Creates a node that has not started yet.
     pub(crate) fn new(id: NodeId, plan: &Plan, mut random: Random) -> Self {
         let drift = match plan.faults.clock {
             true => random.between(0, 100_000) as i64 - 50_000,
@@ -196,7 +196,7 @@ impl Process {
         }
     }
 
-    /// Shows its steward which plugins are here, and which of them the log names.
+    /// Tells the reconciler which plugins are stored here, and which of them the log refers to.
     pub(crate) fn show_plugins(&mut self) {
         let Some(running) = &mut self.running else {
             return;
@@ -211,7 +211,7 @@ impl Process {
         };
     }
 
-    /// The floor of a group, as the log of the running process has it.
+    /// Returns the floor of a group, as the log of the running process has it.
     pub(crate) fn floor(&self, group: GroupId) -> Option<Floor> {
         match &self.running.as_ref()?.room {
             Some(reader) => reader.floor(group),
@@ -219,23 +219,23 @@ impl Process {
         }
     }
 
-    /// Whether it is a node of the cluster that runs, or will run again.
+    /// Returns whether this is a cluster member that is running or will restart.
     pub(crate) fn lives_on(&self) -> bool {
         self.joined && !self.is_gone()
     }
 
-    /// Whether it will never run again.
+    /// Returns whether the node will never run again.
     pub(crate) fn is_gone(&self) -> bool {
         self.lost || self.removed
     }
 
-    /// Changes whether it stands still at some commands.
+    /// Sets whether the node halts on poison commands.
     pub(crate) fn set_weak(&mut self, weak: bool) {
         self.weak = weak;
         self.plugins.set_immune(!weak);
     }
 
-    /// Its monotonic clock and its calendar.
+    /// Reads the node's monotonic clock and wall clock.
     pub(crate) fn clocks(&self, now: u64) -> Clocks {
         Clocks {
             monotonic: self.clock.at(now),
@@ -243,14 +243,17 @@ impl Process {
         }
     }
 
-    /// The time that it goes by.
+    /// Returns the wall-clock time that the node uses.
     pub(crate) fn wall(&mut self, now: u64) -> u64 {
         let clocks = self.clocks(now);
-        let keeper = self.running.as_mut().and_then(|it| it.keeper.as_mut());
+        let keeper = self
+            .running
+            .as_mut()
+            .and_then(|running| running.keeper.as_mut());
         keeper.map_or(clocks.wall, |keeper| keeper.time(clocks))
     }
 
-    /// Starts it; what it found.
+    /// Starts the process and returns the recovered state.
     pub(crate) fn start(
         &mut self,
         plan: &Plan,
@@ -291,7 +294,7 @@ impl Process {
             comparisons: Comparisons::default(),
             keeper: compares.then(keeper),
             standing: ClockStatus::Comparing,
-            watch: Watch::new(self.id, mark, plan.nodes, moved),
+            watch: ReconcilerState::new(self.id, mark, plan.nodes, moved),
             accepted: BTreeMap::new(),
             states: BTreeMap::new(),
             freshness: Freshness::default(),
@@ -362,7 +365,7 @@ impl Process {
         })
     }
 
-    /// Nothing goes wrong from now on. What is broken stays so.
+    /// Stops injecting faults. Existing damage remains.
     pub(crate) fn heal(&mut self) {
         self.paused_until = 0;
         self.skew = 0;
@@ -372,19 +375,19 @@ impl Process {
         self.disk.set_lying(None);
     }
 
-    /// Whether files on its disk may be other than they were written.
+    /// Returns whether files on the disk may be corrupt.
     pub(crate) fn is_damaged(&self) -> bool {
         let damage = [Harm::Dropped, Harm::Lie, Harm::Damage];
         damage.iter().any(|harm| self.harms.contains(harm))
     }
 
-    /// An empty disk takes the place of the one it had.
+    /// Replaces the disk with an empty one.
     pub(crate) fn wipe(&mut self) {
         self.disk.wipe();
         self.memory_log = MemoryLog::default();
     }
 
-    /// Stops it at once. Returns what was being written, which may or may not have become durable.
+    /// Stops the process at once. Returns the writes in progress, which may or may not be durable.
     pub(crate) fn stop(&mut self, power: bool) -> Vec<Write> {
         let Some(mut running) = self.running.take() else {
             return Vec::new();
@@ -396,10 +399,10 @@ impl Process {
                 self.disk
                     .fail_after(operations, coracle_doubles::disk::Fault::Crash);
             }
-            // Whether it worked nobody will know.
+            // The process stops before it can see the result.
             let _ = running.log.commit(&writes);
         }
-        // Some are only asked to stop.
+        // Some processes shut down cleanly.
         let orderly = !power && self.random.chance(ORDERLY_PER_MILLE);
         self.end(running, power, orderly);
         writes
@@ -431,7 +434,7 @@ impl Running {
 }
 
 impl Running {
-    /// Whether there is little room on the disk, or that `is_said`, if that has changed.
+    /// Returns whether disk space is low, or `None` if that has not changed. `is_said` forces a report of low space.
     pub(crate) fn room_changed(&mut self, is_said: bool) -> Option<bool> {
         let low = is_said || self.room.as_ref().is_some_and(Reader::low_on_space);
         (std::mem::replace(&mut self.low, low) != low).then_some(low)
@@ -459,7 +462,7 @@ impl Process {
             true => self.disk.crash(self.random.next()),
             false => self.disk.restart(),
         }
-        // It finds its files dead, and closes nothing.
+        // The file handles are already invalid, so dropping the process closes nothing cleanly.
         drop(running);
     }
 }

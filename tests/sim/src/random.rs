@@ -1,4 +1,4 @@
-//! The one source of chance: everything in a run follows from its seed.
+//! The only source of randomness, so that the seed determines the whole run.
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
 #[derive(Debug, Clone)]
@@ -10,13 +10,12 @@ impl Random {
         Self(seed)
     }
 
-    /// A generator of its own for a part of the world, so that one part drawing more numbers does
-    /// not change what another gets.
+    /// Returns an independent generator, so that one component's draws do not change the numbers that another gets.
     pub(crate) fn fork(&mut self) -> Self {
         Self(self.next())
     }
 
-    /// Any number.
+    /// Returns a random 64-bit number.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -24,7 +23,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`; 0 if there is none.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next().checked_rem(bound).unwrap_or(0)
     }
@@ -34,12 +33,12 @@ impl Random {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True with a chance of so many in a thousand.
+    /// Returns true with a probability of `per_mille` / 1000.
     pub(crate) fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    /// One of these.
+    /// Returns a random element of `all`.
     pub(crate) fn pick<'a, T>(&mut self, all: &'a [T]) -> &'a T {
         &all[self.below(all.len() as u64) as usize]
     }

@@ -1,8 +1,8 @@
-//! Upgrades, probations and rollbacks of one fsm on three nodes.
+//! Simulates upgrades, probations and rollbacks of one fsm on three nodes.
 //!
-//! The directory and the objects of `coracle_driver::rollback` are the production ones. The fsm's log and its replicas are a
-//! model, whose plugins are known to be good or bad, so the rules need not count as the product does. A run has its
-//! own generator, and changes nothing in the cluster of the same seed.
+//! The directory and `coracle_driver::rollback` are production code. The fsm's log and replicas are modelled. Each
+//! plugin is known to be good or bad, so the invariants need not repeat the product's failure counting. A run has its
+//! own random generator, and does not affect the cluster simulation of the same seed.
 
 mod fsm;
 mod node;
@@ -30,17 +30,17 @@ const GROUP: GroupId = GroupId(9);
 const NODES: usize = 3;
 const SECOND: u64 = 1_000_000_000;
 
-/// Steps of a seed, before the faults end.
+/// The number of steps in the fault phase.
 const STEPS: usize = 600;
 
-/// Rounds without faults, of three seconds each, in which all must come to rest.
+/// The number of fault-free rounds, of three seconds each, within which all work must finish.
 const CALM_ROUNDS: usize = 400;
 
 /// The settings `snapshot.rollback_ms`, in seconds, and `snapshot.rollback_bytes`.
 const KEPT_SECONDS: u64 = 40;
 const KEPT_BYTES: u64 = 1000;
 
-/// What happens next. Nodes are numbered from 0.
+/// One step of a run. Nodes are numbered from 0.
 #[derive(Debug, Clone, Copy)]
 pub enum Step {
     Seconds(u64),
@@ -50,39 +50,40 @@ pub enum Step {
     Elect(usize),
     /// An operator asks the leader for a change.
     Ask(Request),
-    /// A node applies the fsm's log, and hears who leads.
+    /// A node applies the fsm's log and learns the current leader.
     Apply(usize),
     /// A node applies the directory's log.
     Learn(usize),
-    /// A node starts again, from the snapshot of the last revision or from one of all that it has applied.
+    /// A node restarts from the snapshot of the last revision, or from a snapshot at its applied index.
     Restart(usize, bool),
     /// A node catches up by another node's snapshot.
     Jump(usize),
-    /// A node takes its change one step further: to the note before the entry, to the entry, to the note behind it.
+    /// A node advances its change by one stage: announcing it to the directory, proposing the entry, or recording the
+    /// result.
     Work(usize, Luck),
-    /// A node polls its probations, and carries their errand out.
+    /// A node polls its probations and runs the resulting task.
     Judge(usize, Luck),
-    /// A node polls its retention, and does the chores.
+    /// A node polls its retention policy and runs the resulting tasks.
     Retain(usize, Luck),
-    /// Somebody reads the history there.
+    /// A client reads the revision history on this node.
     History(usize),
 }
 
-/// A change. The flags say that its entry is going to fail.
+/// A requested change. A true flag makes the change's entry fail.
 #[derive(Debug, Clone, Copy)]
 pub enum Request {
-    /// An upgrade, with a probation of so many seconds.
+    /// An upgrade, with an optional probation period in seconds.
     Upgrade(Plugin, Option<u64>, bool),
     Restore(bool),
     RollBack(RollbackOption),
 }
 
-/// What becomes of something that a node sends.
+/// The delivery outcome of a node's request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Luck {
     Fine,
     Lost,
-    /// The request has its effect, and the node does not hear that.
+    /// The request takes effect, but the response is lost.
     Unanswered,
 }
 
@@ -95,14 +96,14 @@ struct World {
     leader: Option<usize>,
     term: Term,
     nodes: [Node; NODES],
-    /// Since the last revision, one was settled by a leader that had not seen its entry.
+    /// Whether, since the last revision, a leader resolved a pending change without having seen its entry.
     was_settled_blindly: bool,
 }
 
 /// Runs the steps of a seed.
 ///
 /// # Errors
-/// The first rule that is broken.
+/// Returns the first violated invariant.
 pub fn run(seed: u64, print: bool) -> Check {
     without_panic(|| run_drawn(seed, print))
 }
@@ -118,10 +119,10 @@ fn run_drawn(seed: u64, print: bool) -> Check {
     world.calm_down()
 }
 
-/// Takes these steps, with node 0 as the first leader, and lets all come to rest.
+/// Runs `steps` with node 0 as the first leader, and continues until all work has finished.
 ///
 /// # Errors
-/// The first rule that is broken.
+/// Returns the first violated invariant.
 pub fn play(steps: &[Step]) -> Check {
     let mut world = World::new();
     steps.iter().try_for_each(|step| world.take(*step))?;
@@ -132,10 +133,10 @@ impl World {
     fn new() -> Self {
         let mut directory = DirectoryState::default();
         directory.features.insert(Feature::History.name().into());
-        let plugins = Plugin::ALL.map(|it| DirectoryCommand::RegisterPlugin {
-            digest: it.digest(),
+        let plugins = Plugin::ALL.map(|variant| DirectoryCommand::RegisterPlugin {
+            digest: variant.digest(),
             plugin: Registered {
-                name: format!("{it:?}"),
+                name: format!("{variant:?}"),
                 version: "1".into(),
                 bytes: 1,
             },
@@ -171,7 +172,7 @@ impl World {
         }
     }
 
-    /// `faults`: their chance in a thousand.
+    /// Chooses the next step. `faults` is the probability of a fault, per thousand.
     fn draw(&self, random: &mut Random, faults: u64) -> Step {
         let any = random.below(NODES as u64) as usize;
         let node = self.leader.filter(|_| random.chance(600)).unwrap_or(any);
@@ -236,7 +237,7 @@ impl World {
         }
     }
 
-    /// Sends a step to the directory, and returns true if the node knows that it is noted.
+    /// Sends a step to the directory. Returns true if the node receives confirmation that it was recorded.
     fn note(&mut self, node: usize, step: HistoryStep, luck: Luck) -> bool {
         if luck != Luck::Lost {
             let (time, command) = (

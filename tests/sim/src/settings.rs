@@ -1,4 +1,4 @@
-//! Settings of the nodes, small on purpose, so that their bounds are hit.
+//! Node settings for simulated runs. The limits are deliberately small so that runs reach them.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::random::Random;
 
-/// What a run sets of [`NodeConfig`] and of the log. Everything else is as in the product.
+/// The [`NodeConfig`] and log settings that a run overrides. All others keep their production values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Settings {
-    /// Milliseconds.
+    /// The election timeout, in milliseconds.
     pub election_timeout: u64,
-    /// Milliseconds.
+    /// The heartbeat interval, in milliseconds.
     pub heartbeat_interval: u64,
-    /// Whether there are pre-votes.
+    /// Whether pre-vote is enabled.
     pub pre_vote: bool,
     /// Milliseconds by which a lease is shortened.
     pub clock_drift: u64,
-    /// Idle heartbeats until silence.
+    /// The number of idle heartbeats after which a group stops sending them.
     pub quiesce_after: u32,
     /// See [`Config::max_append_bytes`].
     pub max_append_bytes: usize,
@@ -56,9 +56,9 @@ pub struct Settings {
     pub anchor_commits: u64,
     /// Milliseconds; see [`NodeConfig::notice_time`].
     pub notice_time: u64,
-    /// Whether the fsms are imaged.
+    /// Whether the fsms use memory images as snapshots.
     pub images: bool,
-    /// Whether stewards look at only some of the groups, most of the time.
+    /// Whether most reconciler passes inspect only some of the groups.
     pub focused: bool,
     /// Whether commits wait for two zones.
     pub zones: bool,
@@ -137,7 +137,7 @@ impl Settings {
         }
     }
 
-    /// For this node.
+    /// Returns the configuration of the node `id`.
     pub(crate) fn config(&self, id: NodeId) -> NodeConfig {
         let default = NodeConfig::new(id);
         NodeConfig {
@@ -171,7 +171,8 @@ impl Settings {
     }
 }
 
-/// Where a node stands. The first zone has a majority of three nodes and of five, so a majority alone is not enough.
+/// Returns the zone of a node. The first zone contains a majority in clusters of three and five nodes, so a majority
+/// alone does not span two zones.
 pub(crate) fn zone_of(node: NodeId) -> Option<&'static str> {
     match node.0 {
         1 | 2 | 5 => Some("a"),

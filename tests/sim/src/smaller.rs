@@ -1,4 +1,4 @@
-//! What is left of a seed that fails: a tape as small as it can be had, and its last events.
+//! Saves and prints the evidence for a failing seed: a minimised tape and its last events.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};
@@ -11,13 +11,13 @@ use coracle_sim::{Plan, Tape, record, replay, survive};
 
 use crate::terminal::{data, say};
 
-/// How long lists are made shorter; it takes some more to try what is left.
+/// The time limit for shrinking lists. The remaining steps of minimisation take some more time.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Events that are shown of a run that fails in a sweep.
+/// The number of events printed for a run that fails in a sweep.
 const LAST_EVENTS: usize = 100;
 
-/// Makes a seed that fails smaller, and keeps its tape in a folder.
+/// Minimises a failing seed and saves its tape in the directory `corpus`.
 pub(crate) fn keep(seed: u64, corpus: &str) -> Result<PathBuf, String> {
     let begun = Instant::now();
     let ended = survive(move || shrunken(seed, &|| begun.elapsed() < SHRINK_TIMEOUT));
@@ -30,7 +30,7 @@ pub(crate) fn keep(seed: u64, corpus: &str) -> Result<PathBuf, String> {
     Ok(path)
 }
 
-/// For who finds a failure in a log and has nothing else: the tape, and the last events of it.
+/// Prints a tape and its last events, so that the failure can be investigated from a log alone.
 pub(crate) fn show(tape: &Path) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("{}: {error}", tape.display());
     let text = std::fs::read_to_string(tape).map_err(failed)?;
@@ -53,14 +53,14 @@ pub(crate) fn show(tape: &Path) -> Result<(), String> {
         last.push_back(line.map_err(failed)?);
         all += 1;
     }
-    // It fails, as it should; what it says of that was said before.
+    // The replay is expected to fail, and the violation was already reported.
     played.wait().map_err(failed)?;
     say(format_args!("the last {} of {all} events:", last.len()));
     last.iter().for_each(say);
     Ok(())
 }
 
-/// The smallest tape of a seed that fails as it does, and how it fails.
+/// Returns the minimised tape of a failing seed, and a description of the violation.
 fn shrunken(seed: u64, goes_on: &dyn Fn() -> bool) -> Result<(Tape, String), String> {
     let (outcome, tape) = record(Plan::of(seed), false);
     let Err(violation) = outcome else {
@@ -68,7 +68,9 @@ fn shrunken(seed: u64, goes_on: &dyn Fn() -> bool) -> Result<(Tape, String), Str
     };
     say(format_args!("seed {seed}: {violation}"));
     let tape = minimise(tape, goes_on, &mut |tape| say(size(tape)));
-    let violation = replay(&tape, false).err().map(|it| it.to_string());
+    let violation = replay(&tape, false)
+        .err()
+        .map(|violation| violation.to_string());
     Ok((tape, violation.unwrap_or_default()))
 }
 

@@ -1,4 +1,4 @@
-//! How fast the simulator is: a cluster under load without faults, with every invariant on.
+//! A benchmark of the simulator: a loaded cluster without faults, with all invariants enabled.
 
 use crate::atlas::Atlas;
 use crate::plan::{Faults, MS, Plan, Storage};
@@ -7,10 +7,10 @@ use crate::settings::Settings;
 /// Simulated time of a measurement, nanoseconds.
 const TIME: u64 = 60_000 * MS;
 
-/// Entries of one append, at most, and so of one commit.
+/// The maximum number of entries per append, and therefore per commit.
 const ENTRIES: usize = 4;
 
-/// A cluster of three with this log, whose disks and network are fast, so that nobody waits.
+/// Returns the plan for a three-node cluster with this storage, fast disks and a fast network.
 pub fn plan(storage: Storage) -> Plan {
     Plan {
         nodes: 3,

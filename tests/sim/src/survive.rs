@@ -1,5 +1,7 @@
-//! Runs that the process would not survive: on a damaged log redb may panic while it unwinds from a
-//! panic, and Rust ends the process then. A node would be dead, which is safe; a sweep goes on.
+//! Keeps a sweep running when a run would abort the process.
+//!
+//! On a damaged log, redb can panic while unwinding from another panic, which aborts the process. That is safe for a
+//! real node, but must not end a sweep.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{self, resume_unwind};
@@ -8,18 +10,18 @@ use std::thread;
 
 use crate::invariants::{Violation, violated};
 
-/// Stack of a run.
+/// The stack size of a run's thread.
 const STACK_BYTES: usize = 16 << 20;
 
 thread_local! {
-    /// To be told that this thread is stuck in a panic for ever.
+    /// The channel on which this thread reports that it is permanently parked in a panic.
     static STUCK: RefCell<Option<Sender<CutShort>>> = const { RefCell::new(None) };
 
     /// Whether a disk of the run on this thread was given a fault.
     static HARMED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A run that the log's engine would have ended, and the process with it.
+/// A run in which the storage engine would have aborted the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("cut short by the log's engine, which would have ended a node")]
 pub struct CutShort {
@@ -27,7 +29,7 @@ pub struct CutShort {
 }
 
 impl CutShort {
-    /// Nothing, if a disk had been given a fault by then; the engine must survive everything else.
+    /// Succeeds if a disk fault was injected before the abort. Any other abort is a violation.
     pub fn explained(self) -> Result<(), Violation> {
         match self.harmed {
             true => Ok(()),
@@ -36,12 +38,12 @@ impl CutShort {
     }
 }
 
-/// A run begins on this thread, or a disk of it is given a fault.
+/// Records whether the run on this thread has injected a disk fault.
 pub(crate) fn set_harmed(harmed: bool) {
     HARMED.set(harmed);
 }
 
-/// Silences panics, which are caught and judged, and parks the thread of a run that cannot go on.
+/// Installs a panic hook that optionally silences panics, and parks a thread that would abort the process.
 pub fn prepare(silent: bool) {
     let told = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -62,7 +64,7 @@ pub fn prepare(silent: bool) {
     }));
 }
 
-/// What comes of the work. A panic is a violation too.
+/// Runs the work, and converts a panic into a violation.
 pub(crate) fn without_panic<T>(
     work: impl FnOnce() -> Result<T, Violation>,
 ) -> Result<T, Violation> {
@@ -76,7 +78,7 @@ pub(crate) fn without_panic<T>(
     })
 }
 
-/// What comes of the work, on a thread of its own, unless redb would have ended the process.
+/// Runs the work on its own thread. Returns an error if redb would have aborted the process.
 pub fn survive<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, CutShort> {
@@ -89,7 +91,7 @@ pub fn survive<T: Send + 'static>(
     let thread = thread.expect("the system has room for one more thread");
     match ended.recv() {
         Ok(cut_short) => Err(cut_short),
-        // The thread has ended, and with it what would have told.
+        // The thread has exited and dropped the sender.
         Err(_) => Ok(thread.join().unwrap_or_else(|panic| resume_unwind(panic))),
     }
 }

@@ -1,20 +1,20 @@
-//! A run as a text file: everything that was chosen, so that it can be played again, changed by
-//! hand, made smaller, and kept when what a seed means has changed.
+//! A tape records the choices of a run as a text file. It can be replayed, edited by hand and minimised,
+//! and it stays valid when a code change gives its seed a different plan.
 //!
 //! ```text
 //! # anything
-//! plan {...}                          the plan, as JSON; what is missing is as by default
+//! plan {...}                          the plan, as JSON; missing fields take their defaults
 //! violates liveness                   the invariant that was violated when it was recorded
 //! requests 1-20 23                    the clients' requests that arrive before the faults end;
 //!                                     without this line all do
 //! at 1200000000 {"Wipe":{"node":2}}   a fault, with its time in nanoseconds
 //! no faults                           instead of the above, if there are none
-//! reaches transfers                   a mark, a count or a fault that must still come about
+//! reaches transfers                   a mark, a count or a fault that a replay must reach
 //! ```
 //!
-//! A tape that names what the plan does not have is refused (`tape/bounds.rs`).
+//! A tape that is inconsistent with its plan is rejected (`tape/bounds.rs`).
 //!
-//! Everything smaller (how long a message takes, what a power cut leaves) follows from the plan's
+//! Finer details, such as message latency and the writes that survive a power failure, follow from the plan's
 //! seed and from the order in which things happen.
 
 pub(crate) mod bounds;
@@ -27,16 +27,16 @@ use crate::invariants::{Check, violated};
 use crate::plan::Plan;
 use crate::world::Summary;
 
-/// Faults on one tape, at most.
+/// The maximum number of faults on a tape.
 const MAX_ATTACKS: usize = 100_000;
 
-/// Requests on one tape, at most.
+/// The maximum number of requests on a tape.
 const MAX_REQUESTS: u64 = 10_000_000;
 
-/// What one tape must reach, at most.
+/// The maximum number of `reaches` conditions on a tape.
 const MAX_REACHES: usize = 100;
 
-/// What was chosen in one run.
+/// The recorded choices of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tape {
     /// The plan.
@@ -47,11 +47,11 @@ pub struct Tape {
     pub requests: Option<BTreeSet<u64>>,
     /// The faults and their times.
     pub attacks: Vec<(u64, Attack)>,
-    /// What must still come about when it is played, by the names of [`Summary`].
+    /// The situations that a replay must reach, named as in [`Summary`].
     pub reaches: BTreeSet<String>,
 }
 
-/// What is wrong with a tape.
+/// An error from parsing a tape.
 #[derive(Debug, thiserror::Error)]
 #[error("tape: line {line}: {reason}")]
 pub struct TapeError {
@@ -73,7 +73,7 @@ impl Tape {
         parts.tape(line)
     }
 
-    /// Whether a run of this tape has reached what it is for.
+    /// Checks that a replay reached every situation in `reaches`.
     pub(crate) fn reached(&self, summary: &Summary) -> Check {
         let counted =
             |name: &str| summary.counts.contains_key(name) || summary.faults.contains_key(name);
@@ -87,7 +87,7 @@ impl Tape {
     }
 }
 
-/// What was read so far, with the numbers of the lines that are looked at again.
+/// A partly parsed tape, with line numbers for the items that are validated later.
 #[derive(Default)]
 struct Parts {
     plan: Option<(usize, Plan)>,
@@ -119,7 +119,7 @@ impl Parts {
         Ok(())
     }
 
-    /// The tape, if its parts belong together.
+    /// Validates the parts against each other and builds the tape.
     fn tape(self, last: usize) -> Result<Tape, TapeError> {
         let failed = |line| move |reason| TapeError { line, reason };
         let (line, plan) = self
@@ -140,7 +140,7 @@ impl Parts {
             plan,
             violates: self.violates,
             requests: self.requests,
-            attacks: self.attacks.into_iter().map(|(_, it)| it).collect(),
+            attacks: self.attacks.into_iter().map(|(_, attack)| attack).collect(),
             reaches: self.reaches,
         })
     }

@@ -1,4 +1,4 @@
-//! Sums over seeds, as a sweep prints them.
+//! Aggregates and formats the statistics of a sweep.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -10,7 +10,7 @@ use crate::world::Summary;
 /// Nanoseconds in an hour.
 const HOUR: f64 = 3600e9;
 
-/// Sums over seeds.
+/// The totals over all seeds of a sweep.
 #[derive(Debug, Default)]
 pub struct Total {
     seeds: u64,
@@ -25,7 +25,7 @@ pub struct Total {
 }
 
 impl Total {
-    /// One more run.
+    /// Adds the statistics of a completed run.
     pub fn add(&mut self, summary: &Summary) {
         self.seeds += 1;
         self.time += summary.time;
@@ -41,18 +41,18 @@ impl Total {
         }
     }
 
-    /// One more run, which the log's engine has cut short.
+    /// Counts a run that the storage engine aborted.
     pub fn cut_short(&mut self) {
         self.seeds += 1;
         self.cut_short += 1;
     }
 
-    /// Runs that came to their end.
+    /// Returns the number of completed runs.
     pub fn judged(&self) -> u64 {
         self.seeds - self.cut_short
     }
 
-    /// The sums in one line.
+    /// Formats the totals as one line.
     pub fn line(&self, elapsed: Duration) -> String {
         let hours = self.time as f64 / HOUR;
         let seconds = elapsed.as_secs_f64();
@@ -70,7 +70,7 @@ impl Total {
         )
     }
 
-    /// Faults by kind, and what they led to, one line each.
+    /// Formats the counts of faults and of resulting events, one per line.
     pub fn figures(&self) -> String {
         let mut text = String::new();
         for (title, counts) in [("faults", &self.faults), ("counts", &self.counts)] {
@@ -96,7 +96,7 @@ impl Total {
 mod tests {
     use super::*;
 
-    /// A run that has reached these.
+    /// Returns the summary of a run that reached these marks.
     fn reached(counts: &[&'static str]) -> Summary {
         Summary {
             digest: 0,

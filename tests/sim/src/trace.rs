@@ -1,4 +1,4 @@
-//! What happened, as a number (two runs of a seed must agree in it) and, if wanted, as text.
+//! Hashes the events of a run and optionally prints them. Two runs of the same seed must have the same hash.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -38,7 +38,7 @@ impl Trace {
         }
     }
 
-    /// Something happened at this time.
+    /// Records an event at the time `now`.
     pub(crate) fn note(&mut self, now: u64, what: impl Hash, text: impl FnOnce() -> String) {
         self.events += 1;
         now.hash(&mut self.digest);
@@ -48,7 +48,7 @@ impl Trace {
         }
     }
 
-    /// Text that is no part of the number.
+    /// Prints text without including it in the hash.
     pub(crate) fn remark(&self, now: u64, text: impl FnOnce() -> String) {
         if self.print {
             self.line(now, text());
@@ -57,16 +57,16 @@ impl Trace {
 
     fn line(&self, now: u64, text: impl fmt::Display) {
         let (seconds, micros) = (now / 1_000_000_000, now / 1000 % 1_000_000);
-        // A reader that went away is no reason to fail.
+        // A closed pipe is not an error.
         let _ = writeln!(std::io::stdout(), "{seconds:4}.{micros:06} {text}");
     }
 
-    /// The number.
+    /// Returns the hash of all events so far.
     pub(crate) fn digest(&self) -> u64 {
         self.digest.finish()
     }
 
-    /// How many events there were.
+    /// Returns how many events there were.
     pub(crate) fn events(&self) -> u64 {
         self.events
     }

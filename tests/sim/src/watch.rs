@@ -1,4 +1,4 @@
-//! The steward of a node, what it sees, and when it looks.
+//! The reconciler of a simulated node, with its input and its schedule.
 
 use coracle_driver::directory::Founder;
 use coracle_driver::steward::{Address, Reconciler, ReconcilerConfig, View};
@@ -7,22 +7,22 @@ use coracle_proto::{Index, NodeId};
 /// Name of the cluster.
 const CLUSTER: &str = "simulated";
 
-/// What a running process has of its steward.
+/// The reconciler state of a running process.
 #[derive(Debug)]
-pub(crate) struct Watch {
-    /// It decides.
+pub(crate) struct ReconcilerState {
+    /// The production reconciler.
     pub(crate) steward: Reconciler,
-    /// What it was shown last, and what it will be shown.
+    /// The reconciler's view of the node, which each pass updates.
     pub(crate) view: View,
-    /// When it looks next.
+    /// The time of the next pass.
     pub(crate) next: Option<u64>,
-    /// It is looking: that may take some time.
+    /// Whether a pass is in progress. A pass can take simulated time.
     pub(crate) looks: bool,
 }
 
-impl Watch {
-    /// The steward of a node whose group 0 had applied `mark` in its last life, in a cluster that these
-    /// nodes found. `moved`: what it announces, in a run in which that changes.
+impl ReconcilerState {
+    /// Creates the reconciler of a node. `mark` is the index that group 0 had applied before the restart. `moved` is
+    /// the address to announce, in runs where addresses change.
     pub(crate) fn new(node: NodeId, mark: Index, founders: u64, moved: Option<Address>) -> Self {
         let spec = crate::spec();
         let config = ReconcilerConfig {
@@ -50,7 +50,7 @@ fn founder(node: u64) -> Founder {
     Founder { node, quic, http }
 }
 
-/// Where a machine is reached.
+/// Returns the network addresses of a machine.
 pub(crate) fn addresses(machine: u64) -> (String, String) {
     let address = |port| format!("10.0.0.{machine}:{port}");
     (address(7400), format!("http://{}", address(7401)))

@@ -1,4 +1,4 @@
-//! Writes down what the nodes do, for a specification of Raft to judge (`coracle-trace`).
+//! Records the nodes' events for validation against the Raft specification (`coracle-trace`).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The event loop: one thread, one clock, one queue.
+//! The simulator's event loop, with one thread, one clock and one event queue.
 
 mod addresses;
 mod attacks;
@@ -40,7 +40,7 @@ use coracle_history::History;
 use coracle_proto::{Envelope, GroupId, NodeId, ReadMode};
 
 use crate::attack::Attack;
-use crate::client::{Ask, Client, Found, Wish};
+use crate::client::{Client, ClientAction, ClientRequest, Found};
 use crate::invariants::{Check, Invariants, Violation, violated};
 use crate::nemesis::Nemesis;
 use crate::network::Network;
@@ -51,30 +51,30 @@ use crate::survive::{set_harmed, without_panic};
 use crate::tape::Tape;
 use crate::trace::Trace;
 use crate::witness::Witness;
-use addresses::Places;
+use addresses::NodeAddresses;
 use cluster::Cluster;
 use divergence::Divergence;
-use errands::Errands;
+use errands::PendingTasks;
 use imports::Imports;
 use nodes::Retain;
-use operator::Orders;
+use operator::DirectoryRequests;
 use pipelines::Pipeline;
 use poison::Poisoned;
 use stewards::Part;
 use transfer::Transfer;
 use waiters::{Waiters, is_administrator};
 
-/// Events of one run, beyond which it counts as not live.
+/// The maximum number of events in a run. Exceeding it is a liveness violation.
 const MAX_EVENTS: u64 = 5_000_000;
 
-/// Actions that wait in the queue, beyond which a run would eat the machine's memory: more than a hundred
-/// times what the busiest runs need. All else that a run keeps grows by events only.
+/// The maximum number of queued actions, which bounds memory use. It is over a hundred times what the busiest runs
+/// need. All other state is bounded by the number of events.
 const MAX_QUEUED: usize = 500_000;
 
-/// What came of a run.
+/// The statistics of a completed run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// Names the stream of events: equal for equal runs.
+    /// The hash of all events. Identical runs have the same hash.
     pub digest: u64,
     /// How many events there were.
     pub events: u64,
@@ -84,7 +84,7 @@ pub struct Summary {
     pub committed: u64,
     /// Operations that clients completed.
     pub operations: u64,
-    /// What happened how often: faults, elections, snapshots.
+    /// Event counts by name, such as faults, elections and snapshots.
     pub counts: BTreeMap<&'static str, u64>,
     /// Faults by kind.
     pub faults: BTreeMap<&'static str, u64>,
@@ -94,7 +94,7 @@ pub struct Summary {
     pub commits: u64,
 }
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
 enum Action {
     /// Messages arrive.
@@ -102,15 +102,15 @@ enum Action {
         to: NodeId,
         /// How often the connection had been lost when it was sent.
         losses: u64,
-        /// The receiver's life then.
+        /// The receiver's incarnation number at the time of sending.
         life: u64,
         envelope: Envelope,
     },
-    /// A node takes its events and timers.
+    /// A node processes its pending events and timers.
     Turn { node: NodeId, life: u64 },
     /// The disk of a node has done its writes.
     Written { node: NodeId, life: u64 },
-    /// A worker applies.
+    /// A worker applies committed entries.
     Work {
         node: NodeId,
         life: u64,
@@ -122,20 +122,20 @@ enum Action {
         life: u64,
         group: GroupId,
     },
-    /// Snapshot files may go: the oldest of what was asked for.
+    /// A node runs its oldest pending cleanup of snapshot files.
     Retain { node: NodeId },
     /// A client's request arrives.
     Request {
         to: NodeId,
         group: GroupId,
         waiter: WaiterId,
-        ask: Ask,
+        ask: ClientRequest,
     },
     /// A client gets an answer.
     Answer { waiter: WaiterId, answer: Answer },
     /// A client gets an answer to a query.
     Found { waiter: WaiterId, found: Found },
-    /// A client wakes up: to begin, or because this had no answer.
+    /// A client wakes up to begin an operation, or because a request timed out.
     Wake {
         client: usize,
         unanswered: Option<WaiterId>,
@@ -144,42 +144,42 @@ enum Action {
     Pipe { pipeline: usize },
     /// Callers of methods, watchers or waiters do something.
     Methods(methods::Step),
-    /// A snapshot transfer goes one step on.
+    /// A snapshot transfer advances by one step.
     Transfer { id: u64 },
-    /// The nemesis strikes.
+    /// The nemesis injects the next fault.
     Strike,
-    /// A hunted leader is killed.
+    /// A newly elected leader is killed.
     Kill { node: NodeId, life: u64 },
-    /// Cuts are mended.
+    /// Partitions are healed.
     Mend,
-    /// The next of several cuts.
+    /// An intermittent partition begins again.
     Flap {
         side: BTreeSet<u64>,
         period: u64,
         times: u64,
     },
-    /// A full disk has room again.
+    /// Space is freed on a full disk.
     MakeRoom { node: NodeId },
-    /// The power goes at a disk that lied.
+    /// The power fails on a disk that has been ignoring syncs.
     LieEnds { node: NodeId },
-    /// A steward looks.
+    /// A reconciler starts or continues a pass.
     Look { node: NodeId, life: u64, part: Part },
-    /// An errand of a steward is carried out.
+    /// A reconciler's task runs.
     CarryOut { number: u64 },
-    /// It has taken too long.
+    /// A reconciler's task times out.
     GiveUp { number: u64 },
-    /// The directory is asked: for the next thing, or because this had no answer.
+    /// The next directory command is sent, or one that timed out is retried.
     Order {
         number: u64,
         unanswered: Option<WaiterId>,
     },
-    /// An operator looks whether an fsm stands still.
+    /// An operator checks for halted fsms.
     Inspect,
     /// Leaders compare the chains of their replicas.
     Compare,
-    /// Nodes compare their calendars.
+    /// Nodes compare their wall clocks.
     CompareCalendars,
-    /// A replica hears what follows from that.
+    /// A replica receives the verdict of an outcome chain comparison.
     Rule {
         node: NodeId,
         group: GroupId,
@@ -191,11 +191,11 @@ enum Action {
     Undrain { node: NodeId },
     /// An event for a node, if it runs.
     Tell { node: NodeId, event: Event },
-    /// A process comes back.
+    /// A process starts or restarts.
     Start { node: NodeId },
 }
 
-/// One run.
+/// The complete state of one simulated run.
 #[derive(Debug)]
 pub(crate) struct World {
     plan: Plan,
@@ -212,42 +212,42 @@ pub(crate) struct World {
     transfers: BTreeMap<u64, Transfer>,
     invariants: Invariants,
     trace: Trace,
-    /// Told what the nodes do, if somebody wants to know.
+    /// Records the nodes' events, if a trace was requested.
     witness: Option<Witness>,
     counts: BTreeMap<&'static str, u64>,
     /// Faults by kind.
     faults: BTreeMap<&'static str, u64>,
-    /// Faults to come, if they are not drawn.
+    /// The remaining faults, when a tape is being replayed.
     script: Option<VecDeque<(u64, Attack)>>,
-    /// Faults that were drawn.
+    /// The faults generated so far.
     taped: Vec<(u64, Attack)>,
-    /// Requests of clients while there were faults.
+    /// The number of client requests during the fault phase.
     requests: u64,
-    /// Those that arrive, if not all do.
+    /// The numbers of the requests to deliver. `None` delivers all of them.
     heard: Option<BTreeSet<u64>>,
     /// Messages that arrived.
     delivered: u64,
     /// Commits of all logs.
     commits: u64,
-    /// Snapshot files that are still needed, as each node said it, oldest first.
+    /// The pending snapshot cleanups of each node, oldest first.
     retains: BTreeMap<NodeId, VecDeque<Retain>>,
     waiters: Waiters,
-    orders: Orders,
-    errands: Errands,
+    orders: DirectoryRequests,
+    errands: PendingTasks,
     cluster: Cluster,
-    places: Places,
+    places: NodeAddresses,
     placers: placers::Placers,
     imports: Imports,
     poisoned: Poisoned,
     divergence: Divergence,
-    calendars: calendars::Calendars,
-    /// Until then new leaders are killed.
+    calendars: calendars::ClockFaults,
+    /// The time until which new leaders are killed.
     hunt_until: u64,
-    /// Until when disks are said to be nearly full.
+    /// The time until which each disk is reported as nearly full.
     short_until: BTreeMap<NodeId, u64>,
-    /// Faults are over.
+    /// Whether the fault phase has ended.
     healed: bool,
-    /// Clients ask for nothing more.
+    /// Whether the clients have stopped sending requests.
     resting: bool,
 }
 
@@ -256,7 +256,7 @@ pub fn run(plan: Plan, print: bool) -> Result<Summary, Violation> {
     record(plan, print).0
 }
 
-/// Runs a plan, and writes down what was chosen.
+/// Runs a plan and records it as a tape.
 pub fn record(plan: Plan, print: bool) -> (Result<Summary, Violation>, Tape) {
     let mut world = World::new(plan, print);
     let outcome = world.play();
@@ -271,15 +271,15 @@ pub fn record(plan: Plan, print: bool) -> (Result<Summary, Violation>, Tape) {
     (outcome, tape)
 }
 
-/// Runs a plan, and gives what its clients asked and were told as well.
+/// Runs a plan and also returns the client history.
 pub fn recorded(plan: Plan) -> (Result<Summary, Violation>, History) {
     let mut world = World::new(plan, false);
     let outcome = world.play();
     (outcome, world.history())
 }
 
-/// Runs a plan, and tells what the nodes do: one line of JSON per event of
-/// [`Tracer`](coracle_driver::Tracer), in the order in which they happened.
+/// Runs a plan and also returns its trace: one line of JSON per event of [`Tracer`](coracle_driver::Tracer), in
+/// chronological order.
 pub fn witness(plan: Plan) -> (Result<Summary, Violation>, String) {
     let mut world = World::new(plan, false);
     world.witness = Some(Witness::default());
@@ -288,17 +288,17 @@ pub fn witness(plan: Plan) -> (Result<Summary, Violation>, String) {
     (outcome, lines.unwrap_or_default())
 }
 
-/// Runs what was written down.
+/// Replays a tape.
 pub fn replay(tape: &Tape, print: bool) -> Result<Summary, Violation> {
     let summary = World::scripted(tape, print).play()?;
     tape.reached(&summary)?;
     Ok(summary)
 }
 
-/// How many requests the clients make on a tape before the faults are over.
+/// Returns how many requests the clients make on a tape before the faults are over.
 pub fn count_requests(tape: &Tape) -> u64 {
     let mut world = World::scripted(tape, false);
-    // However it ends.
+    // Only the count matters, so a violation is ignored.
     let _ = world.play();
     world.requests
 }
@@ -341,15 +341,15 @@ impl World {
             commits: 0,
             retains: BTreeMap::new(),
             waiters: Waiters::default(),
-            orders: Orders::default(),
-            errands: Errands::default(),
+            orders: DirectoryRequests::default(),
+            errands: PendingTasks::default(),
             cluster: Cluster::default(),
-            places: Places::new(&plan),
+            places: NodeAddresses::new(&plan),
             placers: placers::Placers::default(),
             imports: Imports::default(),
             poisoned: Poisoned::default(),
             divergence: Divergence::default(),
-            calendars: calendars::Calendars::default(),
+            calendars: calendars::ClockFaults::default(),
             hunt_until: 0,
             short_until: BTreeMap::new(),
             healed: false,
@@ -489,7 +489,7 @@ impl World {
         Ok(())
     }
 
-    /// Something happens after so long.
+    /// Schedules an action `time` nanoseconds from now.
     fn after(&mut self, time: u64, action: Action) {
         self.at(self.now + time, action);
     }
@@ -507,20 +507,26 @@ impl World {
         self.processes.keys().copied().collect()
     }
 
-    fn request(&mut self, to: NodeId, group: GroupId, waiter: WaiterId, ask: Ask) -> Check {
-        if let Ask::Read { mode, .. } = ask
+    fn request(
+        &mut self,
+        to: NodeId,
+        group: GroupId,
+        waiter: WaiterId,
+        ask: ClientRequest,
+    ) -> Check {
+        if let ClientRequest::Read { mode, .. } = ask
             && mode == ReadMode::Lease
         {
             self.count("lease reads");
         }
         let event = match ask {
-            Ask::Query(query) => return self.query(to, group, waiter, query),
-            Ask::Read { mode, .. } => Event::Read {
+            ClientRequest::Query(query) => return self.query(to, group, waiter, query),
+            ClientRequest::Read { mode, .. } => Event::Read {
                 group,
                 mode,
                 waiter,
             },
-            Ask::Command(command) => Event::Propose {
+            ClientRequest::Command(command) => Event::Propose {
                 group,
                 proposal: Proposal::Command(command),
                 waiter,
@@ -562,15 +568,15 @@ impl World {
         Ok(())
     }
 
-    fn grant(&mut self, client: usize, wish: Option<Wish>) {
+    fn grant(&mut self, client: usize, wish: Option<ClientAction>) {
         match wish {
             None => {}
             Some(_) if self.resting => {}
-            Some(Wish::Sleep(time)) => {
+            Some(ClientAction::Sleep(time)) => {
                 let unanswered = None;
                 self.after(time, Action::Wake { client, unanswered });
             }
-            Some(Wish::Send {
+            Some(ClientAction::Send {
                 to,
                 group,
                 waiter,
@@ -579,7 +585,7 @@ impl World {
             }) => {
                 let text = || format!("client {} asks {to} {group} {ask:?}", client + 1);
                 self.trace.note(self.now, (2, to, waiter), text);
-                if let Ask::Read { at, .. } = ask
+                if let ClientRequest::Read { at, .. } = ask
                     && let Some(process) = self.processes.get(&at)
                 {
                     self.clients[client].asked_at(process.clock.at(self.now));
@@ -601,7 +607,7 @@ impl World {
         }
     }
 
-    /// Whether the next request of a client arrives.
+    /// Returns whether the next request of a client arrives.
     fn is_heard(&mut self) -> bool {
         if self.healed {
             return true;
@@ -611,7 +617,7 @@ impl World {
         heard.is_none_or(|heard| heard.contains(&self.requests))
     }
 
-    /// What happened, and what the network did to single messages.
+    /// Returns the event counts, including those of message faults.
     fn counts_with_messages(&self) -> BTreeMap<&'static str, u64> {
         let mut counts = self.counts.clone();
         let harmed = self.network.harmed;

@@ -1,4 +1,4 @@
-//! Commitment: AdvanceCommitIndex of the thesis' specification, and what is learnt of it.
+//! The commit rules: AdvanceCommitIndex in the Raft thesis, and how replicas learn of commits.
 
 use crate::event::{Entry, HardState};
 use crate::log::Log;
@@ -8,7 +8,7 @@ use crate::spec::{Leader, Spec};
 use crate::{Index, LogId, ReplicaId, Term};
 
 impl Spec {
-    /// The replica takes everything up to `index` for committed.
+    /// Validates a replica's claim that the log is committed up to `index`.
     pub fn commit(&mut self, id: ReplicaId, index: Index) -> Verdict {
         let replica = self.replica(id)?;
         let (commit, durable) = (replica.commit, replica.durable.last().index);
@@ -32,7 +32,7 @@ impl Spec {
         Ok(())
     }
 
-    /// The log is replaced by a snapshot: everything it covers is committed, and news.
+    /// Validates a snapshot installation. The snapshot must cover only committed entries, and be new to the replica.
     pub fn install(
         &mut self,
         id: ReplicaId,
@@ -71,19 +71,19 @@ impl Spec {
         Ok(())
     }
 
-    /// Whether it is known, or follows from what is, that everything up to `index` is committed.
+    /// Returns whether the known facts imply that the log is committed up to `index`.
     pub(crate) fn is_committed(&self, index: Index) -> bool {
         self.committed.len() >= index || self.chosen(index).is_some()
     }
 
-    /// Whether an entry of this term is committed.
+    /// Returns whether an entry of this term is committed.
     pub(crate) fn has_committed_own(&self, term: Term) -> bool {
         let first = |leader: &Leader| leader.log.first_of(term, 1);
         let first = self.leaders.get(&term).and_then(first);
         first.is_some_and(|index| self.is_committed(index))
     }
 
-    /// Takes note of what is committed up to `index`, if it is.
+    /// Extends the committed log to `index`, if the known facts justify that.
     fn learn(&mut self, index: Index) -> Verdict {
         if index <= self.committed.len() {
             return Ok(());
@@ -113,7 +113,7 @@ impl Spec {
         })
     }
 
-    /// Under one of the configurations that the leader had in force since it appended the entry.
+    /// Returns whether the entry has a quorum in any configuration that the leader has used since appending it.
     fn has_quorum(&self, term: Term, leader: &Leader, index: Index) -> bool {
         let accepted = |id| self.accepted.get(&(term, id));
         let has = |id| accepted(id).is_some_and(|known| *known >= index);
@@ -121,8 +121,8 @@ impl Spec {
         since.any(|configuration| configuration.is_quorum(has))
     }
 
-    /// What must hold if the rules are right: for the search of the specification itself. Leader
-    /// completeness is meant for whatever could be committed by now, noticed or not.
+    /// Checks the safety properties, for model-checking the specification itself. Leader completeness covers every
+    /// entry that could be committed by now, even if no replica has noticed.
     pub fn invariants(&self) -> Verdict {
         for (term, leader) in &self.leaders {
             let own = (1..=leader.log.len()).rev();
@@ -155,7 +155,7 @@ impl Spec {
 }
 
 impl Leader {
-    /// Leader completeness: everything that is committed is in the log of one who commits more.
+    /// Checks leader completeness: a leader that commits more entries must have all committed ones.
     fn lacks(&self, term: Term, committed: &Log) -> Verdict {
         let known = committed.range(self.complete + 1, Index::MAX).iter();
         let mut own = self.log.range(self.complete + 1, Index::MAX).iter();

@@ -1,5 +1,7 @@
-//! What a trace says, one event a line. A node writes an event before anything that follows from
-//! it leaves the node, so that whatever another node knows of it is in its trace.
+//! The events of a trace, one per line.
+//!
+//! A node records an event before it sends anything that depends on the event. Its trace therefore contains everything
+//! that other nodes can know about it.
 
 use std::collections::BTreeSet;
 
@@ -10,48 +12,48 @@ use crate::{Index, LogId, ReplicaId, Term};
 /// One line of a trace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// The node it happened at.
+    /// The node on which the event occurred.
     pub node: u64,
-    /// Its place among the events of that node, over all its lives.
+    /// The event's sequence number on its node, which continues across restarts.
     pub seq: u64,
-    /// The group it is about; 0 where it is about the node.
+    /// The group concerned, or 0 for an event about the whole node.
     #[serde(default)]
     pub group: u64,
-    /// What happened.
+    /// The kind of event and its data.
     #[serde(flatten)]
     pub what: What,
 }
 
-/// What happened.
+/// The kind of a trace event, with its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum What {
     /// The process starts; a `start` follows for every group it found.
     Boot {
-        /// Its replicas ask for pre-votes before they campaign.
+        /// Whether the node's replicas use pre-vote.
         #[serde(default)]
         pre_vote: bool,
     },
-    /// What it found of a group.
+    /// The state of a group that the node recovered at startup.
     Start {
         /// Index of the entry that added this replica.
         born: Index,
         /// The durable term.
         term: Term,
-        /// The vote in it.
+        /// The vote in that term.
         vote: Option<ReplicaId>,
         /// The entry that the log begins after.
         floor: LogId,
         /// The last entry.
         last: LogId,
     },
-    /// A write: a replica begins to exist.
+    /// A write that creates a replica.
     Host {
-        /// Its name, in `durable` again.
+        /// The id of the write, which `durable` repeats.
         id: String,
-        /// Index of the entry that added it; 0: it is in the initial configuration.
+        /// The index of the entry that added the replica, or 0 for an initial member.
         born: Index,
-        /// The initial configuration; none if it was added.
+        /// The initial configuration. Empty for a replica that was added later.
         configuration: Configuration,
         /// The group's log begins right above this index.
         #[serde(default)]
@@ -59,34 +61,34 @@ pub enum What {
     },
     /// A write: term, vote and entries.
     Write {
-        /// Its name, in `durable` again.
+        /// The id of the write, which `durable` repeats.
         id: String,
         /// The new term and vote, if they changed.
         #[serde(default)]
         hard_state: Option<HardState>,
-        /// Consecutive entries, the first of which replaces whatever stood there.
+        /// Consecutive entries, which replace the log from the first entry's index on.
         entries: Vec<Entry>,
     },
-    /// A write: a snapshot takes the place of the log.
+    /// A write that replaces the log with a snapshot.
     Install {
-        /// Its name, in `durable` again.
+        /// The id of the write, which `durable` repeats.
         id: String,
         /// The new term and vote, if they changed.
         #[serde(default)]
         hard_state: Option<HardState>,
-        /// The last entry that it covers.
+        /// The last entry that the snapshot covers.
         last: LogId,
     },
-    /// A write: everything up to here is covered by a snapshot and forgotten.
+    /// A write that discards the entries covered by a snapshot.
     Compact {
-        /// Its name, in `durable` again.
+        /// The id of the write, which `durable` repeats.
         id: String,
-        /// The last entry that is forgotten.
+        /// The last discarded entry.
         last: LogId,
     },
-    /// A write: the replica is gone.
+    /// A write that deletes the replica.
     Remove {
-        /// Its name, in `durable` again.
+        /// The id of the write, which `durable` repeats.
         id: String,
     },
     /// The replica was told that this write and all before it are durable.
@@ -96,124 +98,124 @@ pub enum What {
     },
     /// The replica is the leader.
     Leads {
-        /// Of this term.
+        /// The leader's term.
         term: Term,
     },
-    /// A granted vote leaves.
+    /// The replica sends a granted vote.
     Grants {
         /// The term.
         term: Term,
         /// The candidate.
         to: ReplicaId,
     },
-    /// An acknowledgement leaves.
+    /// The replica sends an acknowledgement.
     Acknowledges {
         /// The leader's term.
         term: Term,
-        /// Everything up to here is durable and the leader's.
+        /// The index up to which the log is durable and matches the leader's.
         index: Index,
     },
-    /// The replica takes everything up to here for committed, and it is durable here.
+    /// The replica considers its log committed and locally durable up to an index.
     Commit {
         /// The index.
         index: Index,
     },
-    /// The replica that led does not lead any more.
+    /// The leader steps down.
     StepsDown,
-    /// A question leaves: would you vote for me?
+    /// The replica sends a pre-vote request.
     AsksPreVote {
-        /// The term that would be campaigned in.
+        /// The candidate's proposed term.
         term: Term,
         /// The last entry that the candidate has.
         last: LogId,
     },
-    /// Such a question arrives.
+    /// The replica receives a pre-vote request.
     HearsPreVote {
-        /// The term that would be campaigned in.
+        /// The candidate's proposed term.
         term: Term,
         /// The candidate.
         by: ReplicaId,
     },
-    /// The answer leaves that it would.
+    /// The replica sends a granted pre-vote.
     GrantsPreVote {
-        /// The term that would be campaigned in.
+        /// The candidate's proposed term.
         term: Term,
         /// The candidate.
         to: ReplicaId,
     },
-    /// The leader tells somebody to campaign at once.
+    /// The leader tells another replica to campaign at once.
     HandsOver {
         /// The leader's term.
         term: Term,
-        /// Whom.
+        /// The target of the leadership transfer.
         to: ReplicaId,
     },
-    /// A client asks for a linearizable read point.
+    /// A client requests a linearizable read index.
     Reads {
-        /// The node's name for it, in `read_point` again.
+        /// The id of the read, which `read_point` repeats.
         waiter: u64,
-        /// A lease will do.
+        /// Whether a lease read is acceptable.
         #[serde(default)]
         lease: bool,
     },
-    /// The client gets it.
+    /// The client receives its read index.
     ReadPoint {
-        /// The node's name for it.
+        /// The id of the read.
         waiter: u64,
-        /// What the answer has applied at least.
+        /// The minimum index that must be applied before the read is served.
         index: Index,
     },
-    /// The first heartbeat of a round leaves.
+    /// The leader sends the first heartbeat of a round.
     Round {
         /// The leader's term.
         term: Term,
-        /// The leader's count.
+        /// The number of the heartbeat round.
         round: u64,
     },
-    /// The answer to a heartbeat of a round leaves.
+    /// The replica acknowledges a heartbeat round.
     Echoes {
         /// The leader's term.
         term: Term,
         /// The leader.
         to: ReplicaId,
-        /// The leader's count.
+        /// The number of the heartbeat round.
         round: u64,
-        /// With it the promise to elect nobody else for a while.
+        /// Whether the replica also promises not to vote for another candidate for a while.
         #[serde(default)]
         promised: bool,
     },
-    /// A question leaves for whoever is taken for the leader: what is a read point?
+    /// The replica requests a read index from its presumed leader.
     Asks {
-        /// Who is asked.
+        /// The presumed leader.
         to: ReplicaId,
-        /// The asker's count.
+        /// The sender's request number.
         round: u64,
     },
-    /// Such a question arrives.
+    /// The replica receives a request for a read index.
     HearsQuestion {
-        /// Who asks.
+        /// The requesting replica.
         by: ReplicaId,
-        /// The asker's count.
+        /// The sender's request number.
         round: u64,
-        /// A lease will do.
+        /// Whether a lease read is acceptable.
         #[serde(default)]
         lease: bool,
     },
-    /// The answer leaves.
+    /// The leader responds with a read index.
     Tells {
         /// The leader's term.
         term: Term,
-        /// Who asked.
+        /// The requesting replica.
         to: ReplicaId,
-        /// The asker's count.
+        /// The sender's request number.
         round: u64,
-        /// The read point.
+        /// The read index.
         index: Index,
     },
 }
 
 impl What {
-    /// The same in a log that begins at 1 instead of right above `base`. The names of replicas stay.
+    /// Returns this event with `base` subtracted from its log indexes. Replica ids are unchanged.
     pub(crate) fn lowered(&self, base: Index) -> Self {
         let lower = |index: &mut Index| *index = index.saturating_sub(base);
         let mut what = self.clone();
@@ -221,7 +223,9 @@ impl What {
             Self::Start { floor, last, .. } => [&mut floor.index, &mut last.index]
                 .into_iter()
                 .for_each(lower),
-            Self::Write { entries, .. } => entries.iter_mut().for_each(|it| lower(&mut it.index)),
+            Self::Write { entries, .. } => {
+                entries.iter_mut().for_each(|entry| lower(&mut entry.index))
+            }
             Self::Install { last, .. }
             | Self::Compact { last, .. }
             | Self::AsksPreVote { last, .. } => lower(&mut last.index),
@@ -234,8 +238,8 @@ impl What {
         what
     }
 
-    /// Whether only a replica that exists does this. What is said may leave a node together with
-    /// the end of whoever says it, and what is asked may come for somebody who is not there.
+    /// Returns whether this event requires the replica to exist. Messages do not: one may be sent in the turn that
+    /// removes its sender, or arrive for a missing replica.
     pub(crate) fn is_of_a_member(&self) -> bool {
         matches!(
             self,
@@ -257,7 +261,7 @@ impl What {
 pub struct HardState {
     /// The term.
     pub term: Term,
-    /// Who has the vote in it.
+    /// The candidate that received the vote in this term.
     pub vote: Option<ReplicaId>,
 }
 
@@ -268,15 +272,15 @@ pub struct Entry {
     pub term: Term,
     /// Its index.
     pub index: Index,
-    /// Names the payload; none if there is none, or if a witness keeps the entry without it.
+    /// The digest of the payload. `None` if there is no payload, or if a witness stores the entry without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<u64>,
-    /// The configuration it sets, if it does.
+    /// The new configuration, if this is a configuration entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configuration: Option<Configuration>,
 }
 
-/// Who votes.
+/// The voters of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Configuration {
     /// The voters; in a joint configuration, the incoming ones.
@@ -287,7 +291,7 @@ pub struct Configuration {
 }
 
 impl Entry {
-    /// Its identity.
+    /// Returns the entry's term and index.
     pub fn id(&self) -> LogId {
         LogId {
             term: self.term,
@@ -295,7 +299,7 @@ impl Entry {
         }
     }
 
-    /// Whether both are the same entry; a witness keeps it without its payload.
+    /// Returns whether both are the same entry, allowing for a witness's copy without the payload.
     pub(crate) fn is(&self, other: &Self) -> bool {
         let payloads = match (self.digest, other.digest) {
             (Some(one), Some(other)) => one == other,

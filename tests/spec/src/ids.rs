@@ -1,4 +1,4 @@
-//! Names.
+//! Identifiers of terms, log entries and replicas.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +17,7 @@ pub type Index = u64;
 pub struct ReplicaId {
     /// The node.
     pub node: u64,
-    /// Index of the entry that added it; 0: it is in the initial configuration.
+    /// The index of the entry that added the replica, or 0 for an initial member.
     pub born: Index,
 }
 
@@ -26,16 +26,16 @@ pub struct ReplicaId {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct LogId {
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// Its index.
+    /// The entry's index.
     pub index: Index,
 }
 
 impl ReplicaId {
-    /// Before all others.
+    /// The smallest id.
     pub(crate) const LEAST: Self = Self { node: 0, born: 0 };
-    /// After all others.
+    /// The largest id.
     pub(crate) const GREATEST: Self = Self {
         node: u64::MAX,
         born: Index::MAX,

@@ -1,11 +1,13 @@
-//! An abstract specification of Raft, without any optimisation, and a judge of traces.
+//! An abstract, unoptimised specification of Raft, and a validator for traces.
 //!
-//! The specification is that of the thesis: terms, votes, logs, commitment, a configuration in force
-//! from its append on, snapshots as prefixes of the log; and a disk that writes later than it is
-//! asked; pre-votes, and reads by rounds of heartbeats or by lease. It shares no code with the core. [`Spec`] has one method per action, which refuses what
-//! the action does not allow. A trace ([`Event`]) says what the replicas of a run asked their disks
-//! to write, what became durable, and what they took for committed; [`validate`] looks for the first
-//! event that no action explains, [`validate_merged`] does so without a common clock.
+//! The specification follows the Raft thesis: terms, votes, logs, commitment, configurations that take effect when
+//! appended, and snapshots as log prefixes. It also models asynchronous disk writes, pre-votes, and reads by heartbeat
+//! round or lease. It shares no code with the core. [`Spec`] has one method per action, which fails if the action is
+//! not allowed.
+//!
+//! A trace is a sequence of [`Event`] values that records what replicas wrote, what became durable and what they
+//! considered committed. [`validate`] finds the first event that the specification does not allow. [`validate_merged`]
+//! does the same for nodes without a common clock.
 
 mod commit;
 pub mod event;

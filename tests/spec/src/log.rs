@@ -1,4 +1,4 @@
-//! A log from its first entry on.
+//! A complete Raft log, which is never compacted.
 
 use crate::event::{Configuration, Entry};
 use crate::{Index, LogId, Term};
@@ -7,7 +7,7 @@ use crate::{Index, LogId, Term};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Log {
     entries: Vec<Entry>,
-    /// Where configurations are set.
+    /// The indexes of the configuration entries.
     configurations: Vec<Index>,
 }
 
@@ -31,14 +31,14 @@ impl Log {
         }
     }
 
-    /// The entries from this index through that one, as far as there are any.
+    /// Returns the existing entries in `from..=through`.
     pub(crate) fn range(&self, from: Index, through: Index) -> &[Entry] {
         let from = position(from).unwrap_or(0).min(self.entries.len());
         let end = usize::try_from(through).unwrap_or(usize::MAX);
         &self.entries[from..end.clamp(from, self.entries.len())]
     }
 
-    /// Puts entries where the first of them belongs, in place of everything from there on.
+    /// Truncates the log at the first new entry's index, and appends `entries`.
     pub(crate) fn put(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else {
             return;
@@ -62,12 +62,13 @@ impl Log {
         self.configurations.truncate(keep);
     }
 
-    /// Where the last configuration is set.
+    /// Returns the index of the last configuration entry.
     pub(crate) fn configured_at(&self) -> Index {
         self.configurations.last().copied().unwrap_or(0)
     }
 
-    /// The configurations in force at `index` and set later; `base` where none is set below.
+    /// Returns the configuration in force at `index` and all later ones. `base` applies before the first configuration
+    /// entry.
     pub(crate) fn configurations_since<'a>(
         &'a self,
         index: Index,
@@ -81,7 +82,7 @@ impl Log {
         std::iter::once(then).chain(later.filter_map(move |at| set(*at)))
     }
 
-    /// The first entry of this term at or above `index`. Terms never fall in a log.
+    /// Returns the first entry of this term at or above `index`. Terms never fall in a log.
     pub(crate) fn first_of(&self, term: Term, index: Index) -> Option<Index> {
         let at = self.entries.partition_point(|entry| entry.term < term);
         let at = at.max(position(index)?);
@@ -90,7 +91,7 @@ impl Log {
     }
 }
 
-/// Where the entry of this index stands.
+/// Converts a log index into a vector position.
 fn position(index: Index) -> Option<usize> {
     usize::try_from(index.checked_sub(1)?).ok()
 }

@@ -1,4 +1,4 @@
-//! `coracle-trace`: judges traces of runs.
+//! `coracle-trace`: validates traces against the Raft specification.
 //!
 //! ```text
 //! coracle-trace [--ordered] FILE ...

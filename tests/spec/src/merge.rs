@@ -1,9 +1,8 @@
-//! Judges the traces of several nodes, among which there is no common clock.
+//! Validates the traces of several nodes that have no common clock.
 //!
-//! The events of one node stay in their order. Whatever one node learns from another is a fact that
-//! only ever becomes more, so an event that is explained now stays explained: taking any event that
-//! can be taken never leads astray, and if no node's next event can be taken, no order of the events
-//! is a behaviour of the specification.
+//! Each node's events keep their order. The facts that nodes learn from each other only accumulate, so an event that is
+//! valid now stays valid. A greedy merge therefore suffices: if no node's next event is valid, no interleaving
+//! satisfies the specification.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -12,33 +11,33 @@ use crate::event::Event;
 use crate::refusal::Refusal;
 use crate::validator::Validator;
 
-/// What a trace that is a behaviour of the specification comes to.
+/// Statistics on a valid trace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Events that were explained.
+    /// The number of validated events.
     pub events: u64,
     /// Nodes that took part.
     pub nodes: usize,
-    /// Groups they were about.
+    /// The number of groups.
     pub groups: usize,
-    /// Terms that somebody led.
+    /// The number of terms that had a leader.
     pub leaders: usize,
     /// Entries that were committed.
     pub committed: u64,
 }
 
-/// The first event that nothing explains.
+/// The first event that the specification does not allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The event.
     pub event: Event,
-    /// Why.
+    /// The reason for the rejection.
     pub refusal: Refusal,
-    /// Events explained before.
+    /// The number of events validated before this one.
     pub explained: u64,
 }
 
-/// Judges events in the order in which they happened.
+/// Validates events that are in chronological order.
 pub fn validate(events: impl IntoIterator<Item = Event>) -> Result<Report, Box<Failure>> {
     let mut run = Run {
         validator: Validator::ordered(),
@@ -54,7 +53,7 @@ pub fn validate(events: impl IntoIterator<Item = Event>) -> Result<Report, Box<F
     Ok(run.report())
 }
 
-/// Judges events of which only the order within each node is known.
+/// Validates events whose order is known only within each node.
 pub fn validate_merged(events: impl IntoIterator<Item = Event>) -> Result<Report, Box<Failure>> {
     let mut run = Run::default();
     for event in events {
@@ -90,7 +89,7 @@ struct Run {
 }
 
 impl Run {
-    /// Takes what can be taken of this node's events; where and why it stops.
+    /// Applies a node's events until one is rejected. Returns that event and the reason.
     fn advance(&mut self, node: u64) -> Option<(Event, Refusal)> {
         let events = self.nodes.get_mut(&node)?;
         while let Some(event) = events.front() {

@@ -1,7 +1,7 @@
-//! Pre-votes (thesis 9.6): whoever campaigns has asked a quorum whether it would vote.
+//! The pre-vote rules (thesis 9.6): a candidate must first get pre-votes from a quorum.
 //!
-//! An answer may leave long after the question came, and after other writes of the same turn. So it
-//! is judged by everything that its replica was in between: it is right if it was at any time.
+//! A response may be sent long after its request arrived, and after other writes of the same turn. It is therefore
+//! valid if it was correct in any state that the replica had in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,35 +10,35 @@ use crate::refusal::{Verdict, contradiction, missing};
 use crate::spec::Spec;
 use crate::{LogId, ReplicaId, Term};
 
-/// What is known of pre-votes.
+/// The facts about pre-votes so far.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct PreVotes {
-    /// Nodes whose replicas ask before they campaign.
+    /// The nodes that use pre-vote.
     pub(crate) careful: BTreeSet<u64>,
-    /// Who asked for a term, and the best last entry it said it had.
+    /// For each term and candidate, the most up-to-date last entry in its requests.
     asked: BTreeMap<(Term, ReplicaId), LogId>,
-    /// What the replicas that were asked have been since.
-    heard: BTreeMap<(ReplicaId, Term, ReplicaId), Heard>,
-    /// Who would vote for whom.
+    /// The state of each recipient since it received a request.
+    heard: BTreeMap<(ReplicaId, Term, ReplicaId), ReceivedPreVote>,
+    /// The replicas that granted a pre-vote, by term and candidate.
     granted: BTreeMap<(Term, ReplicaId), BTreeSet<ReplicaId>>,
-    /// Whom a leader told to campaign in the next term.
+    /// The replicas that a leader told to campaign in the next term.
     handed_over: BTreeSet<(Term, ReplicaId)>,
     /// Terms whose leader has stepped down.
     over: BTreeSet<Term>,
 }
 
-/// A replica since it was first asked.
+/// A summary of a replica's states since it first received a pre-vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Heard {
+struct ReceivedPreVote {
     then: HardState,
-    /// The lowest last entry that it had.
+    /// The lowest last entry that the replica had.
     last: LogId,
-    /// It led whenever it was asked.
+    /// Whether the replica was the leader each time it received the request.
     led: bool,
 }
 
 impl PreVotes {
-    /// Questions to a replica die with its process, and so does the lead of these terms.
+    /// Discards the requests that a restarted node had received, and ends its leadership of the terms in `led`.
     pub(crate) fn boot(&mut self, node: u64, led: impl Iterator<Item = Term>) {
         self.over.extend(led);
         self.heard.retain(|(voter, _, _), _| voter.node != node);
@@ -46,7 +46,7 @@ impl PreVotes {
 }
 
 impl Spec {
-    /// The question leaves.
+    /// Validates an outgoing pre-vote request.
     pub fn asks_pre_vote(&mut self, id: ReplicaId, term: Term, last: LogId) -> Verdict {
         let own = self.replica(id)?.asked.hard_state.term;
         if term > own + 1 {
@@ -59,19 +59,19 @@ impl Spec {
         Ok(())
     }
 
-    /// The question arrives.
+    /// Records an incoming pre-vote request.
     pub fn hears_pre_vote(&mut self, id: ReplicaId, term: Term, by: ReplicaId) -> Verdict {
         let asked = &self.replica(id)?.asked;
         let (then, last) = (asked.hard_state, asked.last());
         let led = self.is_leading(id);
-        let first = Heard { then, last, led };
+        let first = ReceivedPreVote { then, last, led };
         let heard = self.pre_votes.heard.entry((id, term, by)).or_insert(first);
         heard.last = heard.last.min(last);
         heard.led &= led;
         Ok(())
     }
 
-    /// The log of a replica changes while answers of it may wait.
+    /// Records a change to the log of a replica that may have pending responses.
     pub(crate) fn note_last(&mut self, id: ReplicaId) {
         let last = self.last(id);
         let of = (id, 0, ReplicaId::LEAST)..=(id, Term::MAX, ReplicaId::GREATEST);
@@ -80,14 +80,14 @@ impl Spec {
         }
     }
 
-    /// The answer leaves: the candidate's log is at least as up to date, its term not an old one
-    /// and the vote in it not given away; and a leader trusts itself.
+    /// Validates a granted pre-vote. The candidate's log must be up to date, its term must not be old, and the vote in
+    /// that term must be available. A leader grants no pre-votes.
     pub fn grants_pre_vote(&mut self, id: ReplicaId, term: Term, to: ReplicaId) -> Verdict {
         self.replica(id)?;
         let Some(heard) = self.pre_votes.heard.get(&(id, term, to)) else {
             return contradiction(format!("{id} grants {to} a pre-vote it was not asked for"));
         };
-        let Heard { then, last, led } = *heard;
+        let ReceivedPreVote { then, last, led } = *heard;
         if term < then.term {
             let own = then.term;
             return contradiction(format!(
@@ -105,7 +105,7 @@ impl Spec {
         let Some(theirs) = self.pre_votes.asked.get(&(term, to)) else {
             return missing(format!("{to} asks for pre-votes in {term}"));
         };
-        // It may have asked once more, with another log.
+        // The candidate may have sent another request with a different log.
         if *theirs < last {
             return missing(format!(
                 "{id}, whose log ends with {last}, grants {to}, whose log ends with {theirs}, a \
@@ -117,7 +117,7 @@ impl Spec {
         Ok(())
     }
 
-    /// The leader tells `to` to campaign without asking.
+    /// Validates a leadership transfer, which lets `to` campaign without pre-votes.
     pub fn hands_over(&mut self, id: ReplicaId, term: Term, to: ReplicaId) -> Verdict {
         match self.leaders.get(&term) {
             Some(leader) if leader.id == id => {
@@ -128,7 +128,7 @@ impl Spec {
         }
     }
 
-    /// The replica leads no more.
+    /// Validates a leader stepping down.
     pub fn steps_down(&mut self, id: ReplicaId) -> Verdict {
         let led = self.leaders.iter().rev();
         let mut led = led.filter(|(_, leader)| leader.id == id);
@@ -152,13 +152,13 @@ impl Spec {
         }
     }
 
-    /// Whether somebody was told to campaign against the leader of this term.
+    /// Returns whether the leader of `term` has started a leadership transfer.
     pub(crate) fn has_let_go(&self, term: Term) -> bool {
         let told = (term, ReplicaId::LEAST)..=(term, ReplicaId::GREATEST);
         self.pre_votes.handed_over.range(told).next().is_some()
     }
 
-    /// Whether the replica leads the term that it is in.
+    /// Returns whether the replica leads the term that it is in.
     pub(crate) fn is_leading(&self, id: ReplicaId) -> bool {
         let term = self.hard_state(id).term;
         let leads = self.leaders.get(&term).map(|leader| leader.id) == Some(id);

@@ -1,4 +1,4 @@
-//! Majorities, written down a second time: nothing of the core is used to judge it.
+//! An independent implementation of quorums, so that the core is not checked with its own code.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use crate::ReplicaId;
 use crate::event::Configuration;
 
 impl Configuration {
-    /// Whether these are a majority, of both halves of a joint configuration.
+    /// Returns whether the replicas that satisfy `has` are a majority of both halves of a joint configuration.
     pub fn is_quorum(&self, has: impl Fn(ReplicaId) -> bool) -> bool {
         let majority = |half: &BTreeSet<ReplicaId>| {
             2 * half.iter().filter(|id| has(**id)).count() > half.len()
@@ -14,12 +14,12 @@ impl Configuration {
         majority(&self.voters) && (self.outgoing.is_empty() || majority(&self.outgoing))
     }
 
-    /// Whether every quorum of the one has a member in every quorum of the other.
+    /// Returns whether every quorum of `self` intersects every quorum of `other`.
     pub fn overlaps(&self, other: &Self) -> bool {
         let sets = [&self.voters, &self.outgoing, &other.voters, &other.outgoing];
         let voters: BTreeSet<ReplicaId> = sets.into_iter().flatten().copied().collect();
         let voters: Vec<ReplicaId> = voters.into_iter().collect();
-        // Too many to try every set of them; such a change is not judged.
+        // There are too many voters to enumerate all subsets, so the change is not checked.
         if voters.len() > MAX_JUDGED {
             return true;
         }
@@ -33,5 +33,5 @@ impl Configuration {
     }
 }
 
-/// Voters of two configurations together, of which all sets are tried.
+/// The maximum combined number of voters for which all subsets are enumerated.
 const MAX_JUDGED: usize = 14;

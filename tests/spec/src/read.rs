@@ -1,20 +1,20 @@
-//! Traces as text: one JSON object a line.
+//! Parses traces, which have one JSON object per line.
 
 use std::io::BufRead;
 
 use crate::event::Event;
 
-/// A line that is no event.
+/// The error for a line that is not a valid event.
 #[derive(Debug)]
 pub struct ReadError {
-    /// Which, from 1 on.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// Why.
+    /// The reason why the line is invalid.
     pub reason: String,
 }
 
-/// Reads all events. The last line may be cut off: its node was killed while it wrote it, and
-/// nothing that follows from it has left that node.
+/// Reads all events. A truncated last line is allowed: the node was killed while writing it, and so sent nothing that
+/// depends on it.
 pub fn read(source: impl BufRead) -> Result<Vec<Event>, ReadError> {
     let mut events = Vec::new();
     let mut cut: Option<ReadError> = None;

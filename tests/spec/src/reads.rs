@@ -1,9 +1,10 @@
-//! Linearizable reads (thesis 6.4): a leader whose term has a committed entry grants what it has
-//! committed, once a quorum has echoed a round of heartbeats that began after the question; or by
-//! its lease. Followers ask their leader.
+//! The rules for linearizable reads (thesis 6.4).
 //!
-//! A trace has no clock, so of a lease only this is judged: a quorum has promised something in this
-//! term, and the leader has told nobody to campaign.
+//! A leader that has committed an entry in its term may grant its commit index as a read index. It needs either a
+//! lease, or a quorum's acknowledgement of a heartbeat round that began after the request. Followers ask their leader.
+//!
+//! Traces have no clock, so a lease is only checked for two conditions: a quorum has made a promise in this term, and
+//! the leader has not started a leadership transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +12,13 @@ use crate::refusal::{Verdict, contradiction, missing};
 use crate::spec::{Leader, Spec};
 use crate::{Index, ReplicaId, Term};
 
-/// A question, by who asks and its own count.
+/// A read index request, identified by its sender and the sender's request number.
 type Question = (ReplicaId, u64);
 
-/// What is known of reads.
+/// The facts about reads so far.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Reads {
-    /// The most that anybody took for committed so far.
+    /// The highest commit index that any replica has reported.
     most: Index,
     /// The last round of each leader.
     rounds: BTreeMap<Term, u64>,
@@ -26,37 +27,37 @@ pub(crate) struct Reads {
     open: BTreeMap<(ReplicaId, u64), Read>,
     /// How many reads of clients came to each replica.
     came: BTreeMap<ReplicaId, u64>,
-    /// Questions that left, and how many reads had come when they first did.
+    /// The requests sent, each with the number of client reads that had arrived when it was first sent.
     asked: BTreeMap<Question, u64>,
-    /// Questions that arrived, by who was asked.
+    /// The requests received, by recipient.
     heard: BTreeMap<(ReplicaId, Question), Since>,
-    /// Answers to questions.
+    /// The read indexes returned for each request.
     told: BTreeMap<Question, BTreeSet<Index>>,
 }
 
 /// A client's read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Read {
-    /// What it must show.
+    /// The minimum index that the read must see.
     least: Index,
-    /// Which of the reads of its replica it is.
+    /// The read's sequence number on its replica.
     nth: u64,
     since: Since,
 }
 
-/// When a read or question came: what begins later may confirm it.
+/// A replica's state when a read or request arrived. Only later rounds can confirm the read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Since {
     term: Term,
     /// The last round that its replica had begun in this term.
     round: u64,
-    /// A lease will do.
+    /// Whether a lease read is acceptable.
     lease: bool,
-    /// Somebody was told to campaign before.
+    /// Whether a leadership transfer had already started.
     let_go: bool,
 }
 
-/// What a replica said to the leader of a term.
+/// A replica's heartbeat acknowledgements to the leader of a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 struct Echo {
     round: u64,
@@ -64,7 +65,7 @@ struct Echo {
 }
 
 impl Reads {
-    /// Whoever waits for the node waits in vain.
+    /// Discards the pending reads of a restarted node.
     pub(crate) fn boot(&mut self, node: u64) {
         self.open.retain(|(id, _), _| id.node != node);
         self.asked.retain(|(id, _), _| id.node != node);
@@ -77,8 +78,8 @@ impl Reads {
 }
 
 impl Spec {
-    /// A client asks. What anybody had committed then it must see if the events are in order, else
-    /// what this replica had.
+    /// Records a client's read. It must see the highest commit index of any replica if events are globally ordered, and
+    /// otherwise that of this replica.
     pub fn reads(&mut self, id: ReplicaId, waiter: u64, lease: bool, ordered: bool) -> Verdict {
         let commit = self.replica(id)?.commit;
         let least = match ordered {
@@ -104,7 +105,8 @@ impl Spec {
         }
     }
 
-    /// The client gets a read point: as leader by a round of its own, else from its leader.
+    /// Validates the read index given to a client. A leader confirms the index itself, and a follower gets it from the
+    /// leader.
     pub fn read_point(&mut self, id: ReplicaId, waiter: u64, index: Index) -> Verdict {
         let Some(read) = self.reads.open.get(&(id, waiter)).copied() else {
             return contradiction(format!("{id} grants read {waiter}, which nobody asked for"));
@@ -120,16 +122,18 @@ impl Spec {
         Ok(())
     }
 
-    /// What was told in answer to the questions that left after the read came.
+    /// Returns the responses to the requests that were sent after the read arrived.
     fn told(&self, id: ReplicaId, nth: u64) -> impl Iterator<Item = Option<&BTreeSet<Index>>> {
         let asked = self.reads.asked.range((id, 0)..=(id, u64::MAX));
         let after = asked.filter(move |(_, came)| **came >= nth);
         after.map(|(question, _)| self.reads.told.get(question))
     }
 
-    /// A replica that leads grants what it has committed, one that follows what it was told.
+    /// Checks that a leader grants its commit index, and a follower an index that it received.
     fn may_grant(&self, id: ReplicaId, read: Read, index: Index) -> Verdict {
-        let (since, told) = (read.since, |it: &BTreeSet<Index>| it.contains(&index));
+        let (since, told) = (read.since, |indexes: &BTreeSet<Index>| {
+            indexes.contains(&index)
+        });
         if self.told(id, read.nth).flatten().any(told) {
             return Ok(());
         }
@@ -167,9 +171,10 @@ impl Spec {
         let echoed = |voter| voter == id || echo(voter).is_some_and(|echo| echo.round > after);
         let promised = |voter| voter == id || echo(voter).is_some_and(|echo| echo.promised);
         let mut confirmed = leader.log.configurations_since(index, &leader.base);
-        if confirmed
-            .any(|it| it.is_quorum(echoed) || since.lease && !let_go && it.is_quorum(promised))
-        {
+        if confirmed.any(|configuration| {
+            configuration.is_quorum(echoed)
+                || since.lease && !let_go && configuration.is_quorum(promised)
+        }) {
             return Ok(());
         }
         missing(format!(
@@ -177,7 +182,7 @@ impl Spec {
         ))
     }
 
-    /// A round begins.
+    /// Validates the start of a heartbeat round.
     pub fn round(&mut self, id: ReplicaId, term: Term, round: u64) -> Verdict {
         match self.leaders.get(&term) {
             Some(leader) if leader.id == id => {
@@ -191,7 +196,7 @@ impl Spec {
         }
     }
 
-    /// The echo of a round leaves: it is one that began, and its replica is in the term.
+    /// Validates a heartbeat acknowledgement. The round must have begun, and the replica must be in the round's term.
     pub fn echoes(
         &mut self,
         id: ReplicaId,
@@ -220,7 +225,7 @@ impl Spec {
         Ok(())
     }
 
-    /// A question leaves, again perhaps.
+    /// Records an outgoing read index request, which may be a retry.
     pub fn asks(&mut self, id: ReplicaId, to: ReplicaId, round: u64) -> Verdict {
         if to == id {
             return contradiction(format!("{id} asks itself for a read point"));
@@ -230,14 +235,14 @@ impl Spec {
         Ok(())
     }
 
-    /// A question arrives, again perhaps: any of these may be the one that is answered.
+    /// Records an incoming read index request. If it arrives several times, the response may be to any copy.
     pub fn hears_question(&mut self, id: ReplicaId, question: Question, lease: bool) -> Verdict {
         let since = self.since(id, lease);
         self.reads.heard.entry((id, question)).or_insert(since);
         Ok(())
     }
 
-    /// The answer leaves.
+    /// Validates the response to a read index request.
     pub fn tells(
         &mut self,
         id: ReplicaId,

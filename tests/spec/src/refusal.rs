@@ -1,13 +1,13 @@
-//! Why no action of the specification explains an event.
+//! The reasons for which the specification rejects an event.
 
 use std::fmt;
 
-/// Why an event is not explained.
+/// The reason why an event was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// Nothing that other replicas have yet to say can explain it.
+    /// No later event of another replica can make the event valid.
     Contradiction(String),
-    /// It would follow from something that no replica has said so far.
+    /// The event depends on another event that has not been seen yet.
     Missing(String),
 }
 
@@ -20,7 +20,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Whether the event is explained.
+/// The result of validating an event.
 pub type Verdict = Result<(), Refusal>;
 
 pub(crate) fn contradiction<T>(why: impl Into<String>) -> Result<T, Refusal> {

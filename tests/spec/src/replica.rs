@@ -1,4 +1,4 @@
-//! One replica: what it has asked to be written, and what of that is durable.
+//! The durable state and the pending writes of one replica.
 
 use std::collections::VecDeque;
 
@@ -6,8 +6,8 @@ use crate::event::{Configuration, Entry, HardState};
 use crate::log::Log;
 use crate::{Index, LogId};
 
-/// What a replica has. The log is whole: a snapshot is a prefix of it, and only remembered by
-/// where the rest begins.
+/// The stored state of a replica. The log is kept complete, and a snapshot is represented only by the position where it
+/// ends.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Image {
     pub(crate) hosted: bool,
@@ -20,17 +20,17 @@ pub(crate) struct Image {
 /// A replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Replica {
-    /// As it will be once everything asked for is durable.
+    /// The state once all pending writes are durable.
     pub(crate) asked: Image,
     pub(crate) durable: Image,
     pub(crate) pending: VecDeque<Pending>,
-    /// What it took for committed last, in this life.
+    /// The last commit index reported since the node started.
     pub(crate) commit: Index,
-    /// Its node has started, and did not say yet whether it found this replica.
+    /// Whether the node has restarted and not yet reported recovering this replica.
     pub(crate) down: bool,
 }
 
-/// A write on its way.
+/// A write that is not durable yet.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Pending {
     pub(crate) id: Option<String>,
@@ -52,7 +52,7 @@ impl Image {
         self.log.last()
     }
 
-    /// The last configuration in the log.
+    /// Returns the last configuration in the log.
     pub(crate) fn configuration(&self) -> &Configuration {
         let set = self.log.entry(self.log.configured_at());
         let set = set.and_then(|entry| entry.configuration.as_ref());
@@ -92,7 +92,7 @@ impl Replica {
         self.pending.push_back(Pending { id, delta });
     }
 
-    /// Whether it cannot have ended: it exists, or would have been found again.
+    /// Returns whether the replica cannot have been removed, so that a restart must recover it.
     pub(crate) fn must_exist(&self) -> bool {
         let mut pending = self.pending.iter();
         match self.down {

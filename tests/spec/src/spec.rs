@@ -1,9 +1,8 @@
-//! The state of one group: its replicas, and what has been said and done so far.
+//! The specification's state for one group: its replicas and the facts established so far.
 //!
-//! What replicas learn of each other is kept as facts that only ever become more: who asked for
-//! votes, who gave one, what a leader's log was, how far somebody has taken it over. A message is
-//! nothing but such a fact on its way, and may arrive at any later time, again, or never. So the
-//! one state stands for all states of a network that fit the events so far.
+//! The facts only accumulate: vote requests, votes, the leaders' logs, and how far followers have accepted them. A
+//! message merely carries a fact, and may arrive late, repeatedly or never. One state therefore represents every
+//! network state that is consistent with the events so far.
 
 use std::collections::BTreeMap;
 
@@ -21,17 +20,17 @@ pub struct Spec {
     pub(crate) replicas: BTreeMap<ReplicaId, Replica>,
     /// The initial configuration.
     pub(crate) base: Option<Configuration>,
-    /// RequestVote: who asked in a term, and the last entry it had. Durable.
+    /// The durable candidacies (RequestVote), each with the candidate's last entry.
     pub(crate) campaigns: BTreeMap<(Term, ReplicaId), LogId>,
-    /// What campaigns will be once they are durable.
+    /// The candidacies as they will be once they are durable.
     pub(crate) candidates: BTreeMap<(Term, ReplicaId), LogId>,
-    /// Votes given: by whom, and to whom. Durable.
+    /// The durable vote of each replica in each term.
     pub(crate) votes: BTreeMap<(Term, ReplicaId), ReplicaId>,
-    /// Who won a term, and its log since then, which is only appended to.
+    /// The leader of each term and its append-only log.
     pub(crate) leaders: BTreeMap<Term, Leader>,
-    /// How far a replica has taken over entries of a term while it was in that term. Durable.
+    /// The highest index that each replica durably accepted from a term while it was in that term.
     pub(crate) accepted: BTreeMap<(Term, ReplicaId), Index>,
-    /// What is known to be committed, from index 1 on.
+    /// The entries known to be committed, starting at index 1.
     pub(crate) committed: Log,
     pub(crate) pre_votes: PreVotes,
     pub(crate) reads: Reads,
@@ -43,12 +42,12 @@ pub(crate) struct Leader {
     pub(crate) id: ReplicaId,
     pub(crate) base: Configuration,
     pub(crate) log: Log,
-    /// Everything committed up to here is known to be in it.
+    /// The index up to which the leader's log is known to contain all committed entries.
     pub(crate) complete: Index,
 }
 
 impl Spec {
-    /// The replica, if it exists and its node has found it.
+    /// Returns the replica, if it exists and its node has found it.
     pub(crate) fn replica(&self, id: ReplicaId) -> Result<&Replica, crate::Refusal> {
         match self.replicas.get(&id) {
             Some(replica) if replica.down => {
@@ -63,7 +62,7 @@ impl Spec {
         self.replicas.entry(id).or_default()
     }
 
-    /// The replica of this node that exists.
+    /// Returns the replica of this node that exists.
     pub fn hosted(&self, node: u64) -> Option<ReplicaId> {
         let mut replicas = self.replicas.iter();
         let exists = |replica: &Replica| replica.asked.hosted && !replica.down;
@@ -71,8 +70,7 @@ impl Spec {
         here.map(|(id, _)| *id)
     }
 
-    /// A replica begins to exist, in place of an older one of its node. Whom that one voted for is
-    /// kept.
+    /// Creates a replica. It replaces any older replica on the node, and inherits that replica's vote.
     pub fn host(&mut self, id: ReplicaId, write: &str, base: &Configuration) -> Verdict {
         if self.replicas.get(&id).is_some_and(Replica::must_exist) {
             return contradiction(format!("{id} exists already"));
@@ -96,14 +94,14 @@ impl Spec {
         Ok(())
     }
 
-    /// A replica ends.
+    /// Removes a replica.
     pub fn remove(&mut self, id: ReplicaId, write: &str) -> Verdict {
         self.replica(id)?;
         self.replica_mut(id).ask(Some(write), Delta::Remove);
         Ok(())
     }
 
-    /// This write of the replica and all before it are durable; what it says may now be believed.
+    /// Marks this write and all earlier ones as durable, so that other replicas may rely on them.
     pub fn durable(&mut self, id: ReplicaId, write: &str) -> Verdict {
         let Some(replica) = self.replicas.get(&id) else {
             return contradiction(format!("{id} does not exist"));
@@ -116,7 +114,7 @@ impl Spec {
         Ok(())
     }
 
-    /// The oldest so many writes are durable.
+    /// Makes the oldest `writes` pending writes durable.
     pub(crate) fn persist(&mut self, id: ReplicaId, writes: usize) {
         for _ in 0..writes {
             let replica = self.replica_mut(id);
@@ -128,7 +126,7 @@ impl Spec {
         }
     }
 
-    /// What others may learn from a durable write.
+    /// Records the facts that other replicas may learn from a durable write.
     fn publish(&mut self, id: ReplicaId, delta: &Delta) {
         let hard_state = match delta {
             Delta::Append(hard_state, _) | Delta::Install(hard_state, _) => *hard_state,
@@ -158,7 +156,7 @@ impl Spec {
         }
     }
 
-    /// A granted vote leaves: it is durable.
+    /// Checks that a vote is durable when it is sent.
     pub fn grants(&self, id: ReplicaId, term: Term, to: ReplicaId) -> Verdict {
         self.replica(id)?;
         match self.votes.get(&(term, id)) {
@@ -169,7 +167,7 @@ impl Spec {
         }
     }
 
-    /// An acknowledgement leaves: what it claims is durable, and the leader's.
+    /// Checks that acknowledged entries are durable and match the leader's log.
     pub fn acknowledges(&self, id: ReplicaId, term: Term, index: Index) -> Verdict {
         let durable = &self.replica(id)?.durable;
         if durable.hard_state.term < term || durable.last().index < index {
@@ -182,7 +180,7 @@ impl Spec {
         let Some(leader) = self.leaders.get(&term) else {
             return missing(format!("nobody leads term {term}"));
         };
-        // The answer to a leader whose log is shorter claims what is committed.
+        // The response to a leader with a shorter log reports the commit index.
         let theirs = leader
             .log
             .entry(index)
@@ -198,10 +196,10 @@ impl Spec {
         }
     }
 
-    /// A snapshot covers everything up to here: it is applied, thus committed.
+    /// Validates a compaction. A snapshot covers only applied entries, so they must be committed.
     pub fn compact(&mut self, id: ReplicaId, write: &str, last: LogId) -> Verdict {
         let replica = self.replica(id)?;
-        // Or it was fetched from somebody who had applied it.
+        // The snapshot may also have been fetched from a replica that applied those entries.
         if last.index > replica.commit && !self.is_committed(last.index) {
             let commit = replica.commit;
             return missing(format!(
@@ -216,7 +214,7 @@ impl Spec {
         Ok(())
     }
 
-    /// The node starts: whatever was not durable may be gone.
+    /// Records a node restart, which may lose pending writes.
     pub fn boot(&mut self, node: u64) {
         for (id, replica) in &mut self.replicas {
             replica.down |= id.node == node;
@@ -227,8 +225,7 @@ impl Spec {
         self.reads.boot(node);
     }
 
-    /// The replica as its node found it: everything that was durable, and any of the writes that
-    /// were on their way, in their order.
+    /// Validates a recovered replica. It must have all durable writes, plus any prefix of the pending writes.
     pub fn start(
         &mut self,
         id: ReplicaId,
@@ -278,7 +275,7 @@ impl Spec {
         Ok(())
     }
 
-    /// Which replica of this node was asked for this write.
+    /// Returns the replica on `node` that issued this write.
     pub(crate) fn writer(&self, node: u64, write: &str) -> Option<ReplicaId> {
         let mut replicas = self.replicas.iter();
         let asked = |replica: &Replica| {
@@ -289,13 +286,13 @@ impl Spec {
         writer.map(|(id, _)| *id)
     }
 
-    /// The term and vote of a replica, durable or not.
+    /// Returns the term and vote of a replica, durable or not.
     pub fn hard_state(&self, id: ReplicaId) -> HardState {
         let replica = self.replicas.get(&id);
         replica.map_or_else(HardState::default, |replica| replica.asked.hard_state)
     }
 
-    /// The last entry of a replica, durable or not.
+    /// Returns the last entry of a replica, durable or not.
     pub fn last(&self, id: ReplicaId) -> LogId {
         let replica = self.replicas.get(&id);
         replica.map_or_else(LogId::default, |replica| replica.asked.last())
@@ -306,19 +303,19 @@ impl Spec {
         self.replicas.get(&id)?.asked.log.entry(index)
     }
 
-    /// Up to where a replica has forgotten its log.
+    /// Returns the index up to which a replica has compacted its log.
     pub fn floor(&self, id: ReplicaId) -> Index {
         self.replicas
             .get(&id)
             .map_or(0, |replica| replica.asked.floor)
     }
 
-    /// How many entries are known to be committed.
+    /// Returns how many entries are known to be committed.
     pub fn committed(&self) -> Index {
         self.committed.len()
     }
 
-    /// Terms that somebody led.
+    /// Returns the number of terms that had a leader.
     pub fn led(&self) -> usize {
         self.leaders.len()
     }

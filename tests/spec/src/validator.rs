@@ -1,4 +1,4 @@
-//! Judges a trace, one event after the other.
+//! Validates a trace one event at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,13 @@ use crate::refusal::{Verdict, contradiction};
 use crate::spec::Spec;
 use crate::{Index, ReplicaId};
 
-/// All groups of a trace, as far as it was read.
+/// The state of all groups after the events validated so far.
 #[derive(Debug, Clone, Default)]
 pub struct Validator {
     groups: BTreeMap<u64, Spec>,
-    /// Of the groups whose log does not begin at 1. They are judged as if it did.
+    /// The base index of each group whose log does not start at 1. Its indexes are shifted before validation.
     bases: BTreeMap<u64, Index>,
-    /// The place of the next event of each node.
+    /// The next expected sequence number of each node.
     next: BTreeMap<u64, u64>,
     /// Nodes that ask for pre-votes.
     careful: BTreeSet<u64>,
@@ -22,8 +22,8 @@ pub struct Validator {
 }
 
 impl Validator {
-    /// For events that come in the order in which they happened: then a read has to show whatever
-    /// anybody had committed when it was asked for.
+    /// Creates a validator for chronologically ordered events. A read must then see everything that any replica had
+    /// committed when the read began.
     pub fn ordered() -> Self {
         Self {
             ordered: true,
@@ -31,8 +31,7 @@ impl Validator {
         }
     }
 
-    /// Takes the next event, if something that the specification allows explains it; else nothing
-    /// is changed.
+    /// Applies the next event if the specification allows it. A rejected event changes nothing.
     pub fn take(&mut self, event: &Event) -> Verdict {
         let next = self.next.entry(event.node).or_default();
         if event.seq != *next {
@@ -54,7 +53,7 @@ impl Validator {
                 self.judge(event.node, event.group, what)?;
                 self.bases.insert(event.group, *base);
             }
-            // A replica that begins above 1 says so, which commits nothing.
+            // A replica reports its base index as committed, which commits no entry.
             What::Commit { index } if self.bases.get(&event.group) == Some(index) => {}
             what => match self.bases.get(&event.group) {
                 Some(base) => self.judge(event.node, event.group, &what.lowered(*base))?,
@@ -92,7 +91,7 @@ impl Validator {
             }
             _ => {}
         }
-        // What was asked of a replica that ended may become durable after its end.
+        // A write may become durable after its replica was removed.
         if let What::Durable { id } = what
             && let Some(writer) = spec.writer(node, id)
         {
@@ -127,7 +126,7 @@ impl Validator {
         }
     }
 
-    /// What leaves no mark on any disk.
+    /// Validates an event that involves no disk write.
     fn judge_talk(&mut self, own: ReplicaId, group: u64, what: &What) -> Verdict {
         let ordered = self.ordered;
         let spec = self.groups.entry(group).or_default();
@@ -160,12 +159,12 @@ impl Validator {
         }
     }
 
-    /// How many entries are known to be committed, over all groups.
+    /// Returns how many entries are known to be committed, over all groups.
     pub fn committed(&self) -> u64 {
         self.groups.values().map(Spec::committed).sum()
     }
 
-    /// Terms that somebody led, over all groups.
+    /// Returns the number of terms that had a leader, over all groups.
     pub fn leaders(&self) -> usize {
         self.groups.values().map(Spec::led).sum()
     }

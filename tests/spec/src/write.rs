@@ -8,7 +8,7 @@ use crate::spec::{Leader, Spec};
 use crate::{Index, ReplicaId, Term};
 
 impl Spec {
-    /// A write of this replica: each part of it is something the replica may do now.
+    /// Validates every part of a replica's write.
     pub fn write(
         &mut self,
         id: ReplicaId,
@@ -41,8 +41,8 @@ impl Spec {
         Ok(())
     }
 
-    /// Terms only grow, one at a time or to one that somebody has asked for votes in; and there is
-    /// one vote in each.
+    /// Checks a change of term or vote. A term only grows, either by one or to the term of a known candidate, and has
+    /// at most one vote.
     pub(crate) fn may_move(&self, id: ReplicaId, before: HardState, now: HardState) -> Verdict {
         if now.term < before.term {
             let (from, to) = (before.term, now.term);
@@ -101,7 +101,7 @@ impl Spec {
         self.campaigns.range(all).next().is_some()
     }
 
-    /// Whether the replica may append these; true if it wins the term by that.
+    /// Checks that the replica may append these entries. Returns true if that makes it the leader of the term.
     fn may_append(
         &self,
         id: ReplicaId,
@@ -171,7 +171,7 @@ impl Spec {
         Ok(())
     }
 
-    /// A follower takes over the log of its leader: what it writes, and what is below.
+    /// Checks that a follower's new entries, and those before them, match its leader's log.
     fn may_accept(
         &self,
         id: ReplicaId,
@@ -206,7 +206,7 @@ impl Spec {
         Ok(())
     }
 
-    /// The replica leads.
+    /// Validates a replica's claim to lead `term`.
     pub fn leads(&mut self, id: ReplicaId, term: Term) -> Verdict {
         let replica = self.replica(id)?;
         match self.leaders.get(&term) {

@@ -305,7 +305,7 @@ impl Table<'_> {
         Ok(self.read(CATALOG, self.name)?.unwrap_or_default())
     }
 
-    /// The number of the only layout in the catalog.
+    /// Returns the number of the only layout in the catalog.
     fn layout(&mut self) -> Result<u32, StoreError> {
         let entry = self.catalog_entry()?;
         let mut words = entry.split('"').skip_while(|word| *word != "layouts");

@@ -1,20 +1,20 @@
-//! The steps with which a machine with the setting `messages` sends. A `;` within brackets ends no step there.
+//! The steps that send messages, which the setting `messages` enables. A `;` inside brackets does not end a step.
 //!
 //! | step | what it does |
 //! |---|---|
 //! | `send LINK (STEPS)` | a message without a callback |
-//! | `ask LINK (STEPS)(STEPS)` | one for whose answer the second steps run, with its outcome for each `$` |
-//! | `try LINK (STEPS)(STEPS)` | the same, unless the answer is `ok` |
+//! | `ask LINK (STEPS)(STEPS)` | a message whose callback runs the second steps, with `$` replaced by the outcome |
+//! | `try LINK (STEPS)(STEPS)` | like `ask`, but the second steps are skipped if the outcome is `ok` |
 
 use coracle_contract::{Callback, Digest, Effect, Message};
 
-/// This plugin lacks the timer method that takes answers.
+/// A plugin that lacks the timer method for message callbacks.
 pub const DEAF_PLUGIN: Digest = Digest([0xde; 32]);
 
-/// The name of that method.
+/// The name of the timer method for message callbacks.
 pub(super) const ANSWER: &str = "answer";
 
-/// The steps of a command, or of the callback that an answer brings.
+/// Returns the steps of a command, or of the callback that an answer brings.
 pub(super) fn steps(command: &str) -> Vec<String> {
     let member = |name: &str| {
         let (_, rest) = command.split_once(&format!(r#""{name}":""#))?;
@@ -29,10 +29,10 @@ pub(super) fn steps(command: &str) -> Vec<String> {
         .collect()
 }
 
-/// The effect of one of the three steps.
+/// Returns the effect of a `send`, `ask` or `try` step.
 pub(super) fn send(name: &str, rest: &str) -> Effect {
     let (link, rest) = rest.split_once(' ').unwrap_or((rest, ""));
-    let mut parts = split(rest, ')').filter_map(|it| it.strip_prefix('('));
+    let mut parts = split(rest, ')').filter_map(|part| part.strip_prefix('('));
     Effect::Send(Message {
         link: link.to_owned().into(),
         command: parts.next().unwrap_or_default().to_owned().into(),
@@ -43,7 +43,7 @@ pub(super) fn send(name: &str, rest: &str) -> Effect {
     })
 }
 
-/// Splits at each separator behind which no bracket is open.
+/// Splits `text` at each separator outside brackets.
 fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let mut depth = 0;
     text.split(move |letter| {

@@ -1,4 +1,4 @@
-//! The key-value machine as one with methods, which it is with the setting `methods`.
+//! The methods, timers and events of the key-value machine, which the setting `methods` enables.
 //!
 //! A command is one or more steps with `;` between them, and has the result of the last. A step is a command of the plain
 //! machine, a step on [rows](super::rows), or one of these:
@@ -9,14 +9,14 @@
 //! | `emit TOPIC DATA` | an event |
 //! | `at TIME COMMAND`, `after NANOS COMMAND`, `cancel COMMAND` | timers; `,` stands for the `;` of their command |
 //! | `again NANOS` | a timer for the command itself |
-//! | `every NANOS` | the same, so long after its own due time |
+//! | `every NANOS` | like `again`, but relative to the command's own due time |
 //! | `due` | answers the time of the timer that runs, or 0 |
 //! | `take KEY` | counts the number at that key down, or waits for the topic `KEY` |
 //! | `draw KEY` | mixes the next random number of the call into the value, and answers that |
 //! | `burn FUEL` | uses fuel, of which a call has `command_fuel` for each command |
 //! | `refuse` | refuses |
-//! | `garble` | has the call answer a frame that the host cannot read |
-//! | `pad BYTES` | answers a JSON string with so many letters |
+//! | `garble` | makes the call return a frame that the host cannot read |
+//! | `pad BYTES` | returns a JSON string of `BYTES` letters |
 //! | `frail` | nothing; with the setting `frail=trap` it traps, with `frail=gone` it is a bad call, and with `frail=refuse` it refuses |
 //!
 //! Only `get` and `take` check first, and only if nothing but notes come before them. Any other refusal spoils the key that
@@ -38,15 +38,15 @@ use super::NativeKv;
 use super::declared::Variant;
 use super::messages::{self, ANSWER, DEAF_PLUGIN};
 
-/// One call, as far as it has come.
+/// The state of a call in progress.
 struct Call<'a> {
     environment: &'a Environment,
     origin: &'a Origin,
     is_alone: bool,
-    /// The place at which `draw` goes on with another stream.
+    /// The position at which `draw` switches to another random stream.
     turn: Option<(u64, u32)>,
     fuel_left: u64,
-    /// Of the command that runs.
+    /// The effects of the current command.
     effects: Vec<Effect>,
 }
 
@@ -55,13 +55,14 @@ pub(super) fn variant(spec: &MachineSpec) -> Option<Variant> {
     is_declared.then(|| Variant::of(spec.plugin))
 }
 
-/// The methods of a machine with this spec. It declares only its timer methods, for the host looks at no others.
+/// Returns the schema for this spec. It declares only timer methods, because the host ignores the others.
 pub(super) fn schema(spec: &MachineSpec) -> Option<Arc<Schema>> {
     let is_set = |name: &str| spec.config.iter().any(|(key, _)| key == name);
     let hooks = [ON_START, ON_MEMBERS].into_iter();
     let answer = (is_set("messages") && spec.plugin != DEAF_PLUGIN).then_some(ANSWER);
     let names = hooks.filter(|_| is_set("hooks")).chain(answer);
-    let methods = Vec::from_iter(names.map(|it| format!(r#"{{"name":"{it}","kind":"timer"}}"#)));
+    let methods =
+        Vec::from_iter(names.map(|name| format!(r#"{{"name":"{name}","kind":"timer"}}"#)));
     is_set("methods").then(|| {
         let text = format!(r#"{{"methods":[{}]}}"#, methods.join(","));
         let text = variant(spec).map_or(text, Variant::schema);
@@ -91,7 +92,8 @@ impl NativeKv {
             .command_fuel
             .saturating_mul(commands.len() as u64);
         let given = self.next_draws.take();
-        let (stream, from) = given.map_or((origin.stream, 0), |(it, _)| (it.stream, it.from));
+        let (stream, from) =
+            given.map_or((origin.stream, 0), |(draws, _)| (draws.stream, draws.from));
         self.drawn = Draws {
             stream,
             from,
@@ -132,7 +134,7 @@ impl NativeKv {
 
     fn method(&mut self, call: &mut Call<'_>, command: &str) -> Result<Returned, Fault> {
         let (mut ending, mut needs_undo) = (Ending::Ok(Bytes::new()), false);
-        // One at the end is a part of the last step, as in the lists that clients append to.
+        // A trailing semicolon belongs to the last step, as in the lists that clients append to.
         let borders = command.trim_end_matches(';').matches(';').count();
         let steps = match self.settings.contains_key("messages") {
             true => messages::steps(command),
@@ -167,7 +169,11 @@ impl NativeKv {
         command: &str,
         (name, rest): (&str, &str),
     ) -> Result<Ending, Fault> {
-        let is = |key: &str, value: &str| self.settings.get(key).is_some_and(|it| it == value);
+        let is = |key: &str, value: &str| {
+            self.settings
+                .get(key)
+                .is_some_and(|setting| setting == value)
+        };
         let is_hook = self.settings.contains_key("hooks") && call.origin.due.is_some();
         match name {
             ON_START | ON_MEMBERS if is_hook => call.emit(name, rest),
@@ -215,7 +221,7 @@ impl NativeKv {
     }
 
     fn take(&mut self, key: &str) -> Ending {
-        let there = self.map.get(key).map_or(0, |it| number(it));
+        let there = self.map.get(key).map_or(0, |value| number(value));
         let Some(left) = there.checked_sub(1) else {
             return Ending::NotYet(text(key));
         };

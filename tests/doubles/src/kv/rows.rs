@@ -1,13 +1,13 @@
-//! The tables of the machine with methods, which it has with the setting `rows`. Each row is a number.
+//! The tables of the machine with methods, which the setting `rows` enables. Each row is a number.
 //!
 //! | step | what it does |
 //! |---|---|
-//! | `count TABLE KEY NUMBER` | adds to a row, which begins at 0, and answers the sum |
-//! | `erase TABLE KEY` | deletes a row, and answers whether there was one |
-//! | `fill TABLE NUMBER` | sets so many rows to 0, from the key `000` on |
-//! | `pop TABLE NUMBER` | deletes the first so many rows |
+//! | `count TABLE KEY NUMBER` | adds to a row, which begins at 0, and returns the sum |
+//! | `erase TABLE KEY` | deletes a row, and returns whether there was one |
+//! | `fill TABLE NUMBER` | sets `NUMBER` rows to 0, from the key `000` on |
+//! | `pop TABLE NUMBER` | deletes the first `NUMBER` rows |
 //! | `clear TABLE` | deletes all |
-//! | `list TABLE`, `back TABLE` | answers `KEY=NUMBER` for each row, ascending or descending; `list` is also a query |
+//! | `list TABLE`, `back TABLE` | returns `KEY=NUMBER` for each row, ascending or descending; `list` is also a query |
 //!
 //! With the setting `stamp=NUMBER`, `init` and `restore` write that into the row `stamp` of the table `meta`. With
 //! `restores`, each `restore` adds 1 to the row of that name there.
@@ -32,9 +32,13 @@ impl NativeKv {
         Ok(())
     }
 
-    /// What `init` and `restore` write.
+    /// Writes the rows that `init` and `restore` create.
     pub(super) fn write_first_rows(&mut self, is_restored: bool) -> Result<(), Fault> {
-        if let Some(stamp) = self.settings.get("stamp").map(|it| number(it.as_bytes())) {
+        if let Some(stamp) = self
+            .settings
+            .get("stamp")
+            .map(|text| number(text.as_bytes()))
+        {
             self.on_rows(|rows, limit| set(rows, (META, "stamp"), stamp, limit))?;
         }
         if is_restored && self.settings.contains_key("restores") {
@@ -43,9 +47,9 @@ impl NativeKv {
         Ok(())
     }
 
-    /// The rows for an image, which are flushed first if that is due.
+    /// Returns the rows for an image, which are flushed first if that is due.
     pub(super) fn frozen_rows(&mut self) -> Result<Option<Rows>, Fault> {
-        if let Some(rows) = self.rows.as_mut().filter(|it| it.is_flush_due()) {
+        if let Some(rows) = self.rows.as_mut().filter(|rows| rows.is_flush_due()) {
             rows.flush().map_err(|error| Fault::from(&error))?;
         }
         Ok(self.rows.clone())
@@ -72,7 +76,7 @@ impl NativeKv {
 fn step(rows: &mut Rows, name: &str, rest: &str, limit: u64) -> Result<String, RowsError> {
     let mut words = rest.split(' ');
     let [table, second, third] = [(); 3].map(|()| words.next().unwrap_or_default());
-    let [many, more] = [second, third].map(|it| number(it.as_bytes()));
+    let [many, more] = [second, third].map(|text| number(text.as_bytes()));
     match name {
         "count" => return Ok(count(rows, (table, second), more, limit)?.to_string()),
         "erase" => return Ok(rows.remove(table, second.as_bytes())?.to_string()),
@@ -125,7 +129,7 @@ fn count(
     limit: u64,
 ) -> Result<u64, RowsError> {
     let old = rows.get(table, key.as_bytes())?;
-    let sum = old.map_or(0, |it| number(it.value())) + more;
+    let sum = old.map_or(0, |row| number(row.value())) + more;
     set(rows, (table, key), sum, limit).map(|()| sum)
 }
 

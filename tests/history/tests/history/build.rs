@@ -1,6 +1,6 @@
 use coracle_history::{Action, History, Logged, Operation, Outcome, ReadKind, Recorder, Session};
 
-/// A history in the making. Every client has a recorder; keys are one letter, the group is `g`.
+/// A history builder with one recorder per client. Keys are single letters, and the group is `g`.
 #[derive(Debug, Default)]
 pub(crate) struct Build {
     clients: Vec<Recorder>,
@@ -44,7 +44,7 @@ pub(crate) fn value(text: &str) -> Outcome {
 }
 
 impl Build {
-    /// One whose log is not known.
+    /// Creates a builder for a history without a log.
     pub(crate) fn without_log() -> Self {
         Self {
             forget_log: true,
@@ -60,7 +60,7 @@ impl Build {
         &mut self.clients[client as usize]
     }
 
-    /// A client asks for something of the key `a`; a command is in the log if `index` says so.
+    /// Starts an operation on the key `a`. If `index` is given, also logs the command.
     pub(crate) fn ask(&mut self, client: u64, at: u64, action: Action, index: Option<u64>) -> u64 {
         self.ask_of(client, at, "a", action, index)
     }
@@ -99,7 +99,7 @@ impl Build {
         });
     }
 
-    /// The answer.
+    /// Records a response.
     pub(crate) fn answer(&mut self, client: u64, id: u64, at: u64, index: u64, outcome: Outcome) {
         self.client(client).answered(id, at, index, outcome);
     }

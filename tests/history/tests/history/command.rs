@@ -15,7 +15,7 @@ fn coracle_check(arguments: &[&str], path: &Path) -> Output {
         .expect("the program runs")
 }
 
-/// A report folder of this test alone.
+/// Returns a report directory that only this test uses.
 fn folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);

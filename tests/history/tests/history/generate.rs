@@ -3,17 +3,17 @@ use coracle_history::{Action, History, Logged, Operation, ReadKind, Reply, Sessi
 use crate::build::GROUP;
 use crate::random::Random;
 
-/// What a generated history is like.
+/// The parameters of a generated history.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) clients: u64,
     pub(crate) operations: u64,
     pub(crate) keys: u64,
-    /// Operations in a hundred that are never answered.
+    /// The percentage of operations that get no response.
     pub(crate) unknown: u64,
 }
 
-/// A register that applies what is open at random, and what its clients saw of it.
+/// Generates a valid history from a register that applies pending operations in random order.
 pub(crate) fn generate(seed: u64, shape: Shape) -> History {
     let mut register = Register {
         random: Random(seed),
@@ -48,19 +48,19 @@ struct Register {
     seen: u64,
     ordinal: u32,
     values: Vec<Option<String>>,
-    /// From when on what was the state; by index.
+    /// For each index, the time at which it was applied and the resulting state.
     past: Vec<(u64, Vec<Option<String>>)>,
     log: Vec<Logged>,
     open: Vec<Open>,
     operations: Vec<Operation>,
 }
 
-/// What a client waits for.
+/// A client's pending operation.
 #[derive(Debug)]
 struct Open {
     operation: usize,
     key: usize,
-    /// Its answer, once it has happened.
+    /// The response, once the operation has taken effect.
     reply: Option<Reply>,
     unknown: bool,
 }
@@ -108,7 +108,7 @@ impl Register {
             reply: None,
             unknown: self.random.chance(self.shape.unknown),
         });
-        // What is answered at the same time is not before it.
+        // Advance the time, because events at the same time count as concurrent.
         self.now += 1;
     }
 
@@ -132,7 +132,7 @@ impl Register {
         }
     }
 
-    /// An open operation happens.
+    /// Applies one pending operation.
     fn happen(&mut self) {
         let chosen = self.random.below(self.open.len() as u64) as usize;
         if self.open[chosen].reply.is_some() {
@@ -159,7 +159,7 @@ impl Register {
             }
             action => {
                 let results = action.apply(self.values[key].as_deref());
-                // Half of the commands share an entry with the one before, if nobody saw that.
+                // Half of the commands join the previous entry, unless a client has already observed that entry.
                 if self.index == 0 || self.seen == self.index || self.random.chance(50) {
                     self.index += 1;
                     self.ordinal = 0;
@@ -194,7 +194,7 @@ impl Register {
     fn answer(&mut self) {
         let chosen = self.random.below(self.open.len() as u64) as usize;
         let open = &self.open[chosen];
-        // A client gives up on some: they may have happened or not.
+        // The client abandons some operations, which may or may not have taken effect.
         if open.unknown {
             self.open.swap_remove(chosen);
         } else if let Some(reply) = open.reply.clone() {

@@ -1,4 +1,4 @@
-//! Histories that are right pass, histories that are wrong are refused with the reason.
+//! Tests that valid histories pass, and that invalid histories are rejected with the right reason.
 
 mod build; // histories by hand
 mod command; // the program

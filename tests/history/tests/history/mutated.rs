@@ -11,7 +11,7 @@ const LARGE: Shape = Shape {
     unknown: 8,
 };
 
-/// So few that all orders can be tried.
+/// A history that is small enough to try every order.
 const SMALL: Shape = Shape {
     clients: 4,
     operations: 7,
@@ -23,7 +23,7 @@ const SMALL: Shape = Shape {
 fn what_a_register_shows_passes() {
     for seed in 0..150 {
         let history = generate(seed, LARGE);
-        let report = check(&history).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
+        let report = check(&history).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         assert!(report.answered > 300 && report.resolved > 0, "{report:?}");
     }
 }
@@ -39,7 +39,7 @@ fn what_a_register_shows_passes_without_the_log() {
             log: None,
             ..generate(seed, shape)
         };
-        check(&history).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
+        check(&history).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
 
@@ -56,11 +56,11 @@ fn no_answer_can_be_changed_unnoticed() {
         assert!(violation.operations.contains(&changed), "{violation}");
         found_by_search += u64::from(check_search(&history).is_err());
     }
-    // It is not told the order, so that some changes are of no account to it.
+    // The search ignores the log order, so some mutated histories are still valid for it.
     assert!(found_by_search > 200, "only {found_by_search} of 300");
 }
 
-/// Gives an operation the answer of another one; its id.
+/// Gives one operation the response of another, and returns its id.
 fn change_an_answer(history: &mut History, random: &mut Random) -> u64 {
     loop {
         let pick = |random: &mut Random| random.below(history.operations.len() as u64) as usize;
@@ -90,9 +90,9 @@ fn no_command_of_the_log_can_be_dropped_moved_or_repeated_unnoticed() {
         let mut history = generate(seed, LARGE);
         let answered = |history: &History, position: usize| {
             let session = history.log.as_ref().and_then(|log| log[position].session);
-            let of = |it: &&coracle_history::Operation| it.session == session;
+            let of = |operation: &&coracle_history::Operation| operation.session == session;
             let operation = history.operations.iter().find(of);
-            operation.is_some_and(|it| !it.replies.is_empty())
+            operation.is_some_and(|operation| !operation.replies.is_empty())
         };
         let position = loop {
             let length = history.log.as_ref().map_or(0, Vec::len);
@@ -148,7 +148,7 @@ fn the_search_agrees_with_trying_every_order() {
     assert!(orders > 1000 && none > 500, "{orders} and {none}");
 }
 
-/// Changes an answer, or when one was asked or answered.
+/// Changes a response, or the start or end time of an operation.
 fn disturb(history: &mut History, random: &mut Random) {
     let chosen = random.below(history.operations.len() as u64) as usize;
     if random.chance(50) {

@@ -1,6 +1,6 @@
 use coracle_history::{Fate, History, Operation};
 
-/// Whether some order of these explains every answer: tries them all. Only for few.
+/// Returns whether some order explains every response. It tries all orders, so the history must be small.
 pub(crate) fn has_order(history: &History) -> bool {
     let key = |operation: &Operation| operation.key.clone();
     let mut keys: Vec<_> = history.operations.iter().map(key).collect();

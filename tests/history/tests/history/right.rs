@@ -89,7 +89,7 @@ fn any_number_of_reads_may_see_one_index() {
 
 #[test]
 fn a_chain_of_sixteen_commands_of_unknown_fate_is_decided() {
-    // What a session of `tests/chaos` leaves when it fails: each command succeeds only behind the one before.
+    // A failed session in `tests/chaos` leaves such a history: each command can succeed only after the previous one.
     for (answered, last) in [(0, 0), (0, 15), (1, 1), (1, 9)] {
         let mut it = Build::without_log();
         for step in 0..16 {

@@ -2,7 +2,7 @@ use coracle_history::{History, Outcome, Rule, check, check_search, check_witness
 
 use crate::build::{Build, append, cas, lease, put, read, stale, value};
 
-/// What each check says.
+/// Asserts which rule each check reports.
 #[track_caller]
 fn refused(history: &History, witness: Option<Rule>, search: Option<Rule>) {
     let rule = |violation: coracle_history::Violation| violation.rule;
@@ -114,7 +114,7 @@ fn a_read_that_saw_an_unknown_command_before_it_was_asked_is_refused() {
 fn reads_of_two_clients_in_another_order_are_refused() {
     let mut it = Build::default();
     it.command(1, (0, 10), put("v1"), 1, Outcome::Done);
-    // While v2 is on its way, one client sees it, and another one after that does not.
+    // While the write of v2 is in progress, one client sees it and a later client does not.
     it.command(1, (20, 90), put("v2"), 2, Outcome::Done);
     it.query(2, (30, 40), read(), 2, value("v2"));
     it.query(3, (50, 60), read(), 1, value("v1"));
@@ -127,7 +127,7 @@ fn reads_of_two_keys_in_another_order_are_refused_by_the_witness() {
     it.command(1, (0, 10), put("v1"), 1, Outcome::Done);
     let other = it.ask_of(2, 20, "b", put("w"), Some(2));
     it.answer(2, other, 30, 2, Outcome::Done);
-    // Right for the key alone; but the write of b, answered before, is at 2.
+    // This is valid for the key alone, but the earlier completed write of b is at index 2.
     it.query(3, (40, 50), read(), 1, value("v1"));
     refused(&it.history(), Some(Rule::StaleRead), None);
 }

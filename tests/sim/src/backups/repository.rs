@@ -1,4 +1,4 @@
-//! A repository that knows the truth about its backups, and judges what is done to them.
+//! A simulated backup repository that tracks the true state of each backup and checks every operation.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use super::Outcome;
 pub(super) struct Stored {
     pub(super) listing: Listing,
     pub(super) cluster: usize,
-    /// The backup's place in the order in which all were really taken, from 1.
+    /// The backup's position in the true order of creation, starting at 1.
     pub(super) number: u64,
-    /// The file is damaged, whether anybody knows of that or not.
+    /// Whether the file is damaged, even if no scheduler has detected that.
     pub(super) is_damaged: bool,
     /// The backup was wrong when it was written.
     is_wrong: bool,
@@ -21,12 +21,12 @@ pub(super) struct Stored {
 
 #[derive(Debug, Default)]
 pub(super) struct Repository {
-    /// The oldest first, but for copies.
+    /// The backups, oldest first except for copies.
     pub(super) backups: Vec<Stored>,
     pub(super) taken: u64,
-    /// Backups for which there is room.
+    /// The maximum number of backups that fit.
     pub(super) room: Option<usize>,
-    /// Each backup that was ever restored on trial, and whether that worked.
+    /// Each backup that was ever test-restored, and whether the restore succeeded.
     trials: BTreeMap<String, (Stored, bool)>,
 }
 
@@ -39,16 +39,24 @@ impl Stored {
 
 impl Repository {
     pub(super) fn catalog(&self) -> Catalog {
-        Catalog::new(self.backups.iter().map(|it| it.listing.clone()).collect())
+        Catalog::new(
+            self.backups
+                .iter()
+                .map(|backup| backup.listing.clone())
+                .collect(),
+        )
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&Stored> {
-        self.backups.iter().find(|it| it.listing.id == id)
+        self.backups.iter().find(|backup| backup.listing.id == id)
     }
 
-    /// Stores a backup, and returns false if there is no room.
+    /// Stores a backup. Returns false if the repository is full.
     pub(super) fn add(&mut self, cluster: usize, listing: Listing, is_wrong: bool) -> bool {
-        if self.room.is_some_and(|it| self.backups.len() >= it) {
+        if self
+            .room
+            .is_some_and(|capacity| self.backups.len() >= capacity)
+        {
             return false;
         }
         self.taken += 1;
@@ -73,7 +81,11 @@ impl Repository {
     }
 
     pub(super) fn verify(&mut self, id: &str) -> Report {
-        let Some(it) = self.backups.iter_mut().find(|it| it.listing.id == id) else {
+        let Some(it) = self
+            .backups
+            .iter_mut()
+            .find(|backup| backup.listing.id == id)
+        else {
             return Report::Failed("it has gone".into());
         };
         it.listing.soundness = match (it.is_damaged, it.is_wrong) {
@@ -91,7 +103,7 @@ impl Repository {
         }
     }
 
-    /// Prunes backups for a cluster that keeps so many, and fails if one of them had to stay.
+    /// Prunes backups for a cluster. Fails if the retention rules require any of them to be kept.
     pub(super) fn remove(
         &mut self,
         ids: Vec<String>,
@@ -100,7 +112,7 @@ impl Repository {
         let (gone, kept): (Vec<_>, Vec<_>) = self
             .backups
             .drain(..)
-            .partition(|it| ids.contains(&it.listing.id));
+            .partition(|backup| ids.contains(&backup.listing.id));
         for it in &gone {
             let alike = |other: &&Stored| {
                 other.is_of(cluster) && other.listing.is_complete == it.listing.is_complete
@@ -112,8 +124,8 @@ impl Repository {
                     .count()
             };
             let (is_verified, has_failed) = (
-                |it| it == VerificationStatus::Verified,
-                |it| it == VerificationStatus::Failed,
+                |status| status == VerificationStatus::Verified,
+                |status| status == VerificationStatus::Failed,
             );
             let was = it.listing.soundness;
             let rules = [
@@ -123,7 +135,10 @@ impl Repository {
                     "too few newer ones stay",
                 ),
                 (
-                    has_failed(was) || stay.iter().any(|it| is_verified(it.listing.soundness)),
+                    has_failed(was)
+                        || stay
+                            .iter()
+                            .any(|backup| is_verified(backup.listing.soundness)),
                     "none that stays is known to restore",
                 ),
                 (
@@ -137,7 +152,7 @@ impl Repository {
                     "it may be the last sound one",
                 ),
             ];
-            if let Some((_, rule)) = rules.into_iter().find(|it| !it.0) {
+            if let Some((_, rule)) = rules.into_iter().find(|rule| !rule.0) {
                 return Err(format!(
                     "cluster {cluster} prunes backup {}, though {rule}",
                     it.number
@@ -148,21 +163,25 @@ impl Repository {
         Ok(Report::Pruned(ids, gone.len() as u64))
     }
 
-    /// Nothing is called good that is not.
+    /// Checks that a recorded step does not report a bad backup as good.
     pub(super) fn check_record(&self, cluster: usize, step: &BackupStep) -> Outcome {
         let is_true = match step {
             BackupStep::End(_, outcome) if outcome.error.is_none() => {
                 outcome.backup.as_ref().is_some_and(|id| {
-                    self.get(id).is_none_or(|it| it.listing.is_complete)
-                        && self.trials.get(id).is_none_or(|it| it.1)
+                    self.get(id).is_none_or(|backup| backup.listing.is_complete)
+                        && self.trials.get(id).is_none_or(|trial| trial.1)
                 })
             }
             BackupStep::Verified(_, found) => found.time.is_none_or(|time| {
-                let mut good = self.trials.values().filter(|it| it.1).map(|it| &it.0);
-                good.any(|it| {
-                    it.is_of(cluster)
-                        && it.listing.is_complete
-                        && it.listing.time / 1_000_000 == time
+                let mut good = self
+                    .trials
+                    .values()
+                    .filter(|trial| trial.1)
+                    .map(|trial| &trial.0);
+                good.any(|stored| {
+                    stored.is_of(cluster)
+                        && stored.listing.is_complete
+                        && stored.listing.time / 1_000_000 == time
                 })
             }),
             _ => true,

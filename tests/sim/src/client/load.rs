@@ -1,4 +1,5 @@
-//! What a client asks for next: few keys, much used, for so short a time that their lists stay short.
+//! Generates the clients' workload. Clients contend for a few keys, which change often so that appended values stay
+//! short.
 
 use coracle_history::{Action, ReadKind};
 use coracle_proto::{GroupId, Index, Instant, NodeId, ReadMode};
@@ -7,13 +8,13 @@ use super::Client;
 use crate::invariants::Invariants;
 use crate::plan::MS;
 
-/// For so long all clients use the same keys, in nanoseconds.
+/// How long all clients use the same set of keys, in nanoseconds.
 const GENERATION: u64 = 3000 * MS;
 
-/// Bounds of staleness that clients ask for, in milliseconds; 0 is none.
+/// The staleness bounds that clients request, in milliseconds. 0 means unbounded.
 const BOUNDS: &[u64] = &[0, 0, 20, 200, 2000];
 
-/// By how much a node's clock may be slow: a bound of its clock is so much more of the world's.
+/// The maximum ratio of true time to the time on a slow node clock. Staleness bounds are scaled by this ratio.
 const SLOWEST: (u64, u64) = (20, 19);
 
 /// One operation of a client.
@@ -23,35 +24,35 @@ pub(super) struct Operation {
     pub(super) kind: Kind,
     pub(super) key: String,
     pub(super) action: Action,
-    /// Its record, unless it is no operation on a key.
+    /// The id in the recorded history, or `None` if the operation concerns no key.
     pub(super) id: Option<u64>,
-    /// What was answered to anybody when it began.
+    /// The highest index acknowledged to any client when the operation began.
     pub(super) floor: Index,
-    /// It was answered, and is sent once more.
+    /// Whether the operation was already answered and is being resent.
     pub(super) again: bool,
-    /// It proves that its group is well.
+    /// Whether the operation is part of the final liveness check of its group.
     pub(super) owed: bool,
-    /// Where its query is asked.
+    /// The node that runs the query.
     pub(super) node: NodeId,
-    /// What a stale query must see.
+    /// The minimum index that a stale query must see.
     pub(super) min_index: Index,
-    /// The state was too old: a read point is asked for.
+    /// Whether a read index is needed because the state was too old.
     pub(super) confirm: bool,
-    /// The clock of `node` when a read point was asked for.
+    /// The clock of `node` when the read index was requested.
     pub(super) asked: Instant,
-    /// The read point, and when it was asked for.
+    /// The granted read index, and the time at which it was requested.
     pub(super) point: Option<(Index, Instant)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// With an idempotency key: tried until it is answered.
+    /// A command with an idempotency key, which is retried until it is answered.
     Keyed,
-    /// Without: sent once.
+    /// A command without an idempotency key, which is sent once.
     Bare,
-    /// A query that sees all that was answered before.
+    /// A linearizable query.
     Read(ReadMode),
-    /// A query of what a node has, no older than so many nanoseconds.
+    /// A query of a node's local state, with a staleness bound in nanoseconds.
     Stale {
         bound: Option<u64>,
     },
@@ -59,18 +60,22 @@ pub(super) enum Kind {
 }
 
 impl Client {
-    /// From now on it owes a write and a linearizable read for every group.
+    /// Schedules a write and a linearizable read for every group, to check liveness.
     pub(crate) fn must_prove(&mut self, groups: impl IntoIterator<Item = GroupId>) {
         let both = |group| [Kind::Keyed, Kind::Read(ReadMode::Index)].map(|kind| (group, kind));
         self.owed = groups.into_iter().flat_map(both).collect();
     }
 
-    /// Whether it owes some of them.
+    /// Returns whether any operation of the liveness check is unfinished.
     pub(crate) fn owes(&self) -> bool {
-        !self.owed.is_empty() || self.operation.as_ref().is_some_and(|it| it.owed)
+        !self.owed.is_empty()
+            || self
+                .operation
+                .as_ref()
+                .is_some_and(|operation| operation.owed)
     }
 
-    /// `None`: there is no fsm.
+    /// Chooses the next operation. Returns `None` if no fsm exists.
     pub(super) fn begin(&mut self, now: u64, invariants: &Invariants) -> Option<Operation> {
         self.owed.retain(|(group, _)| invariants.is_wanted(*group));
         let fsms = invariants.fsms();
@@ -148,7 +153,7 @@ impl Client {
                     min_index: (operation.min_index > 0).then_some(operation.min_index),
                 });
             }
-            // Without a key, what is written must be nobody else's.
+            // A command without an idempotency key must write a unique value.
             Kind::Bare | Kind::Keyed | Kind::Trap => {}
         }
         let bare = operation.kind == Kind::Bare;
@@ -166,7 +171,7 @@ impl Client {
         }
     }
 
-    /// What it believes the value to be.
+    /// Returns the value that the client expects the operation's key to have.
     fn value(&self, operation: &Operation) -> String {
         let place = (operation.group, operation.key.clone());
         let known = self.values.get(&place).cloned();

@@ -1,10 +1,10 @@
-//! What answers mean for a history.
+//! Converts responses into outcomes for the history checker.
 
 use coracle_contract::Reply;
 use coracle_driver::task::{NotApplied, Outcome as Replicated};
 use coracle_history::{Action, Outcome};
 
-/// What the state machine's answer to a command says. `None`: nothing about a key.
+/// Converts the outcome of a command. Returns `None` if it says nothing about a key.
 pub(crate) fn of_outcome(action: &Action, outcome: &Replicated) -> Option<Outcome> {
     match outcome {
         Replicated::Ok(bytes) if action.only_reads() => {
@@ -16,7 +16,7 @@ pub(crate) fn of_outcome(action: &Action, outcome: &Replicated) -> Option<Outcom
     }
 }
 
-/// What its answer to a query says.
+/// Converts the reply to a query.
 pub(super) fn of_reply(action: &Action, reply: &Reply) -> Option<Outcome> {
     match reply {
         Reply::Ok(bytes) => Outcome::of(action, false, unversioned(bytes)),
@@ -24,7 +24,7 @@ pub(super) fn of_reply(action: &Action, reply: &Reply) -> Option<Outcome> {
     }
 }
 
-/// The value that the key had then, if the answer says so.
+/// Returns the value of the key after an action, if the outcome reveals it.
 pub(super) fn value_after(action: &Action, outcome: &Outcome) -> Option<String> {
     match (action, outcome) {
         (_, Outcome::Value(value)) | (Action::Put(value), Outcome::Done) => Some(value.clone()),
@@ -33,8 +33,8 @@ pub(super) fn value_after(action: &Action, outcome: &Outcome) -> Option<String> 
     }
 }
 
-/// Refused before or instead of an entry of its own. (What a state machine that never started
-/// refuses has an entry.)
+/// Returns whether a command was rejected without getting a log entry. A command that is rejected because the state
+/// machine never started does have an entry.
 pub(super) fn has_no_entry(why: &NotApplied) -> bool {
     matches!(
         why,
@@ -49,8 +49,7 @@ pub(super) fn has_no_entry(why: &NotApplied) -> bool {
     )
 }
 
-/// The value alone: what `get` answers begins with the version of the state machine, if it was
-/// ever upgraded.
+/// Strips the version prefix that an upgraded state machine adds to the result of `get`.
 pub(crate) fn unversioned(answer: &[u8]) -> &[u8] {
     let colon = answer.iter().position(|byte| *byte == b':');
     colon.map_or(answer, |colon| &answer[colon + 1..])

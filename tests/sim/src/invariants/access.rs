@@ -1,4 +1,4 @@
-//! Who may do what: the rules of access, judged after each command by somebody who does not ask the directory.
+//! Checks access control after each directory command, independently of the directory's own logic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +11,21 @@ use super::{Check, violated};
 
 const NAME: &str = "access";
 
-/// Tokens that one may make who is no admin of the cluster.
+/// The maximum number of tokens that a caller other than a cluster admin may create.
 const MOST_MADE: usize = 64;
 
 const ROLES: [Role; 4] = [Role::Read, Role::Write, Role::Deploy, Role::Admin];
 
-/// Tenants of which there may be something.
+/// The tenants that commands can refer to.
 pub const TENANTS: [&str; 2] = ["shop", "bank"];
 
-/// Fsms of them, and one of nobody.
+/// The fsms of those tenants, and one fsm without a tenant.
 pub const FSMS: [&str; 4] = ["shop/a", "shop/b", "bank/a", "a"];
 
-/// What the judge remembers.
+/// The state of the access control checker.
 #[derive(Debug, Default)]
 pub struct Access {
-    /// Who may use a plugin; none: everybody.
+    /// The tenants that may use each plugin. `None` means all tenants.
     owners: BTreeMap<Digest, Option<BTreeSet<String>>>,
     signed: BTreeSet<(Digest, Signer)>,
     trusted: BTreeMap<String, BTreeSet<Signer>>,
@@ -36,7 +36,7 @@ fn tenant(fsm: &str) -> &str {
     end.map_or("default", |end| &fsm[..end])
 }
 
-/// Everywhere where a role may hold.
+/// Returns every scope in which a role can apply.
 pub fn places() -> Vec<Scope> {
     let tenants = TENANTS.map(|name| Scope::Tenant(name.into()));
     let fsms = FSMS.map(|name| Scope::Fsm(name.into()));
@@ -44,7 +44,7 @@ pub fn places() -> Vec<Scope> {
     all.collect()
 }
 
-/// What a token is good for, by the docs.
+/// Returns whether a token grants `role` in a scope, according to the manual.
 fn may(token: &AccessToken, role: Role, place: &Scope) -> bool {
     let there = match (&token.scope, place) {
         (Scope::Cluster, _) => true,
@@ -68,7 +68,7 @@ fn rule(holds: bool, broken: &str) -> Check {
 }
 
 impl Access {
-    /// A command was taken with an entry of this time: looks at what it has done.
+    /// Checks the effect of a command that the directory accepted at the given time.
     pub fn applied(
         &mut self,
         time: u64,
@@ -83,7 +83,7 @@ impl Access {
         self.look_back(time, command, before, after)
     }
 
-    /// What must be so after a command that was taken.
+    /// Checks the postconditions of an accepted command.
     fn look_back(
         &mut self,
         time: u64,
@@ -163,7 +163,7 @@ impl Access {
     }
 }
 
-/// What must be so at any time.
+/// Checks the conditions that must hold in every directory state.
 fn look_around(after: &DirectoryState) -> Check {
     let tokens = after.access.values();
     rule(
@@ -187,7 +187,7 @@ fn look_at_token(
     by: Digest,
 ) -> Check {
     let (token, maker) = (&after.access[&new], before.access.get(&by));
-    let good = maker.filter(|it| it.expires.is_none_or(|end| end > time));
+    let good = maker.filter(|token| token.expires.is_none_or(|end| end > time));
     let Some(maker) = good.filter(|maker| maker.parent.is_none()) else {
         return rule(false, "a token was made with one that makes none");
     };

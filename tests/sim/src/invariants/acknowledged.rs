@@ -1,12 +1,14 @@
-//! Linearizability by the order of the log, which is a witness: whatever a client was told before
-//! another one asked lies before the other's answer. With the committed history never changing
-//! (state machine safety), an acknowledged command is also durable for ever.
+//! Checks linearizability against the log order: an operation that was acknowledged before another began must precede
+//! it.
+//!
+//! Because the committed history never changes (state machine safety), this also shows that acknowledged commands are
+//! durable.
 
 use coracle_proto::{Index, NodeId};
 
 use super::{Check, violated};
 
-/// What clients were told.
+/// Tracks the indexes acknowledged to clients.
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged {
     highest: Index,
@@ -28,7 +30,7 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// A node that has applied everything up to `applied` grants a read at `index`.
+    /// Checks a read granted at `index` by a node that has applied the log through `applied`.
     pub(super) fn granted(at: NodeId, index: Index, applied: Index) -> Check {
         if index <= applied {
             return Ok(());

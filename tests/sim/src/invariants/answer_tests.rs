@@ -1,5 +1,4 @@
-//! The invariants on what is counted, answered, granted and said, each on a state that is known to be wrong,
-//! beside one that is right.
+//! Tests the invariants on commits, responses, reads and reported status, each with a valid and an invalid state.
 
 use coracle_proto::{
     AppendOutcome, EntryKind, HardState, Message, PeerStatus, ProgressState, ReadMode, Role,
@@ -101,7 +100,7 @@ fn what_was_said_to_another_replica_of_the_node_must_not_be_answered() {
     };
     let beat = || heartbeat(2, 1, 4, false).message;
     assert_eq!(answers(0, beat(), echo(7)), Ok(()));
-    // Of an older term: heard, and nothing confirmed.
+    // A heartbeat from an older term gets a response that confirms no round.
     assert_eq!(answers(0, beat(), echo(0)), Ok(()));
     assert_violates(answers(9, beat(), echo(7)), "answers");
     assert_violates(answers(0, beat(), echo(6)), "answers");
@@ -211,9 +210,9 @@ fn a_replica_that_says_of_itself_what_its_log_does_not_violates_own_word() {
         world.said(GROUP, &status)
     };
     assert_eq!(says(|_| ()), Ok(()));
-    assert_violates(says(|it| it.last = id(2, 3)), "own word");
-    assert_violates(says(|it| it.hard_state.vote = None), "own word");
-    let rolled_back = says(|it| it.configuration = Configuration::initial([NodeId(1)]));
+    assert_violates(says(|status| status.last = id(2, 3)), "own word");
+    assert_violates(says(|status| status.hard_state.vote = None), "own word");
+    let rolled_back = says(|status| status.configuration = Configuration::initial([NodeId(1)]));
     assert_violates(rolled_back, "own word");
 }
 
@@ -237,7 +236,7 @@ fn a_leader_that_counts_a_peer_beyond_what_it_said_in_this_term_or_has_violates_
     assert_violates(counts(4, 2, 1), "own word");
 }
 
-/// Node 1 leads three in term 4.
+/// Returns a three-node cluster that node 1 leads in term 4.
 fn leads() -> Invariants {
     let mut world = cluster(3);
     hard_state(&mut world, 1, 4, Some(2));
@@ -263,7 +262,7 @@ fn round(round: u64) -> Envelope {
     envelope(1, 2, 4, message)
 }
 
-/// A client asks the leader for a read point, at this time of its clock.
+/// A client asks the leader for a read index, at this time of its clock.
 fn ask(world: &mut Invariants, mode: ReadMode, now: u64) {
     let event = Event::Read {
         group: GROUP,
@@ -281,7 +280,7 @@ fn echo(round: u64) -> Message {
     }
 }
 
-/// What node 1 should say of itself in term 4.
+/// Returns the correct status of node 1 in term 4.
 fn status() -> Status {
     let mut configuration = Configuration::initial((1..=3).map(NodeId));
     configuration.index = 2;
@@ -305,7 +304,7 @@ fn status() -> Status {
     }
 }
 
-/// What a leader says of node 2.
+/// Returns a leader's replication status for node 2.
 fn peer(matched: Index, next: Index) -> PeerStatus {
     PeerStatus {
         id: replica(2),

@@ -1,5 +1,5 @@
-//! A replica answers what was asked of it, and nothing else: not what was said to the replica whose place it
-//! took, which had another log and another vote.
+//! Checks that a replica responds only to requests addressed to it. It must not respond for an earlier replica on the
+//! same node, which had a different log and vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,47 +8,47 @@ use coracle_proto::{Envelope, GroupId, Message, NodeId, ReplicaId};
 
 use super::{Check, violated};
 
-/// The round of an answer that confirms none.
+/// The round number in a response that confirms no round.
 const NO_ROUND: u64 = 0;
 
-/// What the nodes were asked in their present lives. One that was paused may answer any of it.
+/// The requests that each node has received since it started. A node that was paused may respond to any of them.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
-    nodes: BTreeMap<NodeId, BTreeMap<Asked, BTreeSet<u64>>>,
+    nodes: BTreeMap<NodeId, BTreeMap<RequestKey, BTreeSet<u64>>>,
 }
 
-/// Who was asked by whom, and what.
-type Asked = (ReplicaId, ReplicaId, Question);
+/// The two replicas involved in a request, and the request's kind.
+type RequestKey = (ReplicaId, ReplicaId, RequestKind);
 
-/// Each has a number, which the answer repeats.
+/// The kind of a request. Each request has a number that its response repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Question {
+enum RequestKind {
     /// A heartbeat, by its round.
     Alive,
     /// Entries or a snapshot; all of them have the same number.
     Append,
-    /// A read point.
+    /// A request for a read index.
     Read,
 }
 
 impl Answers {
-    /// A node receives this, for whichever replica.
+    /// Records a message that a node receives, whichever replica it is addressed to.
     pub(super) fn heard(&mut self, envelope: &Envelope) {
         let (question, number) = match &envelope.message {
-            Message::Heartbeat { round, .. } => (Question::Alive, *round),
-            Message::Quiesce { .. } | Message::Wake => (Question::Alive, NO_ROUND),
-            Message::Append { .. } | Message::Snapshot { .. } => (Question::Append, 0),
-            Message::ReadIndex { round, .. } => (Question::Read, *round),
+            Message::Heartbeat { round, .. } => (RequestKind::Alive, *round),
+            Message::Quiesce { .. } | Message::Wake => (RequestKind::Alive, NO_ROUND),
+            Message::Append { .. } | Message::Snapshot { .. } => (RequestKind::Append, 0),
+            Message::ReadIndex { round, .. } => (RequestKind::Read, *round),
             _ => return,
         };
-        if question == Question::Alive {
-            // Of an older term it is answered as well, without an echo.
+        if question == RequestKind::Alive {
+            // A request from an older term also gets a response, but without its number.
             self.ask(envelope.from, envelope.to, question, NO_ROUND);
         }
         self.ask(envelope.from, envelope.to, question, number);
     }
 
-    /// A node is told this.
+    /// Records an input event of a node.
     pub(super) fn told(&mut self, event: &Event, group: GroupId) {
         if let Event::SnapshotArrived {
             group: of,
@@ -58,32 +58,32 @@ impl Answers {
         } = event
             && *of == group
         {
-            self.ask(*from, *to, Question::Append, 0);
+            self.ask(*from, *to, RequestKind::Append, 0);
         }
     }
 
-    fn ask(&mut self, from: ReplicaId, to: ReplicaId, question: Question, number: u64) {
+    fn ask(&mut self, from: ReplicaId, to: ReplicaId, question: RequestKind, number: u64) {
         let node = self.nodes.entry(to.node).or_default();
         node.entry((to, from, question)).or_default().insert(number);
     }
 
-    /// A node stopped, and has forgotten what it was asked.
+    /// Discards the requests of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.nodes.remove(&at);
     }
 
-    /// A node sends this.
+    /// Checks that an outgoing response matches a request.
     pub(super) fn sent(&self, envelope: &Envelope) -> Check {
         let (question, number) = match &envelope.message {
-            Message::HeartbeatReply { round, .. } => (Question::Alive, *round),
-            Message::AppendReply(_) => (Question::Append, 0),
-            Message::ReadIndexReply { round, .. } => (Question::Read, *round),
+            Message::HeartbeatReply { round, .. } => (RequestKind::Alive, *round),
+            Message::AppendReply(_) => (RequestKind::Append, 0),
+            Message::ReadIndexReply { round, .. } => (RequestKind::Read, *round),
             _ => return Ok(()),
         };
         let Envelope { from, to, .. } = *envelope;
         let node = self.nodes.get(&from.node);
         let numbers = node.and_then(|node| node.get(&(from, to, question)));
-        if numbers.is_some_and(|it| it.contains(&number)) {
+        if numbers.is_some_and(|numbers| numbers.contains(&number)) {
             return Ok(());
         }
         violated(

@@ -1,5 +1,5 @@
-//! Check-quorum (thesis §6.2): a leader that hears no quorum steps down, within a bounded time of its
-//! own clock.
+//! Check-quorum (thesis §6.2): a leader that loses contact with a quorum steps down within a bounded time on its own
+//! clock.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,40 +9,40 @@ use coracle_proto::{Configuration, Envelope, Index, Instant, Message, NodeId, Re
 use super::membership::is_quorum;
 use super::{Check, violated};
 
-/// A leader looks once in an election timeout, so what it heard just after one look carries it over
-/// the next; half a timeout more is for late timers. In quarters of the election timeout.
+/// The maximum time without a quorum, in quarters of the election timeout. A leader checks once per timeout, so a
+/// message just after one check also satisfies the next. Another half timeout allows for late timers.
 const MAX_SILENT_QUARTERS: u32 = 10;
 
-/// Those who lead.
+/// Tracks each leader's contact with its peers.
 #[derive(Debug, Default)]
 pub(super) struct CheckQuorum {
     election_timeout: Duration,
-    leaders: BTreeMap<NodeId, Reign>,
+    leaders: BTreeMap<NodeId, LeaderState>,
 }
 
-/// One that leads.
+/// The state of one leader.
 #[derive(Debug)]
-struct Reign {
+struct LeaderState {
     own: ReplicaId,
     term: Term,
-    /// Its clock at its last turn.
+    /// The leader's clock at its last turn.
     now: Instant,
-    /// How long it has been leading. A pause counts as one election timeout.
+    /// The time spent as leader. A pause counts as one election timeout.
     awake: Duration,
-    /// When somebody was last heard, on that scale.
+    /// The value of `awake` when each peer's last message arrived.
     heard: BTreeMap<ReplicaId, Duration>,
-    /// Since then a quorum by this configuration is asked for. A pause begins it anew: when the
-    /// last look before it was is not known, and the next one comes a timer later.
+    /// The start of the period in which a quorum of this configuration is required. A pause restarts the period,
+    /// because the time of the leader's previous check is unknown and its next check is one timeout later.
     since: Duration,
     configuration: Index,
-    /// The group has fallen silent, and nobody has to be heard.
+    /// Whether the group is quiescent, so that no messages are expected.
     quiet: bool,
-    /// When to look next.
+    /// The time of the next check.
     next: Duration,
 }
 
 impl CheckQuorum {
-    /// With this election timeout.
+    /// Creates a checker for this election timeout.
     pub(super) fn new(election_timeout: Duration) -> Self {
         Self {
             election_timeout,
@@ -50,7 +50,7 @@ impl CheckQuorum {
         }
     }
 
-    /// A node says who leads. `now`: its clock.
+    /// Records the leader that a node reports. `now` is the node's clock.
     pub(super) fn leads(
         &mut self,
         at: NodeId,
@@ -63,7 +63,7 @@ impl CheckQuorum {
             return;
         };
         if self.leaders.get(&at).is_none_or(|reign| reign.term != term) {
-            let reign = Reign {
+            let reign = LeaderState {
                 own,
                 term,
                 now,
@@ -78,12 +78,12 @@ impl CheckQuorum {
         }
     }
 
-    /// A node stopped.
+    /// Discards the volatile state of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.leaders.remove(&at);
     }
 
-    /// A node begins a turn.
+    /// Records the start of a node's turn.
     pub(super) fn takes(&mut self, at: NodeId, now: Instant) {
         if let Some(reign) = self.leaders.get_mut(&at) {
             let passed = now.since(reign.now);
@@ -95,7 +95,7 @@ impl CheckQuorum {
         }
     }
 
-    /// In this turn it receives this, addressed to the replica that it hosts.
+    /// Records a message that the node's replica receives in the current turn.
     pub(super) fn heard(&mut self, envelope: &Envelope) {
         if let Some(reign) = self.leaders.get_mut(&envelope.to.node)
             && reign.term == envelope.term
@@ -104,7 +104,7 @@ impl CheckQuorum {
         }
     }
 
-    /// A node sends this.
+    /// Observes an outgoing message.
     pub(super) fn sent(&mut self, envelope: &Envelope) {
         let Some(reign) = self.leaders.get_mut(&envelope.from.node) else {
             return;
@@ -119,7 +119,7 @@ impl CheckQuorum {
         }
     }
 
-    /// A turn is over. `configuration`: gives the last one in the node's log.
+    /// Checks a node at the end of its turn. `configuration` returns the last configuration in the node's log.
     pub(super) fn turned(
         &mut self,
         at: NodeId,
@@ -140,7 +140,7 @@ impl CheckQuorum {
     }
 }
 
-impl Reign {
+impl LeaderState {
     fn look(&mut self, configuration: &Configuration, patience: Duration) -> Check {
         if self.configuration != configuration.index {
             self.configuration = configuration.index;

@@ -1,6 +1,7 @@
-//! An entry is committed only if it is durable on a majority (thesis §3.5), and only once it or one after it
-//! was so in its own term: one of an older term that is on a majority may still be overwritten
-//! (thesis §3.6.2, figure 3.7).
+//! Checks that a committed entry is durable on a majority (thesis §3.5).
+//!
+//! The entry, or a later one, must have reached that majority in its own term. An entry from an older term can still be
+//! overwritten even if a majority has it (thesis §3.6.2, figure 3.7).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::settings::zone_of;
 
 const NAME: &str = "commit quorum";
 
-/// Says so when an entry is first seen to be committed.
+/// Checks each entry when it is first reported as committed.
 #[derive(Debug, Default)]
 pub(super) struct CommitQuorum;
 
@@ -60,7 +61,7 @@ impl CommitQuorum {
 }
 
 impl Invariants {
-    /// The entry of a group that has just been committed is durable, with its payload, at voters of two zones.
+    /// Checks that a group's newly committed entry is durable, with its payload, on voters in two zones.
     pub fn committed_in_zones(&self, group: GroupId) -> Check {
         let Some(of) = self.groups.get(&group) else {
             return Ok(());
@@ -79,7 +80,7 @@ impl Invariants {
     }
 }
 
-/// Who counts for an entry.
+/// Counts the replicas that have an entry.
 struct Count<'a> {
     configurations: Vec<Configuration>,
     shadows: &'a BTreeMap<NodeId, Shadow>,
@@ -87,7 +88,7 @@ struct Count<'a> {
 
 impl<'a> Count<'a> {
     fn new(id: LogId, membership: &Membership, shadows: &'a BTreeMap<NodeId, Shadow>) -> Self {
-        // A leader counts by the last configuration of its log, which may not be committed yet.
+        // A leader uses the last configuration in its log, which may not be committed yet.
         let later = shadows
             .values()
             .flat_map(|shadow| shadow.asked.configurations().chain(&shadow.fleeting));
@@ -118,6 +119,6 @@ impl<'a> Count<'a> {
 
     fn has_had(&self, id: &ReplicaId, holds: impl Fn(&Image) -> bool) -> bool {
         let shadow = self.shadows.get(&id.node);
-        shadow.is_some_and(|it| it.has_had(|log| log.born == id.born && holds(log)))
+        shadow.is_some_and(|shadow| shadow.has_had(|log| log.born == id.born && holds(log)))
     }
 }

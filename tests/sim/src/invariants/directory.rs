@@ -1,5 +1,5 @@
-//! The directory as the committed log of group 0 means it: what is wanted, and what everybody who asked
-//! for a change must be told.
+//! Computes the expected cluster directory, and the expected response to each command, from the committed log of group
+//! 0.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ const NAME: &str = "directory";
 /// The committed directory.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
-    /// Its state machine was created; what stands in the log before that has no effect.
+    /// Whether the state machine was created. Earlier entries have no effect.
     created: bool,
     time: u64,
     last: Index,
     state: Arc<DirectoryState>,
-    /// By entry, the answers to its commands; `None`: it was refused.
+    /// The responses to the commands of each entry. `None` marks a rejected command.
     replies: BTreeMap<Index, Vec<Option<Vec<u8>>>>,
     steps: Steps,
     pub(super) goals: Goals,
@@ -34,7 +34,7 @@ impl Directory {
         &self.state
     }
 
-    /// The next entry of the history.
+    /// Applies the next committed entry.
     pub(super) fn committed(&mut self, entry: &Entry) -> Check {
         self.last = entry.index;
         if entry.kind != EntryKind::Normal {
@@ -74,7 +74,7 @@ impl Directory {
         Ok(reply)
     }
 
-    /// Who asked for a change was told this.
+    /// Checks the response to a directory command.
     pub(super) fn answered(&self, index: Index, outcome: &Outcome) -> Check {
         let said = match outcome {
             Outcome::Ok(reply) => Some(Some(reply.clone())),
@@ -91,7 +91,7 @@ impl Directory {
         }
     }
 
-    /// A node that has applied everything up to `applied` acts on this.
+    /// Checks the directory state of a node that has applied the log through `applied`.
     pub(super) fn shown(&self, applied: Index, state: &DirectoryState) -> Check {
         match applied != self.last || *state == *self.state {
             true => Ok(()),

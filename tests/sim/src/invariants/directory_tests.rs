@@ -1,5 +1,4 @@
-//! The invariants on the directory and on what nodes do because of it, each on a state that is known to be
-//! wrong, beside one that is right.
+//! Tests the invariants on the directory and on the nodes' resulting actions, each with a valid and an invalid state.
 
 use coracle_contract::Limits;
 use coracle_driver::WriteKind;
@@ -16,7 +15,7 @@ use super::*;
 
 const PLUGIN: Digest = Digest([7; 32]);
 
-/// A write that is asked for and durable at once.
+/// Submits a write and makes it durable at once.
 fn write(world: &mut Invariants, group: GroupId, node: u64, kind: WriteKind) -> Check {
     let write = Write {
         group,
@@ -34,7 +33,7 @@ fn host(world: &mut Invariants, group: GroupId, node: u64) {
     write(world, group, node, kind).unwrap();
 }
 
-/// The next entry of a group is on two nodes, and committed.
+/// Writes a group's next entry on two nodes and commits it.
 fn commit(world: &mut Invariants, group: GroupId, payload: bytes::Bytes) -> Check {
     let index = world.committed_entries(group) + 1;
     let entry = Entry {
@@ -52,7 +51,7 @@ fn commit(world: &mut Invariants, group: GroupId, payload: bytes::Bytes) -> Chec
     world.committed(group, NodeId(1), 1, index)
 }
 
-/// The directory has these commands.
+/// Commits these directory commands.
 fn direct(world: &mut Invariants, commands: &[DirectoryCommand]) -> Check {
     if world.committed_entries(GroupId::SYSTEM) == 0 {
         let create = Body::Create(crate::spec());
@@ -104,7 +103,7 @@ fn create(name: &str) -> [DirectoryCommand; 2] {
     ]
 }
 
-/// A cluster of three with an fsm, which these nodes have, and its group.
+/// Returns a three-node cluster with an fsm on `nodes`, and the fsm's group.
 fn with_fsm_on(nodes: &[u64]) -> (Invariants, GroupId) {
     let mut world = Invariants::new(3, 0, &Settings::default());
     (1..=3).for_each(|node| host(&mut world, GroupId::SYSTEM, node));
@@ -245,7 +244,7 @@ fn state() -> DirectoryState {
     state
 }
 
-/// What the rules say of a command after which the directory is like that.
+/// Checks a command whose effect on the directory is `change`.
 fn step(command: &DirectoryCommand, change: impl FnOnce(&mut DirectoryState)) -> Check {
     let before = state();
     let mut after = before.clone();

@@ -6,14 +6,14 @@ use coracle_proto::{ReplicaId, Term};
 
 use super::{Check, violated};
 
-/// Who led which term.
+/// The leader of each term.
 #[derive(Debug, Default)]
 pub(super) struct ElectionSafety {
     leaders: BTreeMap<Term, ReplicaId>,
 }
 
 impl ElectionSafety {
-    /// Who leads this term, if nobody was seen to lead a higher one.
+    /// Returns the leader of `term`, unless a higher term has had a leader.
     pub(super) fn leader(&self, term: Term) -> Option<ReplicaId> {
         let (last, leader) = self.leaders.last_key_value()?;
         (*last == term).then_some(*leader)

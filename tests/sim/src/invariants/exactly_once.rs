@@ -1,7 +1,7 @@
-//! Every command has one effect, with one outcome, at one index, however often it was sent. The
-//! outcomes are worked out by a second, naive state machine that applies the committed history.
-//! A restored image takes effects back, and with them what is remembered of them: a command that is sent
-//! again after that has one more.
+//! Checks that every command takes effect once, with one outcome at one index, however often it is sent.
+//!
+//! A simple reference state machine computes the expected outcomes from the committed log. A restore undoes both
+//! effects and their deduplication records, so a command that is resent afterwards takes effect again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use coracle_contract::{Digest, FailureClass};
 use coracle_driver::payload::{Batch, Body, RunHeader, decode};
 use coracle_driver::task::{Command, Outcome};
-use coracle_history::{Action, Logged, Outcome as Said};
+use coracle_history::{Action, Logged, Outcome as HistoryOutcome};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
 use super::freeze::Freeze;
@@ -19,39 +19,39 @@ use crate::client::{session_key, session_of};
 
 const NAME: &str = "exactly once";
 
-/// The one command with neither a key nor a body of its own; it has no effect.
+/// The only command with neither an idempotency key nor a unique body. It has no effect.
 const TRAP: &str = "trap";
 
-/// What the committed history means.
+/// The reference state machine for one group.
 #[derive(Debug, Default)]
 pub(super) struct ExactlyOnce {
-    /// There is a state machine: it was created, and not retired yet.
+    /// Whether the state machine was created and is not yet retired.
     runs: bool,
     retired: bool,
     freeze: Freeze,
     /// The machine keeps rows, whose sum enters the chain with every batch.
     has_rows: bool,
     state: State,
-    /// One, or one more after each image that does not know of the one before.
+    /// The effects of each command: one, plus one after each restore that undid the previous effect.
     effects: BTreeMap<Name, Vec<Effect>>,
-    /// State machines that took the place of another, or were to.
+    /// The number of attempted upgrades.
     upgrades: u64,
     refused: BTreeSet<Name>,
-    /// Entries that operators have had skipped.
+    /// The entries that operators have skipped.
     skipped: BTreeSet<Index>,
-    /// What was restored, and where.
+    /// The index and state of each restore.
     restored: Vec<(Index, State)>,
-    /// By the client of each session: where its commands had their turns, and how many it has acknowledged.
+    /// For each session's client: the indexes at which its commands ran, and how many it has acknowledged.
     turns: BTreeMap<u64, (Vec<Index>, u64)>,
-    /// All commands since it was created.
+    /// All commands since the state machine was created.
     log: Vec<(Index, u32, Command)>,
 }
 
-/// What a snapshot holds.
+/// The state that a snapshot contains.
 #[derive(Debug, Clone, Default)]
 pub(super) struct State {
     map: BTreeMap<String, String>,
-    /// Where each key has its effect, or was skipped.
+    /// The index at which each idempotency key took effect or was skipped.
     sessions: BTreeMap<[u8; 16], Index>,
 }
 
@@ -60,32 +60,32 @@ pub(super) struct State {
 pub(super) struct Effect {
     pub(super) index: Index,
     pub(super) outcome: Outcome,
-    /// Upgrades before it.
+    /// The number of earlier upgrades.
     pub(super) upgrades: u64,
-    /// It is a `get`.
+    /// Whether the command is a `get`.
     pub(super) reads: bool,
 }
 
-/// What becomes of a command at its place in the log.
+/// How a command is handled at its position in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It has its effect, here.
+    /// The command takes effect at this index.
     First(Name, Index),
-    /// It is a repetition of what has its effect there.
+    /// The command repeats one that took effect at this index.
     Again(Name, Index),
-    /// It fails.
+    /// The command traps.
     Trap,
     /// An earlier command of its session is missing.
     OutOfOrder,
-    /// It is a repetition of what its client has acknowledged.
+    /// The command repeats one whose response the client has already acknowledged.
     Forgotten,
 }
 
-/// By what a command is known.
+/// The identity of a command.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Name {
     Key([u8; 16]),
-    /// Without a key, every client's command has a body of its own.
+    /// A command without an idempotency key is identified by its unique body.
     Body(Bytes),
 }
 
@@ -99,7 +99,8 @@ impl Name {
 }
 
 impl ExactlyOnce {
-    /// The entry that this one has skipped. Who had a later one skipped had got past it.
+    /// Returns the index that `entry` skips. An earlier skip of a later index shows that a replica already got past
+    /// this one.
     pub(super) fn skips(&self, entry: &Entry) -> Option<Index> {
         let payload = decode(&entry.payload).ok()?;
         let Body::Skip { index } = payload.body else {
@@ -109,7 +110,7 @@ impl ExactlyOnce {
         (last < index && index < entry.index).then_some(index)
     }
 
-    /// What the history means without an entry, before its first one.
+    /// Returns an empty model that will skip the entry at `index` when the log is replayed.
     pub(super) fn without(&self, index: Index) -> Self {
         let mut again = Self {
             refused: self.refused.clone(),
@@ -120,8 +121,8 @@ impl ExactlyOnce {
         again
     }
 
-    /// The next entry of the history. Returns what becomes of its commands, `None` if it is the
-    /// host's, has commands or rows that `methods` judges, or there is no state machine.
+    /// Applies the next committed entry, and returns how each command is handled. Returns `None` for a host entry, for
+    /// commands or rows that `methods` checks, or if no state machine exists.
     pub(super) fn committed(
         &mut self,
         entry: &Entry,
@@ -195,7 +196,7 @@ impl ExactlyOnce {
         Ok(None)
     }
 
-    /// What became of a command.
+    /// Returns the effect of a command, if it has one.
     pub(super) fn effect(&self, fate: &Fate) -> Option<&Effect> {
         match fate {
             Fate::First(name, index) | Fate::Again(name, index) => {
@@ -206,7 +207,7 @@ impl ExactlyOnce {
         }
     }
 
-    /// What a snapshot up to this index holds.
+    /// Returns the state of a snapshot at `index`.
     pub(super) fn at(&self, index: Index) -> State {
         let mut state = State::default();
         let restored = self.restored.iter().filter(|(at, _)| *at <= index);
@@ -223,12 +224,12 @@ impl ExactlyOnce {
         restored.last().map_or(state, |(_, image)| image.clone())
     }
 
-    /// Whether the log says that the fsm is over.
+    /// Returns whether the log has retired the fsm.
     pub(super) fn is_retired(&self) -> bool {
         self.retired
     }
 
-    /// Whether a state was ever restored.
+    /// Returns whether a state was ever restored.
     pub(super) fn is_restored(&self) -> bool {
         !self.restored.is_empty()
     }
@@ -321,7 +322,7 @@ impl ExactlyOnce {
         Ok(Some(Fate::First(name, index)))
     }
 
-    /// A client was told this.
+    /// Checks the outcome that a client received.
     pub(super) fn acknowledged(&self, command: &Command, index: Index, outcome: &Outcome) -> Check {
         let text = String::from_utf8_lossy(&command.body);
         let trapped = Outcome::Failed(FailureClass::Trap);
@@ -343,7 +344,7 @@ impl ExactlyOnce {
         }
     }
 
-    /// A client was told that this is not applied.
+    /// Checks a command that was reported to its client as not applied.
     pub(super) fn refused(&mut self, command: &Command) -> Check {
         if command.body == TRAP {
             return Ok(());
@@ -361,7 +362,8 @@ impl ExactlyOnce {
         Ok(())
     }
 
-    /// What is committed, for a history of clients. What was skipped is never done, also if it is sent again.
+    /// Returns the committed commands for the history checker. A skipped command never takes effect, even if it is
+    /// resent.
     pub(super) fn log(&self, group: GroupId) -> Vec<Logged> {
         let logged = |(index, ordinal, command): &(Index, u32, Command)| Logged {
             group: group.0.to_string(),
@@ -383,14 +385,14 @@ impl ExactlyOnce {
 }
 
 impl State {
-    /// A command that is never done.
+    /// Marks a command as skipped.
     fn skip(&mut self, index: Index, command: &Command) {
         if let Some(key) = command.key {
             self.sessions.entry(key).or_insert(index);
         }
     }
 
-    /// The commands that the simulator's clients use, as `NativeKv` means them. `None`: no effect.
+    /// Applies a client command with the semantics of `NativeKv`. Returns `None` if it has no effect.
     fn apply(&mut self, index: Index, command: &Command) -> Option<Outcome> {
         let text = String::from_utf8_lossy(&command.body);
         if text == TRAP {
@@ -411,16 +413,16 @@ impl State {
             None => self.map.remove(key),
         };
         Some(match results.outcome {
-            Said::Done => Outcome::Ok(Vec::new()),
-            Said::Value(value) => Outcome::Ok(value.into_bytes()),
-            Said::Missing => Outcome::Refused(b"no such key".to_vec()),
-            Said::Mismatch => Outcome::Refused(b"cas failed".to_vec()),
-            Said::NotANumber => Outcome::Refused(b"not a number".to_vec()),
+            HistoryOutcome::Done => Outcome::Ok(Vec::new()),
+            HistoryOutcome::Value(value) => Outcome::Ok(value.into_bytes()),
+            HistoryOutcome::Missing => Outcome::Refused(b"no such key".to_vec()),
+            HistoryOutcome::Mismatch => Outcome::Refused(b"cas failed".to_vec()),
+            HistoryOutcome::NotANumber => Outcome::Refused(b"not a number".to_vec()),
         })
     }
 }
 
-/// The value alone: what `get` answers begins with the version of the state machine.
+/// Strips the state machine's version prefix from the outcome of a `get`.
 fn unversioned(text: &str, outcome: &Outcome) -> Outcome {
     match outcome {
         Outcome::Ok(value) if text.starts_with("get ") => {

@@ -1,10 +1,11 @@
-//! ReadIndex (thesis §6.4) and leases (§6.4.1): a leader grants a read only after a quorum has answered a
-//! heartbeat that was sent after the read was asked for, or, if the reader is content with that,
-//! while a quorum keeps its promise to help nobody else. Whoever told somebody to campaign has no
-//! promise left in that term.
+//! Checks ReadIndex (thesis §6.4) and lease reads (§6.4.1).
 //!
-//! The check follows what a node is told and says. Where only the node knows what became of a
-//! message it assumes what permits more.
+//! A leader may grant a read only after a quorum has acknowledged a heartbeat sent after the read request. A lease read
+//! may also be granted while a quorum has promised not to vote for another candidate. A leader that starts a leadership
+//! transfer loses its lease for that term.
+//!
+//! The check sees only a node's inputs and outputs. If it cannot tell how a node handled a message, it assumes the more
+//! permissive case.
 
 use std::collections::BTreeMap;
 
@@ -14,45 +15,45 @@ use coracle_proto::{Configuration, Envelope, Instant, Message, NodeId, ReadMode,
 use super::membership::is_quorum;
 use super::{Check, violated};
 
-/// Reads and rounds of one node and term that are remembered. Whoever asked before them may read.
+/// The maximum number of reads and rounds tracked per node and term. Older reads are not checked.
 const MAX_REMEMBERED: usize = 2000;
 
-/// The reads that wait, and what the leaders were told.
+/// Tracks pending reads and the acknowledgements that leaders have received.
 #[derive(Debug, Default)]
 pub(super) struct FreshReads {
-    nodes: BTreeMap<NodeId, Reign>,
+    nodes: BTreeMap<NodeId, LeaderState>,
 }
 
-/// One node in one term of its present life.
+/// The state of one node in one term, since the node last started.
 #[derive(Debug, Default)]
-struct Reign {
+struct LeaderState {
     term: Term,
-    /// Counts its turns.
+    /// The number of turns that the node has taken.
     turn: u64,
     now: Instant,
-    /// How each read was asked for, and in which turn.
+    /// The mode of each read, and the turn in which it was requested.
     asked: BTreeMap<Reader, (ReadMode, u64)>,
     /// In which turn each round of heartbeats was first sent, and when.
     rounds: BTreeMap<u64, (u64, Instant)>,
     /// The last round that each peer has answered.
     echoes: BTreeMap<ReplicaId, u64>,
-    /// Until when each peer helps nobody else.
+    /// The time until which each peer has promised not to vote for another candidate.
     promises: BTreeMap<ReplicaId, Instant>,
-    /// In this turn it first told somebody to campaign.
+    /// The turn in which the leader first told a peer to campaign.
     let_go: Option<u64>,
 }
 
-/// Who reads.
+/// The origin of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reader {
     /// A client of this node.
     Local(WaiterId),
-    /// Another replica, by its own number.
+    /// Another replica, with its request number.
     Peer(ReplicaId, u64),
 }
 
 impl FreshReads {
-    /// A node that is in `term` begins a turn.
+    /// Records the start of a turn of a node in `term`.
     pub(super) fn takes(&mut self, at: NodeId, now: Instant, term: Term) {
         let reign = self.nodes.entry(at).or_default();
         reign.enter(term);
@@ -60,14 +61,14 @@ impl FreshReads {
         reign.now = now;
     }
 
-    /// In this turn a client asks it for a read point.
+    /// Records a client's request for a read index.
     pub(super) fn told(&mut self, at: NodeId, waiter: WaiterId, mode: ReadMode) {
         if let Some(reign) = self.nodes.get_mut(&at) {
             reign.ask(Reader::Local(waiter), mode);
         }
     }
 
-    /// In this turn it receives this, addressed to the replica that it hosts.
+    /// Records a message that the node's replica receives in the current turn.
     pub(super) fn heard(&mut self, envelope: &Envelope) {
         let Envelope { from, to, term, .. } = *envelope;
         let Some(reign) = self.nodes.get_mut(&to.node) else {
@@ -87,12 +88,12 @@ impl FreshReads {
         }
     }
 
-    /// A node stopped, and has forgotten what it was told.
+    /// Discards the volatile state of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.nodes.remove(&at);
     }
 
-    /// A node sends this. `configuration`: gives the one that it counts by, if that is sure.
+    /// Checks an outgoing message. `configuration` returns the sender's active configuration, if that is certain.
     pub(super) fn sent(
         &mut self,
         envelope: &Envelope,
@@ -125,7 +126,7 @@ impl FreshReads {
         }
     }
 
-    /// A leader lets a client of its node read.
+    /// Checks a read that a leader grants to a local client.
     pub(super) fn granted(
         &mut self,
         leader: ReplicaId,
@@ -139,7 +140,7 @@ impl FreshReads {
     }
 }
 
-impl Reign {
+impl LeaderState {
     fn enter(&mut self, term: Term) {
         if term > self.term {
             let (turn, now) = (self.turn, self.now);
@@ -166,8 +167,8 @@ impl Reign {
         reader: Reader,
         configuration: impl FnOnce() -> Option<Configuration>,
     ) -> Check {
-        // It is not forgotten: a peer's question may arrive several times, and only the core knows whether
-        // one of them still waits.
+        // Keep the record: a peer's request may arrive several times, and only the core knows whether a copy is still
+        // pending.
         let Some((mode, asked)) = self.asked.get(&reader).copied() else {
             return Ok(());
         };

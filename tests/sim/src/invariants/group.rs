@@ -18,7 +18,7 @@ use super::leader_completeness::LeaderCompleteness;
 use super::log_matching::LogMatching;
 use super::membership::{self, Membership};
 use super::outcome_chain::OutcomeChain;
-use super::own_word::OwnWord;
+use super::own_word::ReportedStatus;
 use super::pre_vote::PreVote;
 use super::shadow::Shadow;
 use super::state_machine_safety::StateMachineSafety;
@@ -48,15 +48,15 @@ pub(super) struct GroupInvariants {
     pub(super) witness: Witness,
     pub(super) answers: Answers,
     pub(super) fresh_reads: FreshReads,
-    pub(super) own_word: OwnWord,
-    /// Nodes whose configuration changes in their turn: nobody sees by which one they count.
+    pub(super) own_word: ReportedStatus,
+    /// The nodes whose configuration changes during their turn, so that the active one is uncertain.
     pub(super) changing: BTreeSet<NodeId>,
     /// Nodes that have removed their replica in their last turn.
     pub(super) removing: BTreeSet<NodeId>,
 }
 
 impl GroupInvariants {
-    /// Returns what nobody knew before.
+    /// Checks a node's commit index. Returns the entries that were not known to be committed before.
     pub(super) fn committed(
         &mut self,
         at: NodeId,
@@ -76,7 +76,7 @@ impl GroupInvariants {
         Ok(news)
     }
 
-    /// What committed entries mean to the state machine of an fsm.
+    /// Applies committed entries to the reference model of an fsm.
     pub(super) fn mean(
         &mut self,
         news: &[Entry],
@@ -92,7 +92,7 @@ impl GroupInvariants {
         Ok(())
     }
 
-    /// An entry was skipped by another: what came since then means something else.
+    /// Recomputes the model after an entry was skipped, because all later outcomes may change.
     fn skip(
         &mut self,
         index: Index,
@@ -115,7 +115,8 @@ impl GroupInvariants {
         };
         shadow.fleeting.clear();
         self.changing.remove(&at);
-        // The next replica is another member, whose terms begin anew. What the last one sent in its turn is judged by now.
+        // The next replica is a new member, whose terms start over. The previous replica's messages have been checked
+        // by now.
         if self.removing.remove(&at) {
             self.fresh_reads.crashed(at);
             self.own_word.crashed(at);
@@ -139,7 +140,7 @@ impl GroupInvariants {
             let Event::Received(envelopes) = event else {
                 continue;
             };
-            for envelope in envelopes.iter().filter(|it| it.group == id) {
+            for envelope in envelopes.iter().filter(|envelope| envelope.group == id) {
                 self.answers.heard(envelope);
                 if !log.hosted || envelope.to.born != log.born {
                     continue;
@@ -164,7 +165,8 @@ impl GroupInvariants {
         self.check_quorum.turned(at, configuration)
     }
 
-    /// A node has a read point for its client. Only a leader answers for it; a follower has heard it from one.
+    /// Checks a read index that a node gives to its client. Only leaders are checked, because a follower gets the index
+    /// from its leader.
     pub(super) fn read_ready(&mut self, at: NodeId, waiter: WaiterId) -> Check {
         let Some(shadow) = self.shadows.get(&at) else {
             return Ok(());
@@ -179,7 +181,7 @@ impl GroupInvariants {
         }
     }
 
-    /// A node adds the configuration at `index` to its log.
+    /// Checks a configuration that a node appends at `index`.
     pub(super) fn added(&self, at: NodeId, shadow: &Shadow, index: Index) -> Check {
         let log = &shadow.asked;
         let term = log.hard_state.term;
@@ -187,7 +189,10 @@ impl GroupInvariants {
         let Some(leader) = leader.filter(|leader| leader.node == at) else {
             return Ok(());
         };
-        let mut before = log.configurations().rev().filter(|it| it.index < index);
+        let mut before = log
+            .configurations()
+            .rev()
+            .filter(|configuration| configuration.index < index);
         let before = before
             .next()
             .or_else(|| self.membership.at(log.floor.index));
@@ -209,7 +214,7 @@ impl GroupInvariants {
             .try_for_each(|needed| membership::added(leader, index, needed, before, &self.shadows))
     }
 
-    /// A node wants a term written, that was `before`, and perhaps a vote for itself in it.
+    /// Checks a write that changes a node's term from `before`, possibly with a vote for itself.
     pub(super) fn candidacy(&mut self, at: NodeId, before: Term) -> Check {
         let (Some(pre_vote), Some(shadow)) = (&mut self.pre_vote, self.shadows.get(&at)) else {
             return Ok(());
@@ -242,7 +247,7 @@ impl GroupInvariants {
     }
 }
 
-/// Gives the configuration by which a node counts.
+/// Provides the configuration that a node uses for quorums.
 pub(super) fn counts(
     shadows: &BTreeMap<NodeId, Shadow>,
     membership: &Membership,
@@ -251,7 +256,7 @@ pub(super) fn counts(
     move || in_force(shadows.get(&at)?, membership)
 }
 
-/// The last configuration in the log of a node, committed or not.
+/// Returns the last configuration in the log of a node, committed or not.
 fn in_force(shadow: &Shadow, membership: &Membership) -> Option<Configuration> {
     let log = &shadow.asked;
     let committed = || membership.at(log.floor.index).cloned();

@@ -15,13 +15,13 @@ pub(super) struct LeaderCompleteness {
 }
 
 impl LeaderCompleteness {
-    /// A node in `term` knows that `last` is committed.
+    /// Records that a node in `term` knows that `last` is committed.
     pub(super) fn committed(&mut self, term: Term, last: LogId) {
         let known = self.committed.entry(term).or_insert(last);
         *known = (*known).max(last);
     }
 
-    /// A node was elected with this log.
+    /// Checks the log of a newly elected leader.
     pub(super) fn elected(&self, term: Term, at: NodeId, log: &Image) -> Check {
         let lower = self.committed.range(..term).map(|(_, last)| *last);
         let Some(last) = lower.max() else {

@@ -17,7 +17,7 @@ pub(super) struct LogMatching {
 }
 
 impl LogMatching {
-    /// A node asks for this write, which `shadow` has taken in already.
+    /// Checks a write, which has already been applied to `shadow`.
     pub(super) fn written(&mut self, at: NodeId, shadow: &Shadow, kind: &WriteKind) -> Check {
         let WriteKind::Append { entries, .. } = kind else {
             return Ok(());
@@ -34,7 +34,7 @@ impl LogMatching {
     }
 
     pub(super) fn entry(&mut self, at: NodeId, entry: &Entry, before: Term) -> Check {
-        // A witness keeps no commands; that nobody else lacks one shows when it is applied.
+        // A witness stores no payloads. A missing payload on another replica is detected when the entry is applied.
         if entry.kind == EntryKind::Normal && entry.payload.is_empty() {
             return Ok(());
         }

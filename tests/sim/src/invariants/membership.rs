@@ -1,5 +1,5 @@
-//! Configurations (thesis §4): the committed ones are the same everywhere, each differs from the one
-//! before it in a way that keeps their majorities overlapping, and only who is hosted speaks.
+//! Checks configurations (thesis §4): all replicas commit the same ones, the majorities of consecutive ones overlap,
+//! and only hosted replicas send messages.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ impl Membership {
         }
     }
 
-    /// A node says that this configuration is committed.
+    /// Checks a configuration that a node reports as committed.
     pub(super) fn committed(&mut self, at: NodeId, configuration: &Configuration) -> Check {
         let index = configuration.index;
         let first = self.committed.entry(index);
@@ -48,19 +48,19 @@ impl Membership {
         Ok(())
     }
 
-    /// The configuration in force at `index`, as far as is committed.
+    /// Returns the committed configuration that applies at `index`.
     pub(super) fn at(&self, index: Index) -> Option<&Configuration> {
         let mut before = self.committed.range(..=index);
         before.next_back().map(|(_, configuration)| configuration)
     }
 
-    /// The last one that is committed.
+    /// Returns the last committed configuration.
     pub(super) fn last(&self) -> Configuration {
         let last = self.committed.last_key_value();
         last.map(|(_, last)| last.clone()).unwrap_or_default()
     }
 
-    /// An administrator was told that this is a committed configuration.
+    /// Checks that the index reported for a membership change contains a committed configuration.
     pub(super) fn changed(&self, index: Index) -> Check {
         match self.committed.contains_key(&index) {
             true => Ok(()),
@@ -72,7 +72,7 @@ impl Membership {
     }
 }
 
-/// A message comes from the replica that the node hosts, durably, and from no other.
+/// Checks that a message comes from the replica that the node durably hosts.
 pub(super) fn sent(envelope: &Envelope, shadow: &Shadow) -> Check {
     let (from, durable) = (envelope.from, &shadow.durable);
     if durable.hosted && durable.born == from.born {
@@ -82,8 +82,8 @@ pub(super) fn sent(envelope: &Envelope, shadow: &Shadow) -> Check {
     violated(NAME, format!("{from} speaks, but hosted is {hosted:?}"))
 }
 
-/// A leader adds a configuration only when the one before it is committed, and an entry of its own
-/// term (Ongaro 2015): `needed` is one of these, `configuration` counts for it.
+/// Checks that a leader appends a configuration only after committing both the previous one and an entry of its own
+/// term (Ongaro 2015). `needed` is one of those entries, and `configuration` defines its quorum.
 pub(super) fn added(
     leader: ReplicaId,
     added: Index,
@@ -104,15 +104,15 @@ pub(super) fn added(
     )
 }
 
-/// Whether `holders` are a majority of both halves.
+/// Returns whether the replicas that satisfy `holds` are a majority of both halves of a joint configuration.
 pub(super) fn is_quorum(configuration: &Configuration, holds: impl Fn(&ReplicaId) -> bool) -> bool {
     [&configuration.voters, &configuration.outgoing]
         .iter()
         .all(|half| half.is_empty() || half.iter().filter(|id| holds(id)).count() > half.len() / 2)
 }
 
-/// Whether any majority of the one meets any of the other: voters differ by one, or one side is
-/// joint and has the other as a half.
+/// Returns whether all majorities of two configurations intersect. They do if the voters differ by one, or if one
+/// configuration is joint and has the other as a half.
 fn overlap(one: &Configuration, other: &Configuration) -> bool {
     let halves = |configuration: &Configuration| {
         let Configuration {

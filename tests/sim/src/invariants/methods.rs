@@ -1,7 +1,9 @@
-//! What the committed history means to a machine with methods, by other code than the product's: the outcome of each
-//! command, the timers and rows behind each entry, and every event. Replicas, clients, watchers and waiters are held to that.
+//! An independent reference model of a state machine with methods. From the committed log it computes each command's
+//! outcome, the timers and rows after each entry, and every event. Replicas, clients, watchers and waiters are checked
+//! against the model.
 //!
-//! It calls one command at a time and undoes it by a copy, keeps its timers in a list, and forgets no event.
+//! For simplicity, the model runs one command at a time on a copy of the state, keeps timers in a list, and retains all
+//! events.
 
 mod checks;
 mod rows;
@@ -20,59 +22,59 @@ use rows::{Rows, Totals};
 pub(super) use state::is_set;
 use state::{State, Timer};
 
-/// How the commands begin that are judged here. All others use only keys that these leave alone, and have no effects.
+/// The prefix of the commands that this model checks. Other commands use separate keys and produce no effects.
 pub(crate) const PREFIX: &str = "note ";
 
-/// An entry fires no more timers once so many were undone (`docs/reference/limits.md`).
+/// The number of undone timers after which an entry fires no more (`docs/reference/limits.md`).
 const MAX_UNDONE: usize = 16;
 
-/// The most timers that one entry fires.
+/// The maximum number of timers that one entry fires.
 const MAX_FIRED: usize = 2048;
 
-/// What an event counts beside its bytes (`docs/reference/limits.md`).
+/// The bytes charged per event in addition to its contents (`docs/reference/limits.md`).
 const EVENT_OVERHEAD: usize = 96;
 
-/// The meanings of all groups of a run.
+/// The reference models of all groups in a run.
 #[derive(Debug, Default)]
-pub(crate) struct Meanings {
-    groups: BTreeMap<GroupId, Meaning>,
-    /// What users keep of snapshots.
+pub(crate) struct MethodModels {
+    groups: BTreeMap<GroupId, MethodModel>,
+    /// The state in each exported snapshot.
     images: BTreeMap<Digest, State>,
 }
 
-/// The meaning of one group's history, as far as it was read.
+/// The reference model of one group.
 #[derive(Debug, Default)]
-pub(crate) struct Meaning {
-    /// How many entries that is.
+pub(crate) struct MethodModel {
+    /// The number of entries applied to the model.
     read: usize,
     skipped: BTreeSet<Index>,
     is_created: bool,
-    /// None before it is created, and once it is retired.
+    /// The machine's spec. `None` before the fsm is created and after it is retired.
     spec: Option<MachineSpec>,
     time: u64,
     members: Configuration,
     state: State,
-    /// The rows as they were last added up, because most entries change none.
+    /// The cached totals and the rows that they were computed from. Most entries change no rows.
     summed: (Rows, Totals),
     /// Timers that have fired without success since the last upgrade.
     failed: u64,
-    /// Each at its number.
+    /// All events, indexed by sequence number.
     events: Vec<Event>,
-    /// The number of the oldest that replicas must have, and the bytes from there on.
+    /// The number of the oldest event that replicas must retain, and the total bytes from that event on.
     kept: (usize, u64),
-    /// That number behind each entry at which there is a machine.
+    /// The oldest retained event after each entry at which the machine exists.
     oldest: BTreeMap<Index, usize>,
     freeze: Freeze,
-    /// The upgrades and restores.
+    /// The indexes of upgrades and restores.
     stirs: Vec<Index>,
-    /// Behind each entry at which there is a machine.
+    /// The expected tables after each entry at which the machine exists.
     tables: BTreeMap<Index, Tables>,
-    /// What they were before a skip, from the skipped entry up to the one that did it. A replica that has not heard of the
-    /// skip yet may come that way, and begins again when it does.
+    /// The tables as computed before a skip, from the skipped entry to the skip entry. A replica that has not seen the
+    /// skip may pass through these states, and starts over when it does.
     disputed: BTreeMap<Index, Vec<Tables>>,
-    /// Of each command, wherever it was called. None: a success with a random result.
+    /// The outcome of each command at each index where it ran. `None` is a success with a random result.
     outcomes: BTreeMap<(String, Index), Option<Outcome>>,
-    /// Where each key was used up.
+    /// The index at which each idempotency key was consumed.
     used: BTreeSet<([u8; 16], Index)>,
 }
 
@@ -80,11 +82,11 @@ pub(crate) struct Meaning {
 struct Event {
     index: Index,
     time: u64,
-    /// Its topic and data; none for a reset, which takes a number too.
+    /// The topic and data, or `None` for a reset, which also takes a sequence number.
     said: Option<(String, String)>,
 }
 
-/// What a replica shows of its tables.
+/// The summary that a replica reports of its tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Tables {
     pending: u64,
@@ -103,15 +105,15 @@ impl Event {
     }
 }
 
-impl Meanings {
-    /// That of all that is known to be committed in a group.
-    pub(crate) fn of(&mut self, invariants: &Invariants, group: GroupId) -> &Meaning {
+impl MethodModels {
+    /// Returns a group's model, updated with all entries known to be committed.
+    pub(crate) fn of(&mut self, invariants: &Invariants, group: GroupId) -> &MethodModel {
         let meaning = self.groups.entry(group).or_default();
         meaning.read_on(invariants, group, Index::MAX, &self.images);
         meaning
     }
 
-    /// A user has a snapshot of this group up to `last`.
+    /// Records an exported snapshot of this group at `last`.
     pub(crate) fn exported(
         &mut self,
         invariants: &Invariants,
@@ -119,20 +121,25 @@ impl Meanings {
         (image, last): (Digest, Index),
     ) {
         let skipped = self.of(invariants, group).skipped.clone();
-        let mut then = Meaning::without(skipped);
+        let mut then = MethodModel::without(skipped);
         then.read_on(invariants, group, last, &self.images);
         self.images.insert(image, then.state);
     }
 
-    /// A timer of this group that is due at this time, as far as its history was read.
+    /// Returns a timer that is due at `time`, according to the entries modelled so far.
     pub(crate) fn due_at(&self, group: GroupId, time: u64) -> Option<&str> {
-        let meaning = self.groups.get(&group).filter(|it| it.spec.is_some())?;
+        let meaning = self
+            .groups
+            .get(&group)
+            .filter(|model| model.spec.is_some())?;
         let first = meaning.state.pending().next();
-        first.filter(|it| it.ready <= time).map(|it| &*it.command)
+        first
+            .filter(|timer| timer.ready <= time)
+            .map(|timer| &*timer.command)
     }
 }
 
-impl Meaning {
+impl MethodModel {
     fn without(skipped: BTreeSet<Index>) -> Self {
         Self {
             skipped,
@@ -181,7 +188,7 @@ impl Meaning {
             let pending = self.state.pending().count();
             let tables = Tables {
                 pending: pending as u64,
-                next: self.state.pending().next().map(|it| it.ready),
+                next: self.state.pending().next().map(|timer| timer.ready),
                 dormant: (self.state.timers.len() - pending) as u64,
                 failed: self.failed,
                 events: self.events.len() as u64,
@@ -223,7 +230,7 @@ impl Meaning {
         }
     }
 
-    /// Has the history read again, without the entry at `index`.
+    /// Resets the model so that the log is replayed without the entry at `index`.
     fn skip(&mut self, index: Index) {
         let mut before = std::mem::take(self);
         before.skipped.insert(index);
@@ -233,7 +240,7 @@ impl Meaning {
         }
     }
 
-    /// Returns true if a replica may have come to this entry with another that was skipped later.
+    /// Returns true if a replica may have reached `index` by applying an entry that was later skipped.
     pub(crate) fn is_disputed(&self, index: Index) -> bool {
         self.disputed.contains_key(&index)
     }
@@ -253,14 +260,14 @@ impl Meaning {
     fn go_on(&mut self, index: Index, spec: MachineSpec) {
         self.begin(spec);
         self.state.forget_dormant_members();
-        (self.state.timers.iter_mut()).for_each(|it| it.is_dormant = false);
+        (self.state.timers.iter_mut()).for_each(|timer| timer.is_dormant = false);
         self.failed = 0;
         self.stirs.push(index);
     }
 
     fn configure(&mut self, members: Configuration) {
         self.members = members;
-        let hears = self.spec.as_ref().is_some_and(|it| is_set(it, "hooks"));
+        let hears = self.spec.as_ref().is_some_and(|spec| is_set(spec, "hooks"));
         if hears && self.members.outgoing.is_empty() {
             self.state.cancel("on_members");
             self.state.set(&self.members_call(), self.time, self.time);
@@ -269,7 +276,8 @@ impl Meaning {
 
     fn members_call(&self) -> String {
         let members = &self.members;
-        let nodes = |of: &BTreeSet<ReplicaId>| Vec::from_iter(of.iter().map(|it| it.node.0));
+        let nodes =
+            |of: &BTreeSet<ReplicaId>| Vec::from_iter(of.iter().map(|replica| replica.node.0));
         let arguments = serde_json::json!({
             "index": members.index,
             "learners": nodes(&members.learners),
@@ -287,7 +295,7 @@ impl Meaning {
                 continue;
             }
             let place = (command, index);
-            // Two tries in one batch are one call.
+            // Two attempts in the same batch run only once.
             let outcome = match self.outcomes.get(&place) {
                 Some(outcome) => outcome.clone(),
                 None if self.skipped.contains(&index) => Some(Outcome::Skipped),
@@ -303,14 +311,16 @@ impl Meaning {
         }
     }
 
-    /// Fires the timers that are due. With a `least_step`, what they set counts as set at their own time, as without any delay.
+    /// Fires the due timers. With `least_step`, a timer that they set counts as set at their due time, as if they had
+    /// not been delayed.
     fn fire(&mut self, index: Index, spec: &MachineSpec, least_step: Option<u64>) {
         let (before, mut overdue) = (self.state.timers_set, BTreeSet::new());
         let mut undone = 0;
         for _ in 0..MAX_FIRED {
-            let may_fire = |it: &&Timer| it.number <= before || overdue.contains(&it.number);
+            let may_fire =
+                |timer: &&Timer| timer.number <= before || overdue.contains(&timer.number);
             let first = self.state.pending().find(may_fire).cloned();
-            let Some(mut timer) = first.filter(|it| it.ready <= self.time) else {
+            let Some(mut timer) = first.filter(|timer| timer.ready <= self.time) else {
                 return;
             };
             self.state.cancel(&timer.command);
@@ -335,7 +345,7 @@ impl Meaning {
         }
     }
 
-    /// Also answers whether the product has to undo it.
+    /// Runs a command. Returns its outcome, and whether the product must undo it.
     fn call(
         &mut self,
         index: Index,
@@ -348,7 +358,7 @@ impl Meaning {
                 (done.events.into_iter()).for_each(|said| self.emit(index, Some(said)));
                 self.state.timers_set = done.state.timers_set;
                 self.state.rows = done.state.rows;
-                (done.result.map(|it| Outcome::Ok(it.into())), false)
+                (done.result.map(|result| Outcome::Ok(result.into())), false)
             }
             Err((outcome, is_undone)) => (Some(outcome), is_undone),
         }

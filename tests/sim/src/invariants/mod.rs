@@ -1,5 +1,7 @@
-//! What must hold at every moment of every run, one file each. They see what the nodes ask for
-//! (writes, messages, tasks) and what became durable, never the nodes' own opinion of it.
+//! The invariants that must hold at every step of every run, one per file.
+//!
+//! They observe the nodes' outputs (writes, messages and tasks) and what became durable, and do not trust the nodes'
+//! internal state. "Thesis" refers to Ongaro's dissertation on Raft.
 
 pub mod access;
 mod acknowledged;
@@ -68,12 +70,12 @@ use stickiness::Stickiness;
 
 use crate::settings::Settings;
 
-/// Something that must never happen has happened.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which invariant.
+    /// The name of the invariant.
     pub invariant: &'static str,
-    /// With the values.
+    /// A description that includes the offending values.
     pub detail: String,
 }
 
@@ -83,7 +85,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Whether an invariant holds.
+/// The result of checking an invariant.
 pub type Check = Result<(), Violation>;
 
 /// A violation of this invariant.
@@ -97,21 +99,21 @@ pub fn violated(invariant: &'static str, detail: impl Into<String>) -> Check {
 /// The invariants of all groups of one run.
 #[derive(Debug, Default)]
 pub struct Invariants {
-    /// The first nodes of the cluster have the ids from 1 to this.
+    /// The number of initial nodes, whose ids start at 1.
     founders: u64,
-    /// And all that there may be to this.
+    /// The highest possible node id.
     nodes: u64,
     election_timeout: Duration,
     pre_vote: bool,
     groups: BTreeMap<GroupId, GroupInvariants>,
-    /// What group 0 says.
+    /// The model of the cluster directory (group 0).
     directory: Directory,
-    /// What users keep of snapshots.
+    /// The state in each exported snapshot.
     images: BTreeMap<Digest, exactly_once::State>,
 }
 
 impl Invariants {
-    /// Those of a cluster of `nodes` voters and `spares` that may be added, with these settings.
+    /// Creates the invariants for a cluster of `nodes` voters and `spares` nodes that may be added.
     pub fn new(nodes: u64, spares: u64, settings: &Settings) -> Self {
         let mut invariants = Self {
             founders: nodes,
@@ -124,7 +126,7 @@ impl Invariants {
         invariants
     }
 
-    /// A group begins with these voters, and a log right above `base`.
+    /// Registers a group with these voters, whose log starts after `base`.
     pub fn begin(
         &mut self,
         group: GroupId,
@@ -144,23 +146,23 @@ impl Invariants {
         self.groups.insert(group, invariants);
     }
 
-    /// All groups that there ever were.
+    /// Returns all groups, including removed ones.
     pub fn groups(&self) -> Vec<GroupId> {
         self.groups.keys().copied().collect()
     }
 
-    /// What the directory says, as far as is committed.
+    /// Returns the committed state of the cluster directory.
     pub fn directory(&self) -> &Arc<DirectoryState> {
         self.directory.state()
     }
 
-    /// The groups of the fsms that are wanted.
+    /// Returns the groups of the active fsms.
     pub fn fsms(&self) -> Vec<GroupId> {
         let fsms = self.directory().fsms.values().filter(|fsm| !fsm.retiring);
         fsms.map(|fsm| fsm.group).collect()
     }
 
-    /// The nodes of the cluster, on their way out or not.
+    /// Returns the cluster's nodes, including those that are leaving.
     pub fn nodes(&self) -> Vec<NodeId> {
         let known = &self.directory().members.nodes;
         match known.is_empty() {
@@ -169,7 +171,7 @@ impl Invariants {
         }
     }
 
-    /// A node stops for good, and says that it was removed from the cluster.
+    /// Checks a node that stops permanently because it believes that it was removed.
     pub fn left(&self, at: NodeId) -> Check {
         let nodes = &self.directory().members.nodes;
         if nodes.is_empty() || nodes.contains_key(&at) {
@@ -178,8 +180,8 @@ impl Invariants {
                 format!("{at} leaves, but is a node of the cluster"),
             );
         }
-        // A learner or witness may have been added by a leader that had not heard of the removal. Nobody
-        // misses a learner, and a witness only if the others are no majority.
+        // A leader that had not seen the removal may have added the node as a learner or witness. A learner is never
+        // needed, and a witness only if the other members are not a majority.
         let counts = |group: &GroupId| {
             let Configuration {
                 voters,
@@ -199,7 +201,7 @@ impl Invariants {
         }
     }
 
-    /// Whether a group is that of an fsm that is wanted.
+    /// Returns whether a group belongs to an active fsm.
     pub fn is_wanted(&self, group: GroupId) -> bool {
         let mut fsms = self.directory().fsms.values();
         fsms.any(|fsm| fsm.group == group && !fsm.retiring)
@@ -209,20 +211,20 @@ impl Invariants {
         self.groups.get_mut(&group)
     }
 
-    /// A node begins a turn at this time of its clock, with these events.
+    /// Records the start of a node's turn, with its clock and its input events.
     pub fn takes(&mut self, at: NodeId, now: Instant, events: &[Event]) {
         for (id, group) in &mut self.groups {
             group.takes(*id, at, now, events);
         }
     }
 
-    /// What a node wanted to write and who leads is said, what it sends is not.
+    /// Checks a node's turn after its writes and leaders were recorded, but before its messages are.
     pub fn turned(&mut self, at: NodeId) -> Check {
         let mut groups = self.groups.values_mut();
         groups.try_for_each(|group| group.turned(at))
     }
 
-    /// A node says who leads.
+    /// Checks the leader that a node reports.
     pub fn leader(
         &mut self,
         group: GroupId,
@@ -247,7 +249,7 @@ impl Invariants {
         }
     }
 
-    /// A node asks for a write.
+    /// Checks a write that a node submits.
     pub fn written(&mut self, at: NodeId, write: &Write) -> Check {
         let directory = Arc::clone(self.directory());
         let Some(group) = self.of(write.group) else {
@@ -282,7 +284,7 @@ impl Invariants {
                 group.added(at, shadow, configuration.index)?;
             }
         }
-        // What it sends in this turn may still be from the replica before.
+        // Messages sent in this turn may still come from the previous replica.
         if let WriteKind::Host { .. } = write.kind {
             group.changing.insert(at);
         }
@@ -294,7 +296,7 @@ impl Invariants {
         group.log_matching.written(at, shadow, &write.kind)
     }
 
-    /// The oldest so many writes of a node are durable.
+    /// Records that a node's oldest pending writes are durable.
     pub fn durable(&mut self, at: NodeId, writes: &[Write]) {
         for write in writes {
             let group = self.groups.get_mut(&write.group);
@@ -304,14 +306,14 @@ impl Invariants {
         }
     }
 
-    /// Last index of the log that a node asked for.
+    /// Returns the last index of a node's log, including pending writes.
     pub fn last_index(&self, group: GroupId, at: NodeId) -> Index {
         let group = self.groups.get(&group);
         let shadow = group.and_then(|group| group.shadows.get(&at));
         shadow.map_or(0, |shadow| shadow.asked.last().index)
     }
 
-    /// A node stopped; these writes may or may not be durable.
+    /// Records that a node stopped. `writes` may or may not be durable.
     pub fn crashed(&mut self, at: NodeId, writes: &[Write]) {
         for (id, group) in &mut self.groups {
             if let Some(shadow) = group.shadows.get_mut(&at) {
@@ -322,7 +324,7 @@ impl Invariants {
         }
     }
 
-    /// A node started again and found this, or nothing, of a group.
+    /// Checks the state that a restarted node recovered for a group.
     pub fn recovered(
         &mut self,
         group: GroupId,
@@ -335,12 +337,12 @@ impl Invariants {
         }
     }
 
-    /// A node stopped or did not start, like this, after its disk had been treated like that.
+    /// Checks that the injected disk faults explain why a node stopped or failed to start.
     pub fn stopped(&self, at: NodeId, harms: &BTreeSet<Harm>, refusal: &Refusal) -> Check {
         refusal::refused(at, harms, refusal)
     }
 
-    /// A node sends a message.
+    /// Checks an outgoing message.
     pub fn sent(&mut self, envelope: &Envelope) -> Check {
         let Some(group) = self.of(envelope.group) else {
             return Ok(());
@@ -363,7 +365,7 @@ impl Invariants {
         group.vote_once.sent(envelope)
     }
 
-    /// A node says that everything up to `through` is committed and durable there.
+    /// Checks a node's claim that the log is committed and locally durable up to `through`.
     pub fn committed(&mut self, group: GroupId, at: NodeId, term: Term, through: Index) -> Check {
         let Some(invariants) = self.groups.get_mut(&group) else {
             return Ok(());
@@ -390,7 +392,7 @@ impl Invariants {
         gone.try_for_each(|fsm| self.forgotten(fsm.group))
     }
 
-    /// The directory has forgotten an fsm: from now on its replicas are deleted.
+    /// Checks the removal of an fsm from the directory, after which its replicas are deleted.
     pub fn forgotten(&self, group: GroupId) -> Check {
         let known = self.groups.get(&group);
         match known.is_some_and(|group| group.exactly_once.is_retired()) {
@@ -402,30 +404,30 @@ impl Invariants {
         }
     }
 
-    /// Who asked the directory for a change was told that this came of it.
+    /// Checks the response to a directory command.
     pub fn directed(&self, index: Index, outcome: &Outcome) -> Check {
         self.directory.answered(index, outcome)
     }
 
-    /// A node that has applied everything up to `applied` acts on this directory.
+    /// Checks the directory state of a node that has applied the log through `applied`.
     pub fn shown(&self, applied: Index, state: &DirectoryState) -> Check {
         self.directory.shown(applied, state)
     }
 
-    /// A user has a snapshot of this group up to `last`.
+    /// Records an exported snapshot of this group at `last`.
     pub fn exported(&mut self, group: GroupId, image: Digest, last: Index) {
         if let Some(group) = self.groups.get(&group) {
             self.images.insert(image, group.exactly_once.at(last));
         }
     }
 
-    /// Whether the state of a group was ever replaced by a user's snapshot.
+    /// Returns whether the state of a group was ever replaced by a user's snapshot.
     pub fn is_restored(&self, group: GroupId) -> bool {
         let group = self.groups.get(&group);
         group.is_some_and(|group| group.exactly_once.is_restored())
     }
 
-    /// A node says that this configuration is committed.
+    /// Checks a configuration that a node reports as committed.
     pub fn configured(
         &mut self,
         group: GroupId,
@@ -445,12 +447,12 @@ impl Invariants {
         }
     }
 
-    /// Somebody changes the members of a group past the directory, so the rules for moves no longer hold for it.
+    /// Records a membership change that bypasses the directory. The rules for moves then no longer apply to the group.
     pub(crate) fn changed_by_hand(&mut self, group: GroupId) {
         self.directory.goals.forget(group);
     }
 
-    /// An administrator was told that the members were changed at `index`.
+    /// Checks a response that reports a membership change at `index`.
     pub fn changed(&mut self, group: GroupId, index: Index) -> Check {
         match self.of(group) {
             Some(group) => group.membership.changed(index),
@@ -458,13 +460,13 @@ impl Invariants {
         }
     }
 
-    /// The last configuration of a group that is known to be committed.
+    /// Returns the last configuration of a group that is known to be committed.
     pub fn configuration(&self, group: GroupId) -> Configuration {
         let group = self.groups.get(&group);
         group.map_or_else(Configuration::default, |group| group.membership.last())
     }
 
-    /// A node continues from a snapshot.
+    /// Checks a snapshot that a node installs.
     pub fn installed(&mut self, group: GroupId, at: NodeId, last: Index) -> Check {
         match self.of(group) {
             Some(group) => group.state_machine_safety.installed(at, last),
@@ -472,7 +474,7 @@ impl Invariants {
         }
     }
 
-    /// A node has applied everything up to `index`, with this outcome chain.
+    /// Checks a node's outcome chain at `index`.
     pub fn applied(&mut self, group: GroupId, at: NodeId, index: Index, chain: Digest) -> Check {
         let is_system = group == GroupId::SYSTEM;
         match self.of(group) {
@@ -489,12 +491,12 @@ impl Invariants {
         }
     }
 
-    /// A node that has applied everything up to `applied` lets somebody read as of `index`.
+    /// Checks a read granted at `index` by a node that has applied the log through `applied`.
     pub fn granted(&self, at: NodeId, index: Index, applied: Index) -> Check {
         Acknowledged::granted(at, index, applied)
     }
 
-    /// A node has a read point for a client that asked it.
+    /// Checks a read index that a node gives to its client.
     pub fn read_ready(&mut self, group: GroupId, at: NodeId, waiter: WaiterId) -> Check {
         match self.of(group) {
             Some(group) => group.read_ready(at, waiter),
@@ -502,13 +504,13 @@ impl Invariants {
         }
     }
 
-    /// Whether a node, whose turn is over, should be asked what it says of itself.
+    /// Returns whether a node's status should be checked after its turn.
     pub fn asks(&mut self, group: GroupId, at: NodeId) -> bool {
         self.of(group)
             .is_some_and(|group| group.own_word.is_due(at))
     }
 
-    /// That is what it says.
+    /// Checks the status that a node reports.
     pub fn said(&self, group: GroupId, status: &Status) -> Check {
         match self.groups.get(&group) {
             Some(group) => group.own_word.said(status, &group.shadows),
@@ -516,14 +518,14 @@ impl Invariants {
         }
     }
 
-    /// The highest index a client of this group has an answer for.
+    /// Returns the highest index acknowledged to any client of this group.
     pub fn acknowledged_index(&self, group: GroupId) -> Index {
         let group = self.groups.get(&group);
         group.map_or(0, |group| group.acknowledged.highest())
     }
 
-    /// A client was told that its command was applied. `floor`: what
-    /// [`acknowledged_index`](Self::acknowledged_index) was when it first asked.
+    /// Checks the response to an applied command. `floor` is the value of
+    /// [`acknowledged_index`](Self::acknowledged_index) when the command was first sent.
     pub fn acknowledged(
         &mut self,
         group: GroupId,
@@ -539,7 +541,7 @@ impl Invariants {
         group.acknowledged.command(floor, index)
     }
 
-    /// A client's read was answered as of `index`.
+    /// Checks a read that was served at `index`.
     pub fn read(&mut self, group: GroupId, floor: Index, index: Index) -> Check {
         match self.of(group) {
             Some(group) => group.acknowledged.read(floor, index),
@@ -547,7 +549,7 @@ impl Invariants {
         }
     }
 
-    /// A client was told that its command, which no other attempt repeats, was not applied.
+    /// Checks a command whose only attempt was reported as not applied.
     pub fn refused(&mut self, group: GroupId, command: &Command) -> Check {
         match self.of(group) {
             Some(group) => group.exactly_once.refused(command),
@@ -555,14 +557,14 @@ impl Invariants {
         }
     }
 
-    /// The committed commands of all groups.
+    /// Returns the committed commands of all groups.
     pub fn log(&self) -> Vec<Logged> {
         let groups = self.groups.iter();
         let logs = groups.map(|(id, group)| group.exactly_once.log(*id));
         logs.flatten().collect()
     }
 
-    /// Whether the entry at `index` holds one command.
+    /// Returns whether the entry at `index` holds one command.
     pub fn is_alone(&self, group: GroupId, index: Index) -> bool {
         let entries = self.groups.get(&group).map(|group| {
             let safety = &group.state_machine_safety;
@@ -570,10 +572,12 @@ impl Invariants {
         });
         let entry = entries.and_then(<[Entry]>::last);
         let payload = entry.and_then(|entry| payload::decode(&entry.payload).ok());
-        payload.is_some_and(|it| matches!(it.body, Body::Commands(batch) if batch.len() == 1))
+        payload.is_some_and(
+            |payload| matches!(payload.body, Body::Commands(batch) if batch.len() == 1),
+        )
     }
 
-    /// How many entries of a group are known to be committed.
+    /// Returns how many entries of a group are known to be committed.
     pub fn history_length(&self, group: GroupId) -> Index {
         let group = self.groups.get(&group);
         group.map_or(0, |group| group.state_machine_safety.count())

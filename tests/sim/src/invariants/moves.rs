@@ -1,4 +1,4 @@
-//! What no move of a replica may do (docs/operators/placement.md). These rules use no code of the placer or the steward.
+//! Checks replica moves (docs/operators/placement.md), without using the code of the placer or the reconciler.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,12 +12,12 @@ use super::{Check, violated};
 
 const NAME: &str = "moves";
 
-/// Where each fsm has been wanted since its members last changed. Only for those that nobody but the cluster has placed.
+/// The target placements of each fsm since its last membership change. Only automatically placed fsms are tracked.
 #[derive(Debug, Default)]
 pub(super) struct Goals(BTreeMap<GroupId, Vec<Vec<NodeId>>>);
 
 impl Goals {
-    /// The directory has applied a command.
+    /// Updates the target placements after a directory command.
     pub(super) fn directed(&mut self, before: &DirectoryState, after: &DirectoryState) {
         for fsm in after.fsms.values() {
             let Some(set) = fsm.replica_set() else {
@@ -38,7 +38,8 @@ impl Goals {
         self.0.remove(&group);
     }
 
-    /// A replica votes only once it has the log, and a voter goes only once all votes of some goal are given.
+    /// Checks that a replica becomes a voter only once it has the log, and that a voter is removed only once all nodes
+    /// of some target placement vote.
     pub(super) fn configured(
         &mut self,
         group: GroupId,
@@ -76,15 +77,20 @@ impl Goals {
     }
 }
 
-/// The nodes that stay, and neither are witnesses nor become so.
+/// Returns the nodes that are not leaving, and are neither current nor future witnesses.
 pub(crate) fn full_nodes(directory: &DirectoryState) -> BTreeSet<NodeId> {
-    let staying = directory.members.nodes.iter().filter(|(_, it)| !it.leaving);
-    let full =
-        staying.filter(|(_, it)| ![Some(it.role), it.staged].contains(&Some(NodeRole::Witness)));
+    let staying = directory
+        .members
+        .nodes
+        .iter()
+        .filter(|(_, member)| !member.leaving);
+    let full = staying.filter(|(_, member)| {
+        ![Some(member.role), member.staged].contains(&Some(NodeRole::Witness))
+    });
     full.map(|(node, _)| *node).collect()
 }
 
-/// A new replica goes only to a node whose last report leaves its reserve free.
+/// Checks that a new replica leaves the node's reserve free, according to the node's last report.
 pub(crate) fn fits(
     directory: &DirectoryState,
     reports: &BTreeMap<NodeId, NodeReport>,
@@ -114,7 +120,8 @@ pub(crate) fn fits(
     Ok(())
 }
 
-/// A placer that sees this directory wants a group on the nodes `after`. The `silent` nodes have not answered it for so long.
+/// Checks a placer's decision to move a group to the nodes `after`. `silent` says how long each unresponsive node has
+/// been missing.
 pub(crate) fn decided(
     directory: &DirectoryState,
     silent: &BTreeMap<NodeId, Duration>,
@@ -143,12 +150,15 @@ pub(crate) fn decided(
         .replace_after_seconds
         .map_or(Duration::MAX, Duration::from_secs);
     let is_merely_down = |node: &NodeId| {
-        full.contains(node) && silent.get(node).is_some_and(|it| *it < replace_after)
+        full.contains(node)
+            && silent
+                .get(node)
+                .is_some_and(|duration| *duration < replace_after)
     };
     let voters = fsm.present().voters;
     let mut going = before
         .iter()
-        .filter(|it| voters.contains(it) && !after.contains(it));
+        .filter(|node| voters.contains(node) && !after.contains(node));
     if before.len() <= count && going.any(is_merely_down) {
         return wrong("a node is merely down");
     }

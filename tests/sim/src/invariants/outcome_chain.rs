@@ -1,9 +1,8 @@
-//! The outcome chain covers every outcome: each head is worked out from one before it and from what
-//! the committed commands mean, by other code than the product's (`docs/internals/determinism.md` has the
-//! formula).
+//! Checks that the outcome chain covers every outcome. Each head is recomputed from an earlier head and the model's
+//! outcomes, without production code (`docs/internals/determinism.md` has the formula).
 //!
-//! Entries that end in the digest of a state, and host entries, are passed over: the next head that a
-//! replica shows after them is believed, and what follows is worked out from there.
+//! Host entries and entries that hash a state are not modelled. The next head that a replica reports after such an
+//! entry is trusted, and checking resumes from there.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,27 +15,27 @@ use super::exactly_once::{Effect, ExactlyOnce, Fate};
 use super::{Check, violated};
 use crate::nemesis::VERSIONS;
 
-/// Links that are remembered; a replica that shows its head less often is not looked at.
+/// The maximum number of chain links retained. Heads that are further apart are not checked.
 const MAX_LINKS: usize = 256;
 
-/// Traps in a row, since anything that is passed over, that surely have no other verdict.
+/// The maximum number of consecutive traps since the last unmodelled entry whose outcome is certain to be a plain trap.
 const MAX_TRAPS: usize = 63;
 
-/// What the committed entries add to the chain.
+/// The model of a group's outcome chain.
 #[derive(Debug, Default)]
 pub(super) struct OutcomeChain {
-    /// The youngest entries, the last of them at `last`; `None`: passed over.
+    /// The most recent entries, ending at `last`. `None` marks an entry that is not modelled.
     links: VecDeque<Option<Vec<Fate>>>,
     last: Index,
     traps: usize,
-    /// Heads that replicas have shown.
+    /// The heads that replicas have reported.
     heads: BTreeMap<Index, Digest>,
-    /// What values begin with that `get` reads after so many upgrades, once that is known.
+    /// The version prefix of `get` results after each number of upgrades, once known.
     versions: BTreeMap<u64, String>,
 }
 
 impl OutcomeChain {
-    /// The next entry of the history; `fates`: of its commands.
+    /// Records the next committed entry. `fates` says how its commands were handled.
     pub(super) fn committed(&mut self, index: Index, fates: Option<Vec<Fate>>) {
         let traps = fates.iter().flatten().filter(|fate| **fate == Fate::Trap);
         self.traps += traps.count();
@@ -51,13 +50,13 @@ impl OutcomeChain {
         self.last = index;
     }
 
-    /// An entry was skipped, and everything since then is worked out anew.
+    /// Stops modelling the retained entries after a skip, because their outcomes may change.
     pub(super) fn pass_over(&mut self) {
         self.links.iter_mut().for_each(|link| *link = None);
         self.heads.clear();
     }
 
-    /// A node shows this head at `index`.
+    /// Checks the head that a node reports at `index`.
     pub(super) fn applied(
         &mut self,
         at: NodeId,
@@ -92,7 +91,7 @@ impl OutcomeChain {
         )
     }
 
-    /// Finds the version that makes the head what it is.
+    /// Finds the plugin version that explains the reported head.
     fn learn(
         &mut self,
         upgrades: u64,
@@ -123,7 +122,7 @@ impl OutcomeChain {
         (before + 1..=index).map(link).collect()
     }
 
-    /// The numbers of upgrades whose version has to be guessed.
+    /// Returns the numbers of upgrades whose version has to be guessed.
     fn unknown_upgrades(&self, before: Index, index: Index, meaning: &ExactlyOnce) -> Vec<u64> {
         let links = self.fates(before, index).unwrap_or_default();
         let fates = links.iter().flat_map(|(_, fates)| fates.iter());
@@ -138,7 +137,7 @@ impl OutcomeChain {
         unknown
     }
 
-    /// What the head at `index` must be; `None` if something in between is passed over.
+    /// Computes the expected head at `index`. Returns `None` if an entry in between is not modelled.
     fn head(
         &self,
         (before, head): (Index, Digest),
@@ -204,7 +203,7 @@ impl OutcomeChain {
 }
 
 impl Effect {
-    /// Whether its outcome begins with the version of the state machine.
+    /// Returns whether its outcome begins with the version of the state machine.
     fn reads_value(&self) -> bool {
         self.reads && matches!(self.outcome, Outcome::Ok(_))
     }

@@ -1,6 +1,7 @@
-//! What a replica says of itself is what its log says, and what a leader says of a peer is what the peer has
-//! told it in this term and has on its disk. Operators read it, and all that a leader counts comes
-//! from it.
+//! Checks the status that replicas report, on which operators and the leader's quorums depend.
+//!
+//! A replica's status must match its log. A leader's status for a peer must match what that peer has acknowledged in
+//! this term and has on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +14,17 @@ use super::{Check, violated};
 
 const NAME: &str = "own word";
 
-/// What the nodes were told of their peers' logs, and who should be asked.
+/// Tracks the acknowledgements that nodes have received, and whose status needs checking.
 #[derive(Debug, Default)]
-pub(super) struct OwnWord {
-    /// In this turn something changed that the node may tell of.
+pub(super) struct ReportedStatus {
+    /// The nodes whose status may have changed in this turn.
     stirred: BTreeSet<NodeId>,
-    /// The highest match that each peer told of in a term.
+    /// The highest match index that each peer has acknowledged in a term.
     matched: BTreeMap<(NodeId, ReplicaId), (Term, Index)>,
 }
 
-impl OwnWord {
-    /// A node in `term` receives this, addressed to the replica that it hosts.
+impl ReportedStatus {
+    /// Records a message for the replica hosted by a node in `term`.
     pub(super) fn heard(&mut self, envelope: &Envelope, term: Term) {
         let Message::AppendReply(outcome) = envelope.message else {
             return;
@@ -38,22 +39,22 @@ impl OwnWord {
         }
     }
 
-    /// A node asks for a write.
+    /// Records that a node has submitted a write.
     pub(super) fn written(&mut self, at: NodeId) {
         self.stirred.insert(at);
     }
 
-    /// A node stopped, and has forgotten what it was told.
+    /// Discards the volatile state of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.matched.retain(|(node, _), _| *node != at);
     }
 
-    /// Whether a node, whose turn is over, should be asked for its status.
+    /// Returns whether a node's status should be checked after its turn.
     pub(super) fn is_due(&mut self, at: NodeId) -> bool {
         self.stirred.remove(&at)
     }
 
-    /// A node says this of itself.
+    /// Checks the status that a node reports.
     pub(super) fn said(&self, status: &Status, shadows: &BTreeMap<NodeId, Shadow>) -> Check {
         let (own, said) = (status.id, &status.configuration);
         let Some(shadow) = shadows.get(&own.node) else {
@@ -82,7 +83,7 @@ impl OwnWord {
         peers.try_for_each(|peer| self.counted(own, peer, shadow, shadows))
     }
 
-    /// A leader counts this peer.
+    /// Checks a leader's replication status for one peer.
     fn counted(
         &self,
         own: ReplicaId,
@@ -109,7 +110,7 @@ impl OwnWord {
         let Some(theirs) = shadows.get(&id.node).map(|shadow| &shadow.durable) else {
             return Ok(());
         };
-        // Whoever is there in its place, or in a later term, may have another log.
+        // A replacement replica, or one in a later term, may have a different log.
         let same = theirs.born == id.born && theirs.hosted && theirs.hard_state.term <= term;
         match log.term_at(matched) {
             Some(term)

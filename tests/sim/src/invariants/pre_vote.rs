@@ -8,23 +8,23 @@ use coracle_proto::{Configuration, Envelope, Message, NodeId, ReplicaId, Term, V
 use super::membership::is_quorum;
 use super::{Check, violated};
 
-/// Whether candidates may stand.
+/// Checks that each candidate was entitled to campaign.
 #[derive(Debug, Default)]
 pub(super) struct PreVote {
     nodes: BTreeMap<NodeId, Support>,
 }
 
-/// What a node was told in this life.
+/// The support that a node has received since it started.
 #[derive(Debug, Default)]
 struct Support {
-    /// By the term that would be campaigned in.
+    /// The granted pre-votes, by proposed term.
     grants: BTreeMap<Term, BTreeSet<ReplicaId>>,
-    /// Terms whose leader handed over to it.
+    /// The terms whose leader transferred leadership to this node.
     called: BTreeSet<Term>,
 }
 
 impl PreVote {
-    /// A node receives this, addressed to the replica that it hosts.
+    /// Records a message that a node's replica receives.
     pub(super) fn heard(&mut self, envelope: &Envelope) {
         let Envelope { from, to, term, .. } = envelope;
         let support = self.nodes.entry(to.node).or_default();
@@ -42,13 +42,12 @@ impl PreVote {
         }
     }
 
-    /// A node stopped, and has forgotten what it was told.
+    /// Discards the volatile state of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.nodes.remove(&at);
     }
 
-    /// A replica stands as a candidate in `term`, by this configuration. `free`: it may vote for
-    /// itself.
+    /// Checks a replica that campaigns in `term` under this configuration. `free` is true if it may vote for itself.
     pub(super) fn stands(
         &mut self,
         own: ReplicaId,
@@ -57,7 +56,7 @@ impl PreVote {
         free: bool,
     ) -> Check {
         let support = self.nodes.entry(own.node).or_default();
-        // What was said of older terms is of no use to anybody.
+        // Pre-votes for older terms are no longer needed.
         support.grants = support.grants.split_off(&term);
         support.called = support.called.split_off(&(term - 1));
         if support.called.contains(&(term - 1)) {

@@ -1,4 +1,4 @@
-//! A start finds what was durable before: nothing less, and nothing that was never asked for.
+//! Checks that a restarted node recovers everything that was durable, and nothing that it never wrote.
 
 use coracle_driver::RecoveredGroup;
 use coracle_proto::{LogId, NodeId};

@@ -1,5 +1,5 @@
-//! A node that cannot keep its word says so: it stops, or does not start, with a typed error, and
-//! only if its disk was given cause. Never does it go on in silence, and never does it panic.
+//! Checks how nodes react to disk faults. A node that cannot guarantee durability must stop, or refuse to start, with a
+//! typed error that an injected fault explains. It must never continue silently or panic.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -11,51 +11,51 @@ use super::{Check, violated};
 
 const NAME: &str = "typed refusal";
 
-/// What was done to a node's disk.
+/// A kind of fault that was injected into a node's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Harm {
-    /// The power went, or is about to go in the middle of an operation.
+    /// The power failed, or is about to fail during an operation.
     Power,
     /// An operation failed.
     Error,
-    /// There was no room.
+    /// The disk was full.
     Full,
-    /// A failed sync has dropped what was to be synced.
+    /// A failed sync discarded the unsynced data.
     Dropped,
-    /// A sync did nothing and said it had.
+    /// A sync reported success but had no effect.
     Lie,
-    /// Bits have turned.
+    /// Data was corrupted.
     Damage,
 }
 
 impl Harm {
-    /// Whether it leaves nothing behind once the process has been restarted.
+    /// Returns whether the fault has no lasting effect after a restart.
     pub fn is_passing(self) -> bool {
         matches!(self, Self::Power | Self::Error | Self::Full)
     }
 }
 
-/// How a node refused.
+/// The reason why a node stopped or failed to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// The disk had no room.
+    /// The disk was full.
     Full(String),
     /// The disk reported an error.
     Io(String),
-    /// What is there is not what was written.
+    /// Stored data is corrupt.
     Damaged(String),
-    /// What was acknowledged is missing.
+    /// Acknowledged data is missing.
     Lost(String),
-    /// Something else of the log or the snapshots: a mistake.
+    /// Any other log or snapshot error, which indicates a bug.
     Other(String),
-    /// A state machine stopped, and the error was told only as text.
+    /// A state machine stopped with an error that is only available as text.
     Stopped(String),
-    /// The core of a group stopped: its state, its disk or a peer did the impossible.
+    /// A group's Raft core stopped because its state, its disk or a peer violated an invariant.
     Impossible(String),
 }
 
 impl Refusal {
-    /// Whether the node never runs again as what it was.
+    /// Returns whether the node can never run again with its current identity.
     pub fn is_final(&self) -> bool {
         matches!(self, Self::Damaged(_) | Self::Lost(_))
     }
@@ -67,14 +67,14 @@ impl Refusal {
             Self::Io(_) => matches!(harm, Harm::Power | Harm::Error | Harm::Dropped),
             Self::Damaged(_) | Self::Lost(_) => about_data,
             Self::Other(_) => false,
-            // For want of room a state machine waits.
+            // On a full disk, a state machine must wait instead of stopping.
             Self::Stopped(_) => harm != Harm::Full,
             Self::Impossible(_) => about_data,
         }
     }
 }
 
-/// A node stopped or did not start, like this.
+/// Checks that the injected faults explain why a node stopped or failed to start.
 pub(super) fn refused(at: NodeId, harms: &BTreeSet<Harm>, refusal: &Refusal) -> Check {
     if harms.iter().any(|harm| refusal.explained_by(*harm)) {
         return Ok(());

@@ -1,5 +1,5 @@
-//! A deletion cannot be taken back: a replica goes only if its group is gone, or a committed configuration
-//! is without it; and then somebody else has what it had.
+//! Checks replica deletions, which are irreversible. A replica may be deleted only if its group was removed, or if a
+//! committed configuration excludes it and another replica has its data.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{Check, violated};
 
 const NAME: &str = "removal";
 
-/// A node deletes its replica of a group that is still wanted.
+/// Checks the deletion of a replica whose group still exists.
 pub(super) fn removed(
     at: NodeId,
     group: GroupId,

@@ -1,5 +1,4 @@
-//! The invariants on who stands, helps, leads and counts, each on a state that is known to be wrong,
-//! beside one that is right.
+//! Tests the invariants on candidates, voters, leaders and quorums, each with a valid and an invalid state.
 
 use coracle_proto::{EntryKind, HardState, LogId, Message, VoteKind};
 use sha2::{Digest as _, Sha256};
@@ -11,7 +10,7 @@ use super::tests::{
 use super::*;
 use crate::plan::MS;
 
-/// Of the settings that [`cluster`] has.
+/// The election timeout that [`cluster`] uses.
 const ELECTION: u64 = 300 * MS;
 
 #[test]
@@ -69,7 +68,7 @@ fn a_vote_in_spite_of_a_promise_violates_stickiness_until_the_leader_hands_over(
             priority: 0,
         };
         world.sent(&envelope(1, 2, 4, promise)).unwrap();
-        // The leader is forgotten, the promise is not.
+        // Forgetting the leader does not end the lease promise.
         world.takes(
             NodeId(1),
             Instant(1),
@@ -85,7 +84,7 @@ fn a_vote_in_spite_of_a_promise_violates_stickiness_until_the_leader_hands_over(
     assert_eq!(helps(handed), Ok(()));
 }
 
-/// Found by seed 777000987: a node that had stood still read all that in one turn.
+/// Found by seed 777000987, where a paused node received all these messages in one turn.
 #[test]
 fn who_was_told_to_campaign_may_help_another_whatever_the_old_leader_still_says() {
     let helps = |first: Message| {
@@ -144,7 +143,7 @@ fn a_leader_that_hears_no_quorum_must_step_down_in_time_unless_all_are_silent() 
 
     let mut world = cluster(5);
     lead(&mut world);
-    // One long pause is no lack of looks.
+    // A single long pause does not count as missed quorum checks.
     take(&mut world, 1, 9 * ELECTION, []);
     assert_eq!(world.turned(NodeId(1)), Ok(()));
 }
@@ -230,7 +229,7 @@ fn a_witness_must_not_be_fed_first_while_the_members_change() {
 
 #[test]
 fn a_head_that_leaves_outcomes_out_violates_the_outcome_chain() {
-    // Whatever the head after the first entries is.
+    // The head after the first entries is arbitrary.
     let first = Digest([3; 32]);
     let shows = |head| {
         let mut world = cluster(1);

@@ -1,4 +1,4 @@
-//! What the disk of one replica holds, as far as the simulator was told.
+//! A shadow copy of each replica's log, built from the writes that the simulator observes.
 
 use std::collections::VecDeque;
 
@@ -9,34 +9,34 @@ use coracle_proto::{Configuration, Entry, EntryKind, HardState, Index, LogId, Te
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Image {
     pub(super) hosted: bool,
-    /// Of the replica that is hosted.
+    /// The index of the entry that added the hosted replica.
     pub(super) born: Index,
     pub(super) hard_state: HardState,
     pub(super) floor: LogId,
     /// The configuration at the floor.
     configuration: Configuration,
-    /// Last entry of the snapshot the floor names.
+    /// The last entry of the snapshot that the log floor refers to.
     pub(super) snapshot: LogId,
     pub(super) entries: VecDeque<Entry>,
-    /// In which term of this replica each of them was written.
+    /// For each entry, the replica's term when it wrote the entry.
     sources: VecDeque<Term>,
-    /// Those of them that are configurations.
+    /// The configurations among the entries.
     configurations: VecDeque<Configuration>,
 }
 
-/// Two images: what is durable, and what will be once everything asked for is done.
+/// Two views of a replica's log: the durable state, and the state once all pending writes complete.
 #[derive(Debug, Default)]
 pub(super) struct Shadow {
     pub(super) durable: Image,
     pub(super) asked: Image,
-    /// What was on its way to the disk when the node stopped.
+    /// The writes that were in progress when the node stopped.
     pub(super) uncertain: Vec<WriteKind>,
-    /// What was durable when the replica was removed. A leader may still count what it had acknowledged until then.
+    /// The durable log when the replica was removed. A leader may still count its earlier acknowledgements.
     pub(super) removed: Image,
-    /// What was asked for the replica before this one. One turn can elect a replica and replace it.
+    /// The previous replica's log, including pending writes. One turn can elect a replica and replace it.
     replaced: Image,
-    /// The configurations that were asked for in this turn, also if they are overwritten. One turn can have a leader commit by a new
-    /// configuration, and then take the entries of its successor.
+    /// The configurations written in this turn, including overwritten ones. In one turn, a leader can commit under a
+    /// new configuration and then accept its successor's entries.
     pub(super) fleeting: Vec<Configuration>,
 }
 
@@ -52,7 +52,7 @@ impl Shadow {
         self.asked.write(kind);
     }
 
-    /// The log that was asked for the replica with this birth.
+    /// Returns the log, including pending writes, of the replica that was added at `born`.
     pub(super) fn asked_of(&self, born: Index) -> &Image {
         let is_its = |image: &Image| image.hosted && image.born == born;
         match !is_its(&self.asked) && is_its(&self.replaced) {
@@ -77,7 +77,7 @@ impl Shadow {
         }
     }
 
-    /// Whether something is true of the durable log, or was when the replica was removed.
+    /// Returns whether something is true of the durable log, or was when the replica was removed.
     pub(super) fn has_had(&self, holds: impl Fn(&Image) -> bool) -> bool {
         holds(&self.durable) || self.removed.hosted && holds(&self.removed)
     }
@@ -100,27 +100,27 @@ impl Image {
         self.entry(index).map(|entry| entry.term)
     }
 
-    /// Whether this entry is here, or covered by the floor or a snapshot.
+    /// Returns whether this entry is here, or covered by the floor or a snapshot.
     pub(super) fn holds(&self, id: LogId) -> bool {
         id.index < self.floor.index.max(self.snapshot.index)
             || self.snapshot == id
             || self.term_at(id.index) == Some(id.term)
     }
 
-    /// Whether this entry is here since its own term, or covered by the floor or a snapshot: then it was
-    /// acknowledged, if at all, to the leader that made it.
+    /// Returns whether this entry was written during its own term, or is covered by the floor or a snapshot. Any
+    /// acknowledgement of it then went to the leader that created it.
     pub(super) fn holds_since_its_term(&self, id: LogId) -> bool {
         let at = id.index.checked_sub(self.floor.index + 1);
         let source = at.and_then(|at| self.sources.get(usize::try_from(at).ok()?));
         self.holds(id) && source.is_none_or(|source| *source <= id.term)
     }
 
-    /// The configurations in the log above the floor.
+    /// Returns the configurations in the log above the floor.
     pub(super) fn configurations(&self) -> impl DoubleEndedIterator<Item = &Configuration> {
         self.configurations.iter()
     }
 
-    /// The configuration in force, committed or not.
+    /// Returns the configuration in force, committed or not.
     pub(super) fn configuration(&self) -> &Configuration {
         self.configurations.back().unwrap_or(&self.configuration)
     }
@@ -167,7 +167,9 @@ impl Image {
         let at = from.saturating_sub(self.floor.index + 1) as usize;
         self.entries.truncate(at);
         self.sources.truncate(at);
-        let keep = self.configurations.partition_point(|it| it.index < from);
+        let keep = self
+            .configurations
+            .partition_point(|configuration| configuration.index < from);
         self.configurations.truncate(keep);
     }
 
@@ -178,7 +180,7 @@ impl Image {
         self.sources.drain(..gone);
         let covered = self
             .configurations
-            .partition_point(|it| it.index <= floor.last.index);
+            .partition_point(|configuration| configuration.index <= floor.last.index);
         self.configurations.drain(..covered);
         self.floor = floor.last;
         self.configuration = floor.configuration.clone();
@@ -186,7 +188,7 @@ impl Image {
     }
 }
 
-/// The configuration in an entry, if it is one.
+/// Returns the configuration in an entry, if it is one.
 pub(super) fn configuration(entry: &Entry) -> Option<Configuration> {
     if entry.kind != EntryKind::Configuration {
         return None;

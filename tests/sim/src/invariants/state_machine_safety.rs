@@ -12,16 +12,17 @@ use super::{Check, Violation, violated};
 
 const NAME: &str = "state machine safety";
 
-/// The one history of a group.
+/// The committed history of a group.
 #[derive(Debug, Default)]
 pub(super) struct StateMachineSafety {
     /// The index before the first entry.
     base: Index,
     entries: Vec<Entry>,
-    /// Up to where each node was seen to commit, in its present life.
+    /// The commit index that each node has reported since it started.
     known: BTreeMap<NodeId, Index>,
     chains: BTreeMap<Index, (NodeId, Digest)>,
-    /// From an entry that was skipped to the one that did it: replicas go through there with or without it.
+    /// The ranges from a skipped entry to its skip entry. Replicas may pass through them with or without the skipped
+    /// entry.
     disputed: Vec<Range<Index>>,
 }
 
@@ -33,17 +34,17 @@ impl StateMachineSafety {
         }
     }
 
-    /// The last index known to be committed.
+    /// Returns the last index known to be committed.
     pub(super) fn last(&self) -> Index {
         self.base + self.count()
     }
 
-    /// How many entries are known to be committed.
+    /// Returns how many entries are known to be committed.
     pub(super) fn count(&self) -> Index {
         self.entries.len() as Index
     }
 
-    /// A node says everything up to `through` is committed; returns what nobody knew before.
+    /// Checks a node's commit index. Returns the entries that were not known to be committed before.
     pub(super) fn committed(
         &mut self,
         at: NodeId,
@@ -76,28 +77,28 @@ impl StateMachineSafety {
         Ok(&self.entries[before..])
     }
 
-    /// What is known to be committed up to there.
+    /// Returns the committed entries up to `through`.
     pub(super) fn entries(&self, through: Index) -> &[Entry] {
         &self.entries[..through.saturating_sub(self.base) as usize]
     }
 
-    /// An entry was skipped by another.
+    /// Records that the entry at `by` skips the entry at `index`.
     pub(super) fn skipped(&mut self, index: Index, by: Index) {
         self.chains.split_off(&index);
         self.disputed.push(index..by);
     }
 
-    /// Whether replicas may have come there in different ways.
+    /// Returns whether a skip allows replicas to have different states at `index`.
     pub(super) fn is_disputed(&self, index: Index) -> bool {
         self.disputed.iter().any(|range| range.contains(&index))
     }
 
-    /// A node stopped; it will say everything again.
+    /// Resets the commit index of a stopped node, which reports its commits again after a restart.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.known.remove(&at);
     }
 
-    /// A node goes on from a snapshot.
+    /// Checks a snapshot that a node installs.
     pub(super) fn installed(&mut self, at: NodeId, last: Index) -> Check {
         if last > self.last() {
             let known = self.last();
@@ -110,7 +111,7 @@ impl StateMachineSafety {
         Ok(())
     }
 
-    /// A node has this outcome chain at `index`.
+    /// Checks a node's outcome chain at `index` against those of the other replicas.
     pub(super) fn applied(&mut self, at: NodeId, index: Index, chain: Digest) -> Check {
         if index > self.last() {
             return violated(

@@ -1,5 +1,4 @@
-//! What no command may do to the directory, whatever it says of itself: these rules know the state before
-//! and after it, and no code of the directory.
+//! Checks each directory command by comparing the states before and after it, without using the directory's logic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +10,18 @@ use super::{Check, violated};
 
 const NAME: &str = "directory steps";
 
-/// What the rules remember.
+/// The state of the directory transition checker.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
-    /// By token: when it expires, and how many may still join with it.
+    /// The expiry time and the remaining uses of each join token.
     tokens: BTreeMap<u64, (u64, u32)>,
-    /// All nodes that there ever were.
+    /// All nodes that have ever been members.
     nodes: BTreeSet<NodeId>,
     access: Access,
 }
 
 impl Steps {
-    /// A command was applied with an entry of this time.
+    /// Checks a command that was applied at the given time.
     pub(super) fn applied(
         &mut self,
         time: u64,
@@ -36,7 +35,7 @@ impl Steps {
         fsms(before, after)
     }
 
-    /// Who is new has an id that nobody had, and came with a token that was good.
+    /// Checks that each new node has an unused id and joined with a valid token.
     fn joined(
         &mut self,
         time: u64,
@@ -68,7 +67,7 @@ impl Steps {
             DirectoryCommand::CreateToken { id, token } => {
                 let known = self.tokens.get(id);
                 let lives = known.is_some_and(|(expires, _)| time < *expires);
-                // One that has expired is forgotten some time, and may be made again.
+                // An expired token is eventually deleted, and may then be created again.
                 if !lives && !before.members.tokens.contains_key(id) {
                     let good = (token.expires, token.uses_left);
                     self.tokens.insert(*id, good);
@@ -83,11 +82,11 @@ impl Steps {
     }
 }
 
-/// Who is gone was on its way out, and somebody is left to vote.
+/// Checks that each removed node was marked as leaving, and that a voter remains.
 fn left(before: &DirectoryState, after: &DirectoryState) -> Check {
     let gone = before.members.nodes.iter();
     let mut gone = gone.filter(|(node, _)| !after.members.nodes.contains_key(node));
-    if let Some((node, _)) = gone.find(|(_, it)| !it.leaving) {
+    if let Some((node, _)) = gone.find(|(_, member)| !member.leaving) {
         return violated(NAME, format!("{node} is gone and was not leaving"));
     }
     let votes = |state: &DirectoryState| {
@@ -100,22 +99,27 @@ fn left(before: &DirectoryState, after: &DirectoryState) -> Check {
     }
 }
 
-/// An fsm is removed on purpose only, and every other has a node that votes and runs it.
+/// Checks that only retiring fsms are removed, and that every other fsm runs on a voting node.
 fn fsms(before: &DirectoryState, after: &DirectoryState) -> Check {
     for (name, fsm) in before.fsms.iter() {
-        if !fsm.retiring && after.fsms.get(name).is_none_or(|it| it.group != fsm.group) {
+        if !fsm.retiring
+            && after
+                .fsms
+                .get(name)
+                .is_none_or(|remaining| remaining.group != fsm.group)
+        {
             return violated(NAME, format!("{name} is gone and was wanted"));
         }
     }
     let runs = |placement: &Placement, node: &NodeId| match placement {
-        // Its nodes need no vote in the cluster, and `moves` has the rules for them.
+        // These fsms' nodes need not be cluster voters, and `moves` checks them.
         Placement::All | Placement::Replicas(_) => true,
         Placement::Nodes(nodes) => nodes.contains(node),
     };
     let nodes = &after.members.nodes;
     for (name, fsm) in after.fsms.iter().filter(|(_, fsm)| !fsm.retiring) {
         if let Some(set) = fsm.replica_set()
-            && (set.nodes.is_empty() || !set.nodes.iter().all(|it| nodes.contains_key(it)))
+            && (set.nodes.is_empty() || !set.nodes.iter().all(|node| nodes.contains_key(node)))
         {
             return violated(
                 NAME,
@@ -127,7 +131,7 @@ fn fsms(before: &DirectoryState, after: &DirectoryState) -> Check {
         }
         let mut voters = nodes
             .iter()
-            .filter(|(_, it)| it.role == NodeRole::Voter && !it.leaving);
+            .filter(|(_, member)| member.role == NodeRole::Voter && !member.leaving);
         if !nodes.is_empty() && !voters.any(|(node, _)| runs(&fsm.placement, node)) {
             return violated(NAME, format!("{name} is wanted nowhere"));
         }

@@ -1,9 +1,10 @@
-//! Stickiness (thesis §4.2.3) and leases (§6.4.1): whoever heard a leader within an election timeout,
-//! or promised it to wait, helps to elect nobody else; and nobody helps a candidate whose term is
-//! over or whose log is behind.
+//! Checks leader stickiness (thesis §4.2.3) and leases (§6.4.1).
 //!
-//! The check follows what a node receives, in order, by its own clock. Where only the node knows what
-//! became of a message it assumes what permits more.
+//! A replica must not vote for another candidate within an election timeout of a leader's message, or during a lease
+//! promise. It must never vote for a candidate with an old term or an outdated log.
+//!
+//! The check follows each node's incoming messages in order, by the node's own clock. If it cannot tell how a node
+//! handled a message, it assumes the more permissive case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,28 +15,28 @@ use coracle_proto::{Envelope, GroupId, Instant, Message, NodeId, ReplicaId, Term
 use super::shadow::Image;
 use super::{Check, violated};
 
-/// What the nodes heard and promised.
+/// Tracks each node's leader contact and lease promises.
 #[derive(Debug, Default)]
 pub(super) struct Stickiness {
     election_timeout: Duration,
-    nodes: BTreeMap<NodeId, Ear>,
+    nodes: BTreeMap<NodeId, VoterState>,
 }
 
-/// One node, in its present life.
+/// The state of one node since it last started.
 #[derive(Debug, Default)]
-struct Ear {
+struct VoterState {
     now: Instant,
-    /// Its term, or a higher one if it is not sure whether a message was believed.
+    /// The node's term, or an upper bound if it is uncertain whether the node accepted a message.
     term: Term,
-    /// A leader of that term was heard then.
+    /// The term and time of the last message from a leader.
     heard: Option<(Term, Instant)>,
-    /// Until then it helps nobody.
+    /// The time until which the node has promised not to vote.
     promised: Option<Instant>,
     /// Rounds that asked for a promise in this turn.
     rounds: BTreeSet<(ReplicaId, u64)>,
-    /// Its log may have changed in this turn.
+    /// Whether the node's log may have changed in this turn.
     log_moves: bool,
-    /// Votes it may give.
+    /// The votes that the node may grant.
     permitted: BTreeSet<(Term, ReplicaId, Ballot)>,
 }
 
@@ -47,7 +48,7 @@ enum Ballot {
 }
 
 impl Stickiness {
-    /// With this election timeout.
+    /// Creates a checker for this election timeout.
     pub(super) fn new(election_timeout: Duration) -> Self {
         Self {
             election_timeout,
@@ -55,7 +56,7 @@ impl Stickiness {
         }
     }
 
-    /// A node begins a turn with this in its log.
+    /// Records the start of a node's turn, with its current log.
     pub(super) fn takes(&mut self, at: NodeId, now: Instant, log: &Image) {
         let ear = self.nodes.entry(at).or_default();
         ear.now = now;
@@ -64,7 +65,7 @@ impl Stickiness {
         ear.log_moves = false;
     }
 
-    /// In this turn it is told this.
+    /// Records an input event of the current turn.
     pub(super) fn told(&mut self, at: NodeId, group: GroupId, event: &Event) {
         let (Event::ForgetLeader { group: of } | Event::Campaign { group: of }) = event else {
             return;
@@ -73,12 +74,12 @@ impl Stickiness {
             && let Some(ear) = self.nodes.get_mut(&at)
         {
             ear.heard = None;
-            // If it stands at once, what the old leader says in this turn is not believed.
+            // A node that campaigns at once ignores the old leader's remaining messages in this turn.
             ear.term += u64::from(matches!(event, Event::Campaign { .. }));
         }
     }
 
-    /// In this turn it receives this, addressed to the replica that it hosts.
+    /// Records a message that the node's replica receives in the current turn.
     pub(super) fn heard(&mut self, envelope: &Envelope, log: &Image) {
         let timeout = self.election_timeout;
         if let Some(ear) = self.nodes.get_mut(&envelope.to.node) {
@@ -86,17 +87,17 @@ impl Stickiness {
         }
     }
 
-    /// A node stopped, and has forgotten what it heard.
+    /// Discards the volatile state of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.nodes.remove(&at);
     }
 
-    /// Whether a node may vote for itself.
+    /// Returns whether a node may vote for itself.
     pub(super) fn is_free(&self, at: NodeId) -> bool {
         self.nodes.get(&at).is_none_or(|ear| !ear.is_bound())
     }
 
-    /// A node sends this.
+    /// Observes an outgoing message.
     pub(super) fn sent(&mut self, envelope: &Envelope) -> Check {
         let Envelope { from, to, term, .. } = envelope;
         let Some(ear) = self.nodes.get_mut(&from.node) else {
@@ -104,7 +105,7 @@ impl Stickiness {
         };
         let ballot = match envelope.message {
             Message::HeartbeatReply { round, hold, .. } if !hold.is_zero() => {
-                // A reply that had to wait counts from a receipt that is not known any more.
+                // For a delayed reply, the promise starts at a time of receipt that is no longer known.
                 if ear.rounds.contains(&(*to, round)) {
                     ear.promised = ear.promised.max(Some(ear.now + hold));
                 }
@@ -133,7 +134,7 @@ impl Stickiness {
     }
 }
 
-impl Ear {
+impl VoterState {
     fn hears(&mut self, envelope: &Envelope, log: &Image, timeout: Duration) {
         let Envelope { from, term, .. } = envelope;
         let higher = *term > self.term;
@@ -161,7 +162,7 @@ impl Ear {
                     self.permit(*term, *from, Ballot::Real, log);
                 }
             }
-            // Only a candidate that waits for it takes it for an answer.
+            // Only a candidate that awaits this reply treats it as one.
             Message::VoteReply {
                 kind: VoteKind::Pre,
                 granted: true,
@@ -170,7 +171,7 @@ impl Ear {
                     self.term = self.term.max(*term);
                 }
             }
-            // If it campaigns at once, what else the old leader says in this turn is not believed.
+            // A node that campaigns at once ignores the old leader's remaining messages in this turn.
             Message::TimeoutNow => {
                 self.term = self.term.max(term.saturating_add(1));
                 self.heard = None;
@@ -188,7 +189,7 @@ impl Ear {
         }
     }
 
-    /// The leader hands over: promises to it are over, those given in this turn as well.
+    /// Ends all promises to a leader that transfers leadership, including those made in this turn.
     fn release(&mut self) {
         self.promised = None;
         self.rounds.clear();
@@ -218,7 +219,7 @@ impl Ear {
     }
 
     fn permit(&mut self, term: Term, candidate: ReplicaId, ballot: Ballot, log: &Image) {
-        // Nobody is helped into a term that is over.
+        // No vote may be granted for a past term.
         let current = log.hard_state.term;
         self.permitted.retain(|(term, ..)| *term >= current);
         self.permitted.insert((term, candidate, ballot));

@@ -1,4 +1,4 @@
-//! Each invariant on a state that is known to be wrong, beside one that is right.
+//! Tests each invariant with a valid and an invalid state.
 
 use bytes::Bytes;
 use coracle_driver::payload::encode_host;
@@ -95,7 +95,7 @@ fn two_entries_with_one_name_violate_log_matching() {
     let mut world = cluster(3);
     append(&mut world, 1, &[(1, 1), (2, 2)]).unwrap();
     append(&mut world, 2, &[(1, 1), (2, 2)]).unwrap();
-    // The same entry after another one.
+    // The same entry with a different predecessor.
     assert_violates(append(&mut world, 3, &[(2, 1), (2, 2)]), "log matching");
     let mut other = entry(2, 2);
     other.payload = Bytes::from_static(b"other");
@@ -213,7 +213,7 @@ fn a_replica_that_is_not_hosted_must_not_speak() {
     assert_violates(world.sent(&speaks), "membership");
 }
 
-/// Found by seed 8000307: both logs were empty, and the older replica was taken for the younger.
+/// Found by seed 8000307: both logs were empty, and the older replica was mistaken for the newer one.
 #[test]
 fn a_replica_that_took_the_place_of_another_is_found_as_itself() {
     let mut world = cluster(1);
@@ -287,7 +287,7 @@ fn a_restored_image_takes_back_what_came_after_it_and_what_is_remembered_of_that
     };
     commit_payload(&mut world, encode_host(0, [0; 32], &restore)).unwrap();
     assert!(world.is_restored(GROUP));
-    // It is sent again: once more it is the first.
+    // The resent command takes effect again.
     commit(&mut world, &[("add a 1", Some(1))]).unwrap();
     let (before, after) = (3, 5);
     assert_eq!(said(&mut world, before, "1"), Ok(()));
@@ -343,7 +343,7 @@ pub(super) fn write(kind: WriteKind) -> Write {
     }
 }
 
-/// A write that is asked for and durable at once.
+/// Submits a write and makes it durable at once.
 pub(super) fn done(world: &mut Invariants, node: u64, kind: WriteKind) -> Check {
     let write = write(kind);
     world.written(NodeId(node), &write)?;
@@ -382,7 +382,7 @@ pub(super) fn floor() -> Floor {
     }
 }
 
-/// Nodes that host the group and have nothing yet.
+/// Returns a cluster whose nodes host the group with empty logs.
 pub(super) fn cluster(nodes: u64) -> Invariants {
     let mut world = Invariants::new(nodes, 0, &Settings::default());
     world.begin(GROUP, (1..=nodes).map(NodeId), 0);

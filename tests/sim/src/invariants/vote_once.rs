@@ -1,4 +1,4 @@
-//! A replica votes at most once per term (thesis §3.4), over all its lives.
+//! Checks that a replica votes at most once per term (thesis §3.4), even across restarts.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use coracle_proto::{Envelope, Message, ReplicaId, Term, VoteKind};
 
 use super::{Check, violated};
 
-/// Who got whose vote.
+/// The vote of each replica in each term.
 #[derive(Debug, Default)]
 pub(super) struct VoteOnce {
     votes: BTreeMap<(ReplicaId, Term), ReplicaId>,

@@ -1,5 +1,7 @@
-//! Witnesses vote and count, and that is all: none leads or is told to, and none has an entry that no
-//! full voter has on its disk, of which it could only keep everybody else from leading.
+//! Checks that witnesses only vote and count towards quorums.
+//!
+//! A witness never leads and is never told to campaign. It also never has an entry that no full voter has on disk,
+//! because it could then block every election.
 
 use std::collections::BTreeMap;
 
@@ -11,33 +13,33 @@ use super::{Check, violated};
 
 const NAME: &str = "witness";
 
-/// What nodes know of witnesses.
+/// The state of the witness checker.
 #[derive(Debug, Default)]
 pub(super) struct Witness {
-    /// There was one, ever: before that there is nothing to look at.
+    /// Whether the group has ever had a witness. Until then there is nothing to check.
     any: bool,
-    /// The last configuration that each node, in its present life, said was committed.
+    /// The last configuration that each node has reported as committed since it started.
     known: BTreeMap<NodeId, Index>,
 }
 
 impl Witness {
-    /// A node asks for a write that has this configuration.
+    /// Records a configuration that a node writes.
     pub(super) fn written(&mut self, configuration: &Configuration) {
         self.any |= !configuration.witnesses.is_empty();
     }
 
-    /// A node says that the configuration at `index` is committed.
+    /// Records that a node reports the configuration at `index` as committed.
     pub(super) fn committed(&mut self, at: NodeId, index: Index) {
         let known = self.known.entry(at).or_default();
         *known = index.max(*known);
     }
 
-    /// A node stopped, and has forgotten what is committed.
+    /// Discards the volatile state of a node that has stopped.
     pub(super) fn crashed(&mut self, at: NodeId) {
         self.known.remove(&at);
     }
 
-    /// A replica leads.
+    /// Checks that a leader is not a witness.
     pub(super) fn leads(&self, leader: ReplicaId, log: &Image, membership: &Membership) -> Check {
         if !self.any || self.may_lead(leader.node, leader, log, membership) {
             return Ok(());
@@ -45,7 +47,7 @@ impl Witness {
         violated(NAME, format!("{leader} leads, which is no full voter"))
     }
 
-    /// A node sends this.
+    /// Observes an outgoing message.
     pub(super) fn sent(
         &self,
         envelope: &Envelope,
@@ -82,10 +84,10 @@ impl Witness {
     ) -> Check {
         let Envelope { from, to, term, .. } = envelope;
         let in_force = self.in_force(from.node, log, membership);
-        // A voter that lacks its configuration may take itself for a learner.
+        // A voter that has not received its configuration may consider itself a learner.
         let holds = |id: &ReplicaId, configuration: &Configuration| {
             let durable = shadows.get(&id.node).map(|shadow| &shadow.durable);
-            // Whoever has gone on to a later term may have dropped what it once acknowledged.
+            // A replica in a later term may have truncated entries that it once acknowledged.
             durable.is_some_and(|durable| {
                 let has_both = durable.holds(last) && durable.last().index >= configuration.index;
                 durable.born == id.born && (has_both || durable.hard_state.term > *term)
@@ -99,7 +101,9 @@ impl Witness {
             })
         };
         // A witness that is being removed counts too, since the removal may be undone.
-        let is_witness = in_force.iter().any(|it| it.is_witness(*to));
+        let is_witness = in_force
+            .iter()
+            .any(|configuration| configuration.is_witness(*to));
         if !is_witness || in_force.iter().any(covered) {
             return Ok(());
         }
@@ -118,15 +122,19 @@ impl Witness {
         membership: &Membership,
     ) -> bool {
         let in_force = self.in_force(at, log, membership);
-        let full = |it: &Configuration| it.is_voter(replica) && !it.is_witness(replica);
+        let full = |configuration: &Configuration| {
+            configuration.is_voter(replica) && !configuration.is_witness(replica)
+        };
         in_force.is_empty() || in_force.iter().any(full)
     }
 
-    /// The configurations that may count for a node: the one it knows to be committed, and all above.
+    /// Returns the configurations that a node may be using: the last one it knows to be committed, and all later ones.
     fn in_force(&self, at: NodeId, log: &Image, membership: &Membership) -> Vec<Configuration> {
         let known = self.known.get(&at).copied().unwrap_or(0);
         let committed = known.max(log.floor.index);
-        let above = log.configurations().filter(|it| it.index > committed);
+        let above = log
+            .configurations()
+            .filter(|configuration| configuration.index > committed);
         membership
             .at(committed)
             .cloned()

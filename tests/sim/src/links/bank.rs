@@ -1,7 +1,7 @@
-//! The model of the bank: what each fsm has said of each transfer, and the rules for that.
+//! The reference model of the bank, which checks what each fsm reports about each transfer.
 //!
-//! The model knows nothing of numbers, digests or generations. A transfer's amount is its name, and the machines tell of it in
-//! events: `timed`, `sent`, `got`, and the outcome of its answer.
+//! The model does not use sequence numbers, digests or generations. A transfer is identified by its unique amount. The
+//! state machines report its progress in the events `timed`, `sent` and `got`, and in an event named after its outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +14,14 @@ use crate::invariants::{Check, violated};
 /// The keys whose sum is an fsm's balance. A callback adds its amount to the key that is its outcome.
 pub(super) const ACCOUNTS: [&str; 3] = ["money", "refused", "failed"];
 
-/// What one fsm has said.
+/// The transfers that one fsm has reported.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Book {
     timed: BTreeSet<u64>,
     /// The transfers that were sent, each with its place in the order of sending.
     pub(super) sent: BTreeMap<u64, usize>,
     got: BTreeSet<u64>,
-    /// The sender's place of the last transfer that has come, by link.
+    /// For each link, the position in the sender's order of the last transfer received.
     last_got: BTreeMap<usize, usize>,
     answers: BTreeMap<u64, MessageOutcome>,
     /// The topics on which a client was told to wait, until their next event.
@@ -64,7 +64,7 @@ impl Bank {
         self.transfers.len() as u64
     }
 
-    /// The command of a new transfer.
+    /// Registers a new transfer and returns its command.
     pub(super) fn command(&mut self, link: usize, kind: Kind) -> String {
         let amount = self.transfers() + 1;
         self.transfers.insert(amount, (link, kind));
@@ -87,7 +87,7 @@ impl Bank {
         }
     }
 
-    /// An fsm has emitted an event. Answers what it counts as.
+    /// Checks an event that an fsm has emitted. Also returns the event's name in the statistics.
     pub(super) fn hear(&mut self, fsm: usize, topic: &str, data: &str) -> (&'static str, Check) {
         let book = &mut self.books[fsm];
         let Ok(amount) = data.parse() else {
@@ -163,7 +163,7 @@ impl Bank {
         rule(is_true, "an answer is true", amount)
     }
 
-    /// A request leaves for a hook.
+    /// Checks a request that is about to be sent to a webhook.
     pub(super) fn check_request(&self, amount: u64) -> Check {
         let link = self.transfers[&amount].0;
         let sender = &self.books[LINKS[link].from];
@@ -181,12 +181,13 @@ impl Bank {
         )
     }
 
-    /// Balances and what is neither applied by an fsm nor refunded add up to nothing, and all that is `ok` has arrived.
+    /// Checks that the balances and the transfers that were neither applied nor refunded sum to zero, and that every
+    /// transfer answered `ok` has arrived.
     pub(super) fn check_sum(&self, books: [&Book; FSMS], balances: i64) -> Check {
         let mut sum = balances;
         for (&amount, (link, _)) in &self.transfers {
             let (sender, to) = (books[LINKS[*link].from], LINKS[*link].to);
-            let is_applied = to.is_some_and(|it| books[it].got.contains(&amount));
+            let is_applied = to.is_some_and(|receiver| books[receiver].got.contains(&amount));
             let is_ok = sender.answers.get(&amount) == Some(&MessageOutcome::Ok);
             rule(
                 is_applied || !is_ok || to.is_none(),
@@ -220,7 +221,7 @@ impl Bank {
     }
 }
 
-/// A rule about one transfer.
+/// Reports a violation of the rule `name` for a transfer unless `holds` is true.
 pub(super) fn rule(holds: bool, name: &'static str, amount: u64) -> Check {
     match holds {
         true => Ok(()),

@@ -1,4 +1,5 @@
-//! Backups of the bank. Snapshots that the product takes for a cut must keep the sum, and the bank must go on from them.
+//! Backups of the bank. Snapshots that the product accepts as a consistent cut must preserve the total balance, and the
+//! bank must keep working after they are restored.
 
 use coracle_driver::operations::{
     OperationId, OperationKind, OperationPhase, RestoreLink, RestoreState, RestoreTarget,
@@ -16,7 +17,7 @@ use crate::plan::MS;
 
 const PAUSE: u64 = 2000 * MS;
 
-/// The snapshot of one fsm, and what the model knew of that then.
+/// The snapshot of one fsm, with the model's state at that time.
 #[derive(Debug, Clone)]
 pub(super) struct Saved {
     file: File,
@@ -58,8 +59,9 @@ impl World {
             self.count("snapshots that are no cut");
             return Ok(());
         };
-        let balances = cut.iter().map(|it| it.balance).sum();
-        self.bank.check_sum(cut.map(|it| &it.book), balances)?;
+        let balances = cut.iter().map(|saved| saved.balance).sum();
+        self.bank
+            .check_sum(cut.map(|saved| &saved.book), balances)?;
         self.count("cuts");
         Ok(())
     }
@@ -67,7 +69,7 @@ impl World {
     fn cut(&self) -> Option<[&Saved; FSMS]> {
         let [first, second, third] = self.saved.each_ref().map(Option::as_ref);
         let all = [first?, second?, third?];
-        for (link, to) in LINKS.into_iter().filter_map(|it| Some((it, it.to?))) {
+        for (link, to) in LINKS.into_iter().filter_map(|link| Some((link, link.to?))) {
             let queue = all[link.from].file.view.links.outgoing(link.name)?;
             let end = all[to].file.view.links.incoming(&link.sender())?;
             end.continues(&queue.window()).then_some(())?;
@@ -121,7 +123,7 @@ impl World {
         }
     }
 
-    /// The whole bank goes back at the decision, because no fsm may act on its old state from then on.
+    /// Rewinds the whole model when a restore is decided, because no fsm may act on its old state from then on.
     pub(super) fn follow_decision(&mut self) {
         let directory = &self.operator.directory;
         let has_phase = |id, phase| {
@@ -149,7 +151,7 @@ impl World {
         self.count("cuts restored");
     }
 
-    /// Replaces the couriers of an fsm that has just installed its state, since their requests were dropped.
+    /// Replaces the relays of an fsm that has just installed its state, since their requests were dropped.
     pub(super) fn follow_commit(&mut self, fsm: usize) -> Check {
         if self.restores.is_uncommitted[fsm] && !self.fsms[fsm].is_frozen() {
             self.restores.is_uncommitted[fsm] = false;

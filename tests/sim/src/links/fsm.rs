@@ -1,4 +1,4 @@
-//! The model of an fsm's consensus: what is proposed, what is committed, who leads, and how far each node has got.
+//! Models the consensus of an fsm: its proposals, its committed log, its leader and the progress of each node.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ pub(super) struct Fsm {
     term: Term,
     pub(super) leader: usize,
     pub(super) proposed: Vec<Proposed>,
-    /// Applies each entry at once and never fails. The bank hears its events, and the nodes must equal it.
+    /// A replica that applies each entry at once and never fails. Its events feed the model, and all nodes must match
+    /// it.
     pub(super) reference: Replica,
     pub(super) nodes: [Node; NODES],
 }
@@ -30,9 +31,9 @@ pub(super) struct Fsm {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) replica: Replica,
-    /// The courier of the last term in which the node has led.
+    /// The relay of the last term in which the node has led.
     pub(super) courier: Option<(Term, OutboxRelay)>,
-    /// How many changes of the directory it has heard of.
+    /// The number of directory changes that the node has applied.
     pub(super) learned: usize,
 }
 
@@ -41,7 +42,7 @@ pub(super) struct Node {
 pub(super) enum Proposed {
     Noop,
     Commands(Vec<Command>),
-    /// An entry of the host, with the courier that waits for it.
+    /// An entry of the host, with the relay that waits for it.
     Host(Body, Option<Origin>),
 }
 
@@ -57,7 +58,7 @@ pub(super) fn spec(version: u8) -> MachineSpec {
     MachineSpec {
         plugin: Digest([7 + version; 32]),
         config: ["methods", "messages"]
-            .map(|it| (it.into(), String::new()))
+            .map(|setting| (setting.into(), String::new()))
             .into(),
         ..crate::spec()
     }
@@ -72,8 +73,8 @@ impl Fsm {
             leader: 0,
             proposed: Vec::new(),
             reference: replica(4),
-            nodes: [0, 20].map(|it| Node {
-                replica: replica(it),
+            nodes: [0, 20].map(|freeze_entries| Node {
+                replica: replica(freeze_entries),
                 courier: None,
                 learned: 0,
             }),
@@ -89,7 +90,7 @@ impl Fsm {
         self.reference.worker.status().is_frozen()
     }
 
-    /// What a linearizable read shows.
+    /// Returns the state of the links as a linearizable read would see it.
     pub(super) fn view(&self) -> Arc<LinkView> {
         self.reference.view().unwrap_or_default()
     }
@@ -124,7 +125,7 @@ impl Fsm {
     }
 }
 
-/// Checks the queues on which an entry has sent against their present sizes. Others may have been made smaller since.
+/// Checks the size limit of each queue that an entry has added to. Other queues may exceed a limit that was lowered.
 fn check_queues(entry: &Proposed, before: &LinkView, after: &LinkView) -> Check {
     let times = match entry {
         Proposed::Host(Body::Operation(_), _) => return Ok(()),
@@ -135,7 +136,7 @@ fn check_queues(entry: &Proposed, before: &LinkView, after: &LinkView) -> Check 
     for (link, queue) in after.links.all_outgoing() {
         let had = before.links.outgoing(link);
         let (bytes, size) = (queue.bytes(), queue.queue_bytes);
-        if had.is_some_and(|it| it.sent < queue.sent) && bytes > times * size {
+        if had.is_some_and(|previous| previous.sent < queue.sent) && bytes > times * size {
             let detail = format!("{link} has {bytes} bytes, and the size {size}");
             return violated("queues are bounded", detail);
         }
@@ -151,7 +152,7 @@ impl World {
         if self.fsms[fsm]
             .reference
             .next_timer
-            .is_some_and(|it| it <= self.now)
+            .is_some_and(|due| due <= self.now)
         {
             let (founders, least_step) = (Vec::new(), 0);
             self.commit(
@@ -227,7 +228,7 @@ impl World {
         let published = self.fsms[fsm].reference.worker.published();
         // There is no page before the creation and across a restore, and no event either.
         let page = published.feed().read(Start::Index(index - 1), &[]);
-        for (_, event) in page.iter().flat_map(|it| &it.events) {
+        for (_, event) in page.iter().flat_map(|page| &page.events) {
             let data = String::from_utf8_lossy(&event.data);
             self.trace.remark(self.now, || {
                 format!("fsm {fsm} says {} {data}", event.topic)
@@ -237,7 +238,7 @@ impl World {
             check?;
         }
         let view = self.fsms[fsm].view();
-        if view.answers.values().any(|it| it.dormant > 0) {
+        if view.answers.values().any(|answers| answers.dormant > 0) {
             self.count("answers dormant");
         }
         Ok(())
@@ -251,7 +252,7 @@ impl World {
             return Ok(());
         }
         replica.tell(Task::Apply { through });
-        let state = |it: &Replica| (it.worker.status().chain, it.view());
+        let state = |replica: &Replica| (replica.worker.status().chain, replica.view());
         if state(replica) != state(&it.reference) {
             return violated(
                 "replicas have the same links",

@@ -1,4 +1,4 @@
-//! The model of the hooks' server. No restore takes it back.
+//! Models the webhook server. Its state is external, so restores do not rewind it.
 
 use std::collections::BTreeMap;
 
@@ -22,14 +22,14 @@ struct Charge {
     id: Option<MessageId>,
     is_taken: bool,
     is_declined: bool,
-    /// A try has left, and its courier has got no response.
+    /// Whether an attempt was sent for which the relay received no response.
     is_in_doubt: bool,
 }
 
-/// The amount that a message names first.
+/// Returns the first amount in a message.
 pub(super) fn amount_of(message: &Queued) -> u64 {
     let command = String::from_utf8_lossy(&message.command);
-    let amount = command.split([' ', ';']).find_map(|it| it.parse().ok());
+    let amount = command.split([' ', ';']).find_map(|word| word.parse().ok());
     amount.expect("invariant: each message is a transfer")
 }
 
@@ -71,7 +71,7 @@ impl Server {
         }
     }
 
-    /// What a courier hears of a try without a response.
+    /// Records an attempt that timed out, and returns the result for the relay.
     pub(super) fn time_out(&mut self, amount: u64) -> Attempt {
         self.charges.entry(amount).or_default().is_in_doubt = true;
         Attempt::Lost("timed out".into())
@@ -80,10 +80,10 @@ impl Server {
     pub(super) fn has_decided(&self, amount: u64) -> bool {
         self.charges
             .get(&amount)
-            .is_some_and(|it| it.is_taken || it.is_declined)
+            .is_some_and(|charge| charge.is_taken || charge.is_declined)
     }
 
-    /// `is_forced`: an operator has given up messages of the link.
+    /// Checks the outcome of a webhook message. `is_forced` is true if an operator has abandoned messages of the link.
     pub(super) fn check_answer(
         &mut self,
         amount: u64,
@@ -108,7 +108,7 @@ impl Server {
         }
     }
 
-    /// A transfer that a restore has taken back is a new message if it is sent again.
+    /// Forgets the transfers that a restore has undone. If one is sent again, it is a new message.
     pub(super) fn retain(&mut self, is_sent: impl Fn(u64) -> bool) {
         self.charges.retain(|amount, _| is_sent(*amount));
     }

@@ -1,4 +1,4 @@
-//! Unlinks and restores as replicated operations. Each entry and each report can be lost, late or doubled.
+//! Unlinks and restores as replicated operations. Each entry and each report can be lost, delayed or duplicated.
 
 use coracle_driver::directory::{Author, DirectoryCommand};
 use coracle_driver::operations::{

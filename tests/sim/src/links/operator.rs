@@ -1,4 +1,4 @@
-//! The directory, and the operator who links by it.
+//! The cluster directory and the simulated operator who manages the links.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::fsm::{group_of, spec};
 use super::{FSMS, LINKS, Link, ORDERED_HOOK, World};
 use crate::invariants::{Check, violated};
 
-/// The sizes of queues, which hold some six or twelve transfers. Each time somebody links, it is the other one.
+/// The queue sizes, for about six and twelve transfers. Each link request switches to the other size.
 const QUEUE_BYTES: [u64; 2] = [2200, 4400];
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Operator {
     pub(super) directory: DirectoryState,
     /// The directory and the routes of each fsm after each change.
     pub(super) versions: Vec<(DirectoryState, [Routes; FSMS])>,
-    /// The links whose receiver may have forgotten them, so that `Resend` may rightly double a message.
+    /// The links whose receiver may have forgotten them, so that `Resend` is allowed to duplicate a message.
     unlinked: BTreeSet<usize>,
     /// The fsms whose links were held on purpose.
     held: BTreeSet<usize>,
@@ -129,11 +129,11 @@ impl World {
             secret: format!("whsec_{}", "A".repeat(32)).parse().ok(),
             is_ordered: Some(link == ORDERED_HOOK),
         };
-        let target = to.map_or_else(hook, |it| LinkTarget::Fsm(group_of(it)));
+        let target = to.map_or_else(hook, |receiver| LinkTarget::Fsm(group_of(receiver)));
         let was_small = self
             .operator
             .route(LINKS[link])
-            .is_some_and(|it| it.queue_bytes == QUEUE_BYTES[0]);
+            .is_some_and(|route| route.queue_bytes == QUEUE_BYTES[0]);
         let step = LinkStep::Link(NewLink {
             queue_bytes: Some(QUEUE_BYTES[usize::from(was_small)]),
             resumption,
@@ -155,7 +155,7 @@ impl World {
 
     pub(super) fn unlink(&mut self, link: usize, give_up: bool) {
         let Link { from, name, .. } = LINKS[link];
-        // A node gives a link up without an operation if the sender's courier will close the queue.
+        // A node gives a link up without an operation if the sender's relay will close the queue.
         if give_up
             && self.fsms[from]
                 .view()
@@ -194,7 +194,7 @@ impl World {
     pub(super) fn set_gate(&mut self, fsm: usize, is_open: bool) -> Check {
         self.operator.gated.insert(fsm);
         self.fsms[fsm].propose_command(if is_open { "put gate open" } else { "del gate" }.into());
-        for link in LINKS.iter().filter(|it| is_open && it.from == fsm) {
+        for link in LINKS.iter().filter(|link| is_open && link.from == fsm) {
             let link = link.name.into();
             self.commit_host(fsm, Body::Link(LinkEntry::Retry { link }))?;
         }
@@ -208,9 +208,10 @@ impl World {
             .try_for_each(|fsm| self.set_gate(fsm, true))
     }
 
-    /// Links what is missing or held. A link between fsms that nobody has forced must go on exactly.
+    /// Recreates missing links and resumes held links. A link between fsms that was never forced must resume without
+    /// losing or duplicating messages.
     ///
-    /// A link between fsms that only a restore has held is left alone, because the restore must resume it.
+    /// A link between fsms that is held only because of a restore is skipped, because the restore must resume it.
     pub(super) fn mend_links(&mut self) {
         for (at, link) in LINKS.into_iter().enumerate() {
             let Some(route) = self.operator.route(link) else {
@@ -221,16 +222,16 @@ impl World {
             let queue = view
                 .links
                 .outgoing(link.name)
-                .filter(|it| !it.follows(&route));
-            let is_held = queue.is_some_and(|it| match it.state {
+                .filter(|queue| !queue.follows(&route));
+            let is_held = queue.is_some_and(|queue| match queue.state {
                 LinkState::Held { .. } => true,
-                // An idle sender does not notice that.
+                // An idle sender does not notice that the receiver's end is missing or held.
                 LinkState::Open => link.to.is_some_and(|to| {
                     let theirs = self.fsms[to].view();
                     theirs
                         .links
                         .incoming(&link.sender())
-                        .is_none_or(|it| it.is_held)
+                        .is_none_or(|incoming| incoming.is_held)
                 }),
                 LinkState::Opening { .. } => false,
             });
@@ -253,7 +254,7 @@ impl World {
     }
 
     pub(super) fn check_links_open(&self) -> Check {
-        match LINKS.iter().find(|it| !self.is_open(**it)) {
+        match LINKS.iter().find(|link| !self.is_open(**link)) {
             Some(link) => violated("links open", format!("{link:?}")),
             None => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! A production worker with its snapshot files, above the committed log of its fsm.
+//! A production worker and its snapshot files, driven by the committed log of its fsm.
 
 use std::error::Error;
 use std::path::Path;
@@ -41,7 +41,7 @@ impl LogReader for Log {
     }
 }
 
-/// A snapshot that has left the cluster.
+/// An exported snapshot.
 #[derive(Debug, Clone)]
 pub(super) struct File {
     pub(super) digest: Digest,
@@ -93,7 +93,7 @@ impl<Files: SnapshotStore + 'static> Replica<Files> {
         }
     }
 
-    /// Runs until there is nothing to do. Answers what its waiters are told.
+    /// Gives the worker a task and runs it until it is idle. Returns the responses to its waiters.
     pub(crate) fn tell(&mut self, task: Task) -> Vec<Answer> {
         self.worker.push(task);
         let mut answers = Vec::new();
@@ -137,7 +137,7 @@ impl<Files: SnapshotStore + 'static> Replica<Files> {
         self.worker.status().mode == Mode::Asleep
     }
 
-    /// The money that the machine itself says it has.
+    /// Returns the balance that the state machine reports.
     pub(super) fn balance(&self) -> i64 {
         self.numbers(ACCOUNTS)
             .expect("invariant: the machine serves queries")
@@ -195,7 +195,9 @@ impl Replica {
 
 pub(crate) fn floor(snapshot: Option<SnapshotRef>) -> Floor {
     Floor {
-        last: snapshot.as_ref().map_or(LogId::default(), |it| it.last),
+        last: snapshot
+            .as_ref()
+            .map_or(LogId::default(), |snapshot| snapshot.last),
         configuration: Configuration::initial([NodeId(1)]),
         snapshot,
     }

@@ -1,36 +1,36 @@
-//! What can happen to the bank, and how a seed draws it.
+//! The steps of the bank simulation, and how a seed chooses them.
 
 use coracle_driver::links::{Drain, Resumption};
 
 use super::{FSMS, LINKS, NODES};
 use crate::random::Random;
 
-/// What happens next. Fsms, nodes and links are numbered from 0, and an fsm comes before its node.
+/// One step of a run. Fsms, nodes and links are numbered from 0. In a pair of numbers, the fsm precedes the node.
 #[derive(Debug, Clone, Copy)]
 pub enum Step {
     Millis(u64),
     /// A client asks for a transfer on this link.
     Transfer(usize, Kind),
-    /// While an fsm's gate is closed, it refuses what is [gated](Kind::Gated).
+    /// Opens or closes an fsm's gate. While it is closed, the fsm rejects [gated](Kind::Gated) transfers.
     Gate(usize, bool),
     /// All that an fsm's leader has proposed is committed, and due timers fire.
     Commit(usize),
     Apply(usize, usize),
-    /// A node hears of the next change of the directory.
+    /// A node applies the next directory change.
     Learn(usize, usize),
-    /// One action of a courier, or one reply, gets to its end.
+    /// Completes one relay action or reply that is in flight.
     Move(usize, Luck),
-    /// All of them do. Then all fsms commit, and all nodes learn, apply and run their stewards.
+    /// Completes everything in flight. Then all fsms commit, and all nodes catch up and run their reconcilers.
     Round(Luck),
-    /// One of the actions that were late or doubled arrives.
+    /// Delivers one delayed or duplicated action.
     Stray(usize),
-    /// The steward of a node takes the next step of an operation for an fsm.
+    /// The reconciler of a node takes the next step of an operation for an fsm.
     Steward(usize, usize, Luck),
     /// An undecided operation times out.
     Expire,
-    /// The hooks' server does this from now on.
+    /// Sets the behaviour of the webhook server.
     Respond(Response),
-    /// What is not committed is lost. The courier of the other node goes on, unaware.
+    /// Elects a leader and drops uncommitted entries. The old leader's relay keeps running.
     Elect(usize, usize),
     /// The leader of an fsm starts or cancels the preparation for a leader change.
     Drain(usize, Option<Drain>),
@@ -38,7 +38,7 @@ pub enum Step {
     Crash(usize, usize),
     Sleep(usize, usize),
     Checkpoint(usize),
-    /// To this version of the plugin, or to one that takes no answers.
+    /// Upgrades to this plugin version or, with `None`, to a plugin without the callback method.
     Upgrade(usize, Option<u8>),
     /// An operator links, for the first time or again.
     Link(usize, Resumption),
@@ -47,7 +47,7 @@ pub enum Step {
     UnlinkIfEmpty(usize),
     /// All links of an fsm are held, although it has lost nothing.
     Hold(usize),
-    /// The leaders' couriers pause for a backup.
+    /// The leaders' relays pause for a backup.
     Pause,
     /// The backup takes a snapshot of an fsm.
     Save(usize),
@@ -55,7 +55,7 @@ pub enum Step {
     Restore,
 }
 
-/// What is special about a transfer.
+/// The behaviour of a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Plain,
@@ -75,23 +75,23 @@ pub enum Kind {
     Followed,
 }
 
-/// What becomes of an action or a reply.
+/// The delivery outcome of an action or a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Luck {
     Fine,
     Lost,
-    /// The courier is told that it has failed, and it may arrive at any later time.
+    /// The relay sees a failure, but the action may still arrive at any later time.
     Late,
-    /// The action arrives now, and may arrive once more. No request to a hook does.
+    /// The action arrives now and may arrive again. Webhook requests are never duplicated this way.
     Doubled,
 }
 
-/// What the hooks' server does with a request.
+/// How the webhook server handles a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Response {
     #[default]
     Ok,
-    /// The server answers 402, also if it has taken an earlier try.
+    /// The server responds with 402, even if it accepted an earlier attempt.
     Declined,
     /// The server answers 429.
     Busy,
@@ -103,19 +103,19 @@ pub enum Response {
     NotFound,
 }
 
-/// What a seed draws from.
+/// The parameters from which a seed generates steps.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Weather {
-    /// The chance of a fault in a thousand.
+pub(super) struct StepParameters {
+    /// The probability of a fault, per thousand.
     faults: u64,
-    /// Operators also do what may answer a message `unknown`.
+    /// Whether operators also take actions that can give a message the outcome `unknown`.
     gives_up: bool,
     closes_gates: bool,
-    /// The transfers that come at once, at most.
+    /// The maximum number of transfers in a burst.
     burst: u64,
 }
 
-impl Weather {
+impl StepParameters {
     pub(super) fn draw(random: &mut Random) -> Self {
         Self {
             faults: *random.pick(&[30, 120, 300]),
@@ -180,9 +180,9 @@ impl Weather {
     }
 }
 
-/// An fsm, a node, a link, and a place among what is under way.
+/// Returns random indexes of an fsm, a node, a link and an item in flight.
 fn places(random: &mut Random) -> [usize; 4] {
-    [FSMS, NODES, LINKS.len(), 1000].map(|it| random.below(it as u64) as usize)
+    [FSMS, NODES, LINKS.len(), 1000].map(|bound| random.below(bound as u64) as usize)
 }
 
 fn kind(random: &mut Random) -> Kind {

@@ -1,6 +1,6 @@
-//! The host of the couriers: their actions and the replies are lost, late and doubled.
+//! Runs the outbox relays, and drops, delays and duplicates their actions and replies.
 //!
-//! A courier is polled only when its contract says so, so one that forgets a deadline stands still.
+//! A relay is polled only when its contract requires it, so a relay that forgets a deadline stalls.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use crate::invariants::Check;
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     flights: Vec<(Origin, Flight)>,
-    /// Actions for which no courier waits any more.
+    /// Actions for which no relay waits any more.
     strays: Vec<Origin>,
 }
 
-/// An action and its courier.
+/// An action and its relay.
 #[derive(Debug, Clone)]
 pub(super) struct Origin {
     fsm: usize,
@@ -33,7 +33,7 @@ pub(super) struct Origin {
 #[derive(Debug)]
 enum Flight {
     Out,
-    /// What a log has made of it, if anybody knows.
+    /// The result of a proposal, or `None` if the result is unknown.
     Answered(Option<Answer>),
     Tried(Attempt),
 }
@@ -49,8 +49,8 @@ impl Traffic {
     }
 
     pub(super) fn drop_requests(&mut self) {
-        let stays = |it: &Origin| !matches!(*it.action, Action::Request { .. });
-        self.flights.retain(|it| stays(&it.0));
+        let stays = |origin: &Origin| !matches!(*origin.action, Action::Request { .. });
+        self.flights.retain(|flight| stays(&flight.0));
         self.strays.retain(stays);
     }
 }
@@ -63,7 +63,7 @@ impl World {
         };
         let routes = &self.operator.versions[it.learned].1[fsm];
         for action in courier.poll(Instant(self.now), self.now, &view, routes) {
-            // The bank has no place for requests of a history that a restore has ended.
+            // The model cannot represent requests from a history that a restore has discarded.
             if self.restores.is_uncommitted[fsm] && matches!(action, Action::Request { .. }) {
                 continue;
             }
@@ -83,8 +83,8 @@ impl World {
             for node in 0..NODES {
                 let courier = self.fsms[fsm].nodes[node].courier.as_ref();
                 if courier
-                    .and_then(|it| it.1.deadline())
-                    .is_some_and(|it| it.0 <= self.now)
+                    .and_then(|relay| relay.1.deadline())
+                    .is_some_and(|deadline| deadline.0 <= self.now)
                 {
                     self.poll(fsm, node);
                 }
@@ -93,12 +93,14 @@ impl World {
     }
 
     pub(super) fn move_one(&mut self, which: usize, luck: Luck) -> Check {
-        take(&mut self.traffic.flights, which).map_or(Ok(()), |it| self.land(it, luck))
+        take(&mut self.traffic.flights, which).map_or(Ok(()), |flight| self.land(flight, luck))
     }
 
     pub(super) fn move_all(&mut self, luck: Luck) -> Check {
         let flights = std::mem::take(&mut self.traffic.flights);
-        flights.into_iter().try_for_each(|it| self.land(it, luck))
+        flights
+            .into_iter()
+            .try_for_each(|flight| self.land(flight, luck))
     }
 
     pub(super) fn land_stray(&mut self, which: usize) -> Check {
@@ -106,7 +108,7 @@ impl World {
             return Ok(());
         };
         self.count("actions late or doubled");
-        // No courier has this term, so nobody hears the reply.
+        // No relay has term 0, so the reply is dropped.
         self.arrive(Origin { term: 0, ..origin })
     }
 
@@ -169,7 +171,7 @@ impl World {
             self.apply(fsm, node)?;
         }
         let courier = self.fsms[fsm].nodes[node].courier.as_mut();
-        let Some((_, courier)) = courier.filter(|it| it.0 == term) else {
+        let Some((_, courier)) = courier.filter(|relay| relay.0 == term) else {
             return Ok(());
         };
         let lost = || "timed out".to_owned();

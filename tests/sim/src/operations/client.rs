@@ -9,7 +9,7 @@ use super::request::{Planner, Request};
 use super::setup::{PAYEE, PAYEE_GROUP, PAYER, PAYER_GROUP, Setup};
 use crate::invariants::{Check, Violation, violated};
 
-/// What a client is told.
+/// The result that a client receives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
     Applied,

@@ -10,7 +10,7 @@ use coracle_driver::task::{Answer, Command, Outcome};
 use coracle_proto::{GroupId, Index};
 
 use super::logs::{Logs, Observation, Prefix, PrefixId};
-use super::stewards::Wishes;
+use super::stewards::ReconcilerProposals;
 use crate::invariants::{Violation, violated};
 
 /// All entries have the same time and seed, so that different orders can lead to equal states.
@@ -43,7 +43,7 @@ pub(super) struct Engine {
     applied: BTreeMap<(DirectoryId, ProposalId), Option<DirectoryId>>,
     proposals: Vec<Proposal>,
     proposal_ids: BTreeMap<(GroupId, Bytes), ProposalId>,
-    pub(super) wishes: BTreeMap<Cluster, Wishes>,
+    pub(super) wishes: BTreeMap<Cluster, ReconcilerProposals>,
     pub(super) stale_wishes: BTreeMap<(DirectoryId, PrefixId), Option<ProposalId>>,
     pub(super) courier_runs: BTreeMap<Cluster, (Cluster, Vec<ProposalId>)>,
 }

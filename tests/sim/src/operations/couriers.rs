@@ -1,4 +1,4 @@
-//! Runs all couriers and timers until they are idle. The seeds of `links` interleave their single steps.
+//! Runs all relays and timers until they are idle. The seeds of `links` interleave their single steps.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use super::cluster::{Cluster, Engine, Proposal, ProposalId, TIME};
 use super::logs::TERM;
 use crate::invariants::{Check, Violation, violated};
 
-/// Time stands still, so a courier retries nothing and needs few polls.
+/// Time stands still, so a relay retries nothing and needs few polls.
 const MAX_POLLS: usize = 32;
 const NOW: Instant = Instant(0);
 
 impl Engine {
-    /// Returns what the couriers have proposed.
+    /// Returns what the relays have proposed.
     pub(super) fn run_couriers(
         &mut self,
         cluster: &mut Cluster,

@@ -72,7 +72,7 @@ fn check_cut(engine: &Engine, state: &State) -> Check {
     }
 }
 
-/// Checks a cluster in which stewards, couriers and timers can change nothing more.
+/// Checks a cluster in which reconcilers, relays and timers can change nothing more.
 pub(super) fn check_rest(engine: &Engine, cluster: &Cluster) -> Check {
     const INVARIANT: &str = "nothing stays stuck";
     let directory = engine.directory(cluster);

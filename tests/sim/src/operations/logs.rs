@@ -237,7 +237,7 @@ impl Running {
 }
 
 impl Observation {
-    /// The id of the pending schema change.
+    /// Returns the id of the pending schema change.
     pub(super) fn schema_change(&self) -> Option<Index> {
         Some(self.migration.as_ref()?.pending.as_ref()?.id)
     }

@@ -99,7 +99,7 @@ impl Model {
         model
     }
 
-    /// The model after a request has succeeded, or none if the request cannot succeed here.
+    /// Returns the model after a request has succeeded, or none if the request cannot succeed here.
     pub(super) fn after(mut self, client: &Client) -> Option<Self> {
         match client.request {
             Request::RestoreCut | Request::RestoreHalted => self.restore_cut(client.key.into()),

@@ -108,7 +108,7 @@ impl Request {
         all.filter(|[first, second]| first <= second)
     }
 
-    /// Whether the payee's leader runs this request under its mutex for changes of the plugin and the limits.
+    /// Returns whether the payee's leader runs this request under its mutex for changes of the plugin and the limits.
     pub(super) fn changes_spec(self) -> bool {
         matches!(
             self,
@@ -135,7 +135,7 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// The entry for a step of a request, or none if the subject of the request is gone.
+    /// Returns the entry for a step of a request, or none if the subject of the request is gone.
     pub(super) fn plan(&self, request: Request, step: u8) -> Option<Proposal> {
         let directory = self.engine.directory(self.cluster);
         let [payer, payee] = self.setup.cuts[usize::from(self.key) - 1];
@@ -206,7 +206,7 @@ impl Planner<'_> {
         Some(Proposal::Directory(command))
     }
 
-    /// The entries with which a leader cleans up after a failed change of the plugin.
+    /// Returns the entries with which a leader cleans up after a failed change of the plugin.
     pub(super) fn clean_up(&self) -> Vec<Proposal> {
         let abandon = self
             .pending_revision()

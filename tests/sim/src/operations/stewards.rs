@@ -1,4 +1,4 @@
-//! Asks a production steward that has just become the leader of all groups what it wants.
+//! Collects the proposals of a production reconciler whose node has just become the leader of all groups.
 
 use std::time::Duration;
 
@@ -21,14 +21,14 @@ pub(super) const NODE: NodeId = NodeId(1);
 const LONG_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Debug, Clone)]
-pub(super) struct Wishes {
+pub(super) struct ReconcilerProposals {
     pub(super) immediate: Vec<ProposalId>,
-    /// What the steward proposes in addition if nothing happens for a long time.
+    /// What the reconciler proposes in addition if nothing happens for a long time.
     pub(super) after_timeout: Vec<ProposalId>,
 }
 
 impl Engine {
-    pub(super) fn wishes(&mut self, cluster: &Cluster) -> Result<Wishes, Violation> {
+    pub(super) fn wishes(&mut self, cluster: &Cluster) -> Result<ReconcilerProposals, Violation> {
         if let Some(known) = self.wishes.get(cluster) {
             return Ok(known.clone());
         }
@@ -49,7 +49,7 @@ impl Engine {
         let immediate = self.turn(&mut steward, Instant(0), &view)?;
         let mut after_timeout = self.turn(&mut steward, Instant(0) + LONG_WAIT, &view)?;
         after_timeout.retain(|proposal| !immediate.contains(proposal));
-        let wishes = Wishes {
+        let wishes = ReconcilerProposals {
             immediate,
             after_timeout,
         };

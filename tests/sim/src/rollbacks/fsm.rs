@@ -1,4 +1,4 @@
-//! The model of the fsm: its committed log, and what a replica makes of that.
+//! Models the fsm: its committed log, and the replica state that results from the log.
 
 use coracle_contract::Digest;
 use coracle_driver::directory::{Revision, RevisionKind};
@@ -10,7 +10,7 @@ use super::SECOND;
 /// The period of the fsm's one timer.
 const PERIOD: u64 = 7 * SECOND;
 
-/// What the state and each entry count towards the bytes that are kept.
+/// The sizes that the state and each entry contribute to the retained bytes.
 pub(super) const STATE_BYTES: u64 = 100;
 pub(super) const ENTRY_BYTES: u64 = 10;
 
@@ -55,7 +55,7 @@ pub(super) enum What {
     Revision(Box<Revision>),
 }
 
-/// An entry, and how the fsm is behind it.
+/// A log entry, with the state of the fsm after it.
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) index: Index,
@@ -79,11 +79,12 @@ impl Entry {
     }
 
     pub(super) fn changes_plugin(&self) -> bool {
-        self.revision().is_some_and(|it| it.from != it.to)
+        self.revision()
+            .is_some_and(|revision| revision.from != revision.to)
     }
 
     pub(super) fn has_upload(&self) -> bool {
-        let kind = self.revision().map(|it| it.kind);
+        let kind = self.revision().map(|revision| revision.kind);
         matches!(
             kind,
             Some(RevisionKind::Restore | RevisionKind::RollbackReplay)
@@ -91,7 +92,7 @@ impl Entry {
     }
 }
 
-/// The entry 0 stands for the beginning.
+/// The committed log. Entry 0 represents the initial state.
 #[derive(Debug)]
 pub(super) struct Log(Vec<Entry>);
 
@@ -118,7 +119,7 @@ impl Log {
         &self.0[self.0.len() - 1]
     }
 
-    /// The entries above one index, through another.
+    /// Returns the entries after `after`, up to and including `through`.
     pub(super) fn between(&self, after: Index, through: Index) -> &[Entry] {
         &self.0[after.min(through) as usize + 1..=through as usize]
     }
@@ -152,10 +153,14 @@ impl Log {
         self.0.push(entry);
     }
 
-    /// A replica that has begun with the snapshot of one entry, and applied the others through `applied`.
+    /// Returns a replica that started from a snapshot at `installed` and has applied the log through `applied`.
     pub(super) fn replica(&self, installed: Index, applied: Index, leads: bool) -> Replica {
         let seen = self.between(installed, applied);
-        let last_of = |is: fn(&Entry) -> bool| seen.iter().rfind(|it| is(it)).map(|it| it.index);
+        let last_of = |is: fn(&Entry) -> bool| {
+            seen.iter()
+                .rfind(|entry| is(entry))
+                .map(|entry| entry.index)
+        };
         let began = last_of(Entry::changes_plugin);
         let (first, last) = (self.at(began.unwrap_or(installed)), self.at(applied));
         let traps = last.traps - first.traps;

@@ -1,4 +1,4 @@
-//! The nodes: they poll the driver's objects and carry out what those decide, as `server/deploy` does.
+//! Simulated nodes, which poll the driver's rollback logic and execute its decisions, as `server/deploy` does.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::fsm::{ENTRY_BYTES, Plugin, STATE_BYTES, What};
 use super::{GROUP, KEPT_BYTES, KEPT_SECONDS, Luck, NODES, Request, World};
 use crate::invariants::{Check, Violation};
 
-/// The terms of every probation.
+/// The thresholds of every probation.
 const PERCENT: u8 = 20;
 pub(super) const MIN_CALLS: u64 = 10;
 
@@ -29,7 +29,7 @@ pub(super) struct Node {
     /// The node believes that it leads.
     pub(super) leads: bool,
     directory: DirectoryState,
-    /// The snapshot that its replica has begun with.
+    /// The index of the snapshot from which the replica started.
     pub(super) installed: Index,
     applied: Index,
     /// The node's log begins above this entry.
@@ -41,11 +41,11 @@ pub(super) struct Node {
     trials: Trials,
 }
 
-/// A change that has the node's turn.
+/// The change that a node is currently executing.
 #[derive(Debug)]
 pub(super) struct Change {
     request: Request,
-    /// The probation's errand; none if an operator has asked for the change.
+    /// The probation task that caused the change, or `None` if an operator requested it.
     errand: Option<ProbationTask>,
     stage: Stage,
 }
@@ -83,8 +83,10 @@ impl World {
     pub(super) fn apply(&mut self, node: usize) {
         let (it, last) = (&mut self.nodes[node], self.log.last().index);
         let new = self.log.between(it.applied, last).iter();
-        it.kept
-            .extend(new.filter(|it| it.revision().is_some()).map(|it| it.index));
+        it.kept.extend(
+            new.filter(|entry| entry.revision().is_some())
+                .map(|entry| entry.index),
+        );
         (it.applied, it.leads) = (last, self.leader == Some(node));
     }
 
@@ -95,8 +97,8 @@ impl World {
     pub(super) fn restart(&mut self, node: usize, has_snapshot: bool) {
         let old = &self.nodes[node];
         let mut applied = self.log.between(old.installed, old.applied).iter();
-        let saved = applied.rfind(|it| has_snapshot || it.revision().is_some());
-        let installed = saved.map_or(old.installed, |it| it.index);
+        let saved = applied.rfind(|entry| has_snapshot || entry.revision().is_some());
+        let installed = saved.map_or(old.installed, |entry| entry.index);
         self.nodes[node] = Node {
             installed,
             applied: installed,
@@ -104,7 +106,7 @@ impl World {
             kept: old.kept.clone(),
             ..Node::new(&old.directory)
         };
-        self.leader = self.leader.filter(|it| *it != node);
+        self.leader = self.leader.filter(|leader| *leader != node);
     }
 
     pub(super) fn jump(&mut self, node: usize) {
@@ -122,7 +124,7 @@ impl World {
         }
     }
 
-    /// The time of the entry of the upgrade that can be undone, if the node's log has that.
+    /// Returns the time of the upgrade that can be rolled back, if its entry is in the node's log.
     pub(super) fn upgraded(&self, node: usize) -> Option<u64> {
         let it = &self.nodes[node];
         let index = it.directory.histories.get(GROUP)?.kept?.upgrade;
@@ -193,7 +195,7 @@ impl World {
         if !self.settle(node, luck)? {
             return Ok(Err(setback(false)));
         }
-        let (last, expected) = (self.log.last(), errand.map(|it| it.upgrade));
+        let (last, expected) = (self.log.last(), errand.map(|task| task.upgrade));
         let mut revision = Revision {
             index: last.index + 1,
             time: self.now().time,
@@ -211,10 +213,10 @@ impl World {
                 revision.probation =
                     seconds
                         .filter(|_| plugin != last.plugin)
-                        .map(|it| Probation {
+                        .map(|period| Probation {
                             percent: PERCENT,
                             min_calls: MIN_CALLS,
-                            duration_ms: it * 1000,
+                            duration_ms: period * 1000,
                             end: None,
                         });
             }
@@ -254,9 +256,9 @@ impl World {
             self.check_revision(&revision)?;
             self.append(What::Revision(revision));
             self.was_settled_blindly = false;
-            // A note is given up after seconds, so none outlasts a whole change of another leader.
+            // A directory update times out within seconds, so it cannot outlast a whole change by another leader.
             for node in 0..NODES {
-                let stage = self.nodes[node].change.as_ref().map(|it| &it.stage);
+                let stage = self.nodes[node].change.as_ref().map(|change| &change.stage);
                 if matches!(stage, Some(Stage::Proposed(..))) {
                     self.work(node, Luck::Lost)?;
                 }
@@ -371,7 +373,7 @@ impl World {
             upgrade: kept.upgrade,
             applied: it.applied,
         };
-        // Whether the old plugin takes a state changes with every entry.
+        // Whether the old plugin accepts the state alternates with every entry.
         let truth = match it.applied % 2 {
             0 => TrialResult::Open,
             _ => TrialResult::Closed(String::new()),

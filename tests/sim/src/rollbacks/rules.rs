@@ -1,4 +1,5 @@
-//! What the manual promises of histories, probations and ways back, judged by the log and by what each plugin is.
+//! Checks the documented guarantees of histories, probations and rollback options against the log and the known
+//! behaviour of each plugin.
 
 use coracle_driver::directory::{
     Author, History, HistoryStep, MAX_REVISIONS, ProbationEnd, Release, Revision, RevisionKind,
@@ -27,7 +28,7 @@ impl World {
     }
 
     fn last_entry(&self, is: impl Fn(&Entry) -> bool) -> Option<&Entry> {
-        self.log.starting_at(0).iter().rfind(|it| is(it))
+        self.log.starting_at(0).iter().rfind(|entry| is(entry))
     }
 
     /// Returns the entry of a revision in the history, which may name a lower index.
@@ -35,7 +36,7 @@ impl World {
         self.log
             .starting_at(index)
             .iter()
-            .find(|it| it.revision().is_some())
+            .find(|entry| entry.revision().is_some())
     }
 
     fn bytes_since(&self, index: Index) -> u64 {
@@ -50,15 +51,20 @@ impl World {
             "history",
             "a change happens that the directory does not expect",
         )?;
-        let is_upgrade = |it: &Entry| {
-            it.changes_plugin()
-                && it
+        let is_upgrade = |entry: &Entry| {
+            entry.changes_plugin()
+                && entry
                     .revision()
-                    .is_some_and(|it| it.kind == RevisionKind::Upgrade)
+                    .is_some_and(|revision| revision.kind == RevisionKind::Upgrade)
         };
         let upgrade = self.last_entry(is_upgrade);
-        let since = self.log.starting_at(upgrade.map_or(0, |it| it.index + 1));
-        let goes_back = upgrade.and_then(Entry::revision).map(|it| it.from) == Some(revision.to);
+        let since = self
+            .log
+            .starting_at(upgrade.map_or(0, |entry| entry.index + 1));
+        let goes_back = upgrade
+            .and_then(Entry::revision)
+            .map(|revision| revision.from)
+            == Some(revision.to);
         match revision.kind {
             RevisionKind::Upgrade | RevisionKind::Restore => Ok(()),
             _ if !goes_back => violated(
@@ -80,7 +86,8 @@ impl World {
         }
     }
 
-    /// A leader that has applied the entry itself, or the place where it would be, knows what has happened.
+    /// Checks how a pending change is resolved. A leader that has applied the change's index must report the true
+    /// outcome.
     pub(super) fn check_settling(&mut self, node: usize, steps: &[HistoryStep]) -> Check {
         let Some(pending) = self.history().pending else {
             return Ok(());
@@ -103,7 +110,7 @@ impl World {
         )?;
         let closes = steps
             .iter()
-            .any(|it| matches!(it, HistoryStep::Release(..)));
+            .any(|step| matches!(step, HistoryStep::Release(..)));
         require(!closes, "ways back", "a refused request closes the replay")
     }
 
@@ -114,7 +121,7 @@ impl World {
         else {
             return Ok(());
         };
-        // What is said of an upgrade that has been replaced has no effect.
+        // A verdict on an upgrade that was already replaced has no effect.
         let entry = self.entry_of(errand.upgrade).filter(|entry| {
             let later = self.log.starting_at(entry.index + 1);
             upgrade.index == errand.upgrade && !later.iter().any(Entry::changes_plugin)
@@ -135,7 +142,7 @@ impl World {
         // A node counts from its snapshot.
         let installed = self.nodes[node].installed;
         let seen = self.log.starting_at(entry.index.max(installed) + 1).iter();
-        let calls = seen.filter(|it| matches!(it.what, What::Call) && it.time < last_moment);
+        let calls = seen.filter(|call| matches!(call.what, What::Call) && call.time < last_moment);
         let has_shown_itself = match entry.plugin {
             Plugin::Sound | Plugin::Flaky => false,
             Plugin::Traps | Plugin::OneWay => calls.count() as u64 >= MIN_CALLS,
@@ -153,12 +160,12 @@ impl World {
     pub(super) fn check_chore(&self, node: usize, chore: &RetentionTask) -> Check {
         let is_young = |index| {
             let revision = self.entry_of(index).and_then(Entry::revision);
-            revision.is_some_and(|it| self.now().time - it.time < KEPT_SECONDS * SECOND)
+            revision.is_some_and(|revision| self.now().time - revision.time < KEPT_SECONDS * SECOND)
         };
         match chore {
             RetentionTask::Note(_, HistoryStep::Expire(index)) => {
                 let history = self.history();
-                let is_kept = history.kept.is_some_and(|it| it.upgrade == *index);
+                let is_kept = history.kept.is_some_and(|kept| kept.upgrade == *index);
                 let is_needed = is_young(*index) || is_kept && history.probation().is_some();
                 require(
                     !is_needed,
@@ -171,10 +178,12 @@ impl World {
                 require(is_large, "ways back", "a state is given up that fits")
             }
             RetentionTask::Remove(_, index) => {
-                let last = self.last_entry(|it| it.revision().is_some());
-                let is_last_upgrade = last.is_some_and(|it| {
-                    let kind = it.revision().map(|it| it.kind);
-                    it.index == *index && it.changes_plugin() && kind == Some(RevisionKind::Upgrade)
+                let last = self.last_entry(|entry| entry.revision().is_some());
+                let is_last_upgrade = last.is_some_and(|entry| {
+                    let kind = entry.revision().map(|revision| revision.kind);
+                    entry.index == *index
+                        && entry.changes_plugin()
+                        && kind == Some(RevisionKind::Upgrade)
                 });
                 let is_promised = is_last_upgrade
                     && is_young(*index)
@@ -200,13 +209,13 @@ impl World {
         )
     }
 
-    /// Without faults and requests, every probation ends and nothing is kept for ever.
+    /// Checks that every probation has ended and all retained data was released, once faults and requests have stopped.
     pub(super) fn check_rest(&self) -> Check {
         let history = self.history();
         let is_busy = self
             .nodes
             .iter()
-            .any(|it| it.change.is_some() || !it.kept.is_empty());
+            .any(|node| node.change.is_some() || !node.kept.is_empty());
         let rests = !is_busy && history.pending.is_none() && history.kept.is_none();
         require(
             rests,
@@ -219,8 +228,8 @@ impl World {
         let listed = self.history().revisions;
         let is_real = |listed: &Revision| {
             let real = self.entry_of(listed.index).and_then(Entry::revision);
-            real.is_some_and(|it| {
-                (it.kind, it.from, it.to) == (listed.kind, listed.from, listed.to)
+            real.is_some_and(|actual| {
+                (actual.kind, actual.from, actual.to) == (listed.kind, listed.from, listed.to)
             })
         };
         require(
@@ -237,10 +246,12 @@ impl World {
             .log
             .starting_at(oldest)
             .iter()
-            .filter(|it| it.changes_plugin());
+            .filter(|entry| entry.changes_plugin());
         let is_listed = |entry: &Entry| {
-            let mut entries = listed.iter().filter_map(|it| self.entry_of(it.index));
-            entries.any(|it| it.index == entry.index)
+            let mut entries = listed
+                .iter()
+                .filter_map(|revision| self.entry_of(revision.index));
+            entries.any(|candidate| candidate.index == entry.index)
         };
         require(
             changes.all(is_listed),

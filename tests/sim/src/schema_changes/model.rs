@@ -61,7 +61,7 @@ impl Model {
         !has_duplicate(rows, self.variant)
     }
 
-    /// The model after a change of the plugin, or the reason why that change must fail.
+    /// Returns the model after a change of the plugin, or the reason why that change must fail.
     pub(super) fn changed(&self, to: Variant, cause: Cause) -> Result<Self, &'static str> {
         let mut next = Self {
             variant: to,

@@ -1,4 +1,4 @@
-//! A production worker above the committed log.
+//! A production worker, driven by the committed log.
 
 use std::sync::Arc;
 

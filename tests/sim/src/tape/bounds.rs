@@ -1,5 +1,7 @@
-//! What may stand on a tape. Tapes are edited by hand: one that names a node that is not there, or
-//! a cluster that fits no machine, is refused rather than played without what it was about.
+//! Validates tapes, which may be edited by hand.
+//!
+//! A tape that names a missing node or an oversized cluster is rejected, because replaying it would not test what was
+//! intended.
 
 use std::fmt::Display;
 
@@ -10,37 +12,37 @@ use crate::attack::Attack;
 use crate::nemesis::VERSIONS;
 use crate::plan::{MS, Plan};
 
-/// Voters of the cluster, at most.
+/// The maximum number of voters.
 const MAX_NODES: u64 = 9;
 
-/// Nodes that may be added, at most.
+/// The maximum number of spare nodes.
 const MAX_SPARES: u64 = 9;
 
-/// Groups, at most.
+/// The maximum number of groups.
 const MAX_GROUPS: u64 = 8;
 
-/// Clients, at most.
+/// The maximum number of clients.
 const MAX_CLIENTS: u64 = 64;
 
-/// Any length of time, in nanoseconds, at most: an hour.
+/// The maximum of any duration, in nanoseconds (one hour).
 const MAX_TIME: u64 = 3600 * 1000 * MS;
 
-/// How wrong a calendar is, in nanoseconds, at most: fifty years.
+/// The maximum wall-clock error, in nanoseconds (fifty years).
 const MAX_SKEW: i128 = 50 * 365 * 24 * MAX_TIME as i128;
 
-/// Any of the nodes' intervals, in milliseconds, at most.
+/// The maximum of any interval in the node settings, in milliseconds.
 const MAX_INTERVAL: u64 = 60_000;
 
-/// Any number of bytes, entries, messages or operations, at most.
+/// The maximum count of bytes, entries, messages or operations.
 const MAX_COUNT: u64 = 1 << 30;
 
-/// How often a cut comes back, and how many times as slow a disk is, at most.
+/// The maximum number of repeated partitions, and the maximum disk slowdown factor.
 const MAX_TIMES: u64 = 1000;
 
-/// How wrong the rate of a clock is, in millionths, at most.
+/// The maximum clock drift, in parts per million.
 const MAX_DRIFT: i128 = 500_000;
 
-/// Lowest and highest value of a number on a tape. What is not here may be anything.
+/// Returns the inclusive range of a numeric field, or `None` if the field is unrestricted.
 fn range(field: &str, plan: &Plan) -> Option<(i128, i128)> {
     let (low, high) = match field {
         "nodes" => (1, MAX_NODES),
@@ -73,7 +75,7 @@ fn range(field: &str, plan: &Plan) -> Option<(i128, i128)> {
     Some((low.into(), high.into()))
 }
 
-/// Whether a plan can be played.
+/// Checks that a plan is within the limits.
 pub(super) fn plan(plan: &Plan) -> Result<(), String> {
     let mut plain = plan.clone();
     let atlas = std::mem::take(&mut plain.atlas);
@@ -93,12 +95,12 @@ pub(super) fn plan(plan: &Plan) -> Result<(), String> {
     }
 }
 
-/// Whether a fault is about what the plan has.
+/// Checks that a fault is valid for the plan.
 pub(crate) fn attack(attack: &Attack, plan: &Plan) -> Result<(), String> {
     walk(attack, plan)
 }
 
-/// Whether a fault comes while there are faults.
+/// Checks that a fault's time is within the fault phase.
 pub(super) fn time(at: u64, before: u64, plan: &Plan) -> Result<(), String> {
     if at < before {
         return Err(format!("{at} is before the fault above it, at {before}"));
@@ -124,7 +126,7 @@ fn within(field: &str, number: impl Into<i128> + Display, plan: &Plan) -> Result
     }
 }
 
-/// Every number, with the name of the field in which it stands.
+/// Visits every number in a JSON value, with the name of its field.
 fn numbers(
     field: &str,
     value: &Value,
@@ -136,10 +138,10 @@ fn numbers(
             let number = signed.or_else(|| number.as_u64().map(i128::from));
             number.map_or(Ok(()), |number| look(field, number))
         }
-        Value::Array(all) => all.iter().try_for_each(|it| numbers(field, it, look)),
+        Value::Array(all) => all.iter().try_for_each(|value| numbers(field, value, look)),
         Value::Object(fields) => fields
             .iter()
-            .try_for_each(|(field, it)| numbers(field, it, look)),
+            .try_for_each(|(field, value)| numbers(field, value, look)),
         _ => Ok(()),
     }
 }

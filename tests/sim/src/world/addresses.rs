@@ -1,4 +1,4 @@
-//! Machines that get other addresses. A message arrives only if the address book of its sender has the right one.
+//! Simulates address changes. A message arrives only if the sender's address book has the receiver's current address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,26 +11,26 @@ use super::World;
 use crate::plan::Plan;
 use crate::watch::addresses;
 
-/// The numbers of new addresses follow this one, which no machine has at first.
+/// New addresses are numbered above this value, which exceeds all initial addresses.
 const LAST_OF_THE_FIRST: u64 = 1000;
 
-/// The machines that are nodes; none in a run whose addresses never change.
+/// The address state of all nodes. Empty in runs where addresses never change.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct NodeAddresses {
     machines: BTreeMap<NodeId, Machine>,
-    /// New addresses so far.
+    /// The number of new addresses allocated so far.
     drawn: u64,
 }
 
 #[derive(Debug)]
 struct Machine {
-    /// Where it is.
+    /// The machine's current address.
     at: Entry,
-    /// The peers of its configuration.
+    /// The peers in the machine's configuration file.
     configured: Vec<Entry>,
-    /// Its file of addresses.
+    /// The addresses stored on the machine's disk.
     kept: StoredAddresses,
-    /// Of its last process.
+    /// The address book of the most recent process.
     book: AddressBook,
 }
 
@@ -49,7 +49,7 @@ impl Machine {
         }
     }
 
-    /// The book of a process that starts now.
+    /// Builds the address book for a starting process.
     fn open(&self) -> AddressBook {
         AddressBook::new(
             NodeId(self.at.id),
@@ -61,8 +61,8 @@ impl Machine {
     fn edit(&mut self, new: &Entry) {
         let entries = self.configured.iter_mut().chain([&mut self.at]);
         entries
-            .filter(|it| it.id == new.id)
-            .for_each(|it| it.clone_from(new));
+            .filter(|entry| entry.id == new.id)
+            .for_each(|entry| entry.clone_from(new));
     }
 
     fn is_found_by(&self, book: &AddressBook) -> bool {
@@ -80,7 +80,7 @@ fn entry(node: NodeId, number: u64) -> Entry {
     }
 }
 
-impl Places {
+impl NodeAddresses {
     pub(super) fn new(plan: &Plan) -> Self {
         let founders = (1..=plan.nodes).filter(|_| plan.faults.addresses);
         let founders: Vec<_> = founders.map(|id| entry(NodeId(id), id)).collect();
@@ -91,7 +91,7 @@ impl Places {
         }
     }
 
-    /// A process starts; answers what its configuration announces.
+    /// Handles the start of a process. Returns the address that its configuration announces.
     pub(super) fn start(&mut self, node: NodeId) -> Option<Address> {
         let machine = self.machines.get_mut(&node)?;
         machine.book = machine.open();
@@ -99,7 +99,7 @@ impl Places {
         Some(Address { quic, http })
     }
 
-    /// A node has cut off one that has left.
+    /// Makes `node` forget the address of a peer that has left.
     pub(super) fn forget(&mut self, node: NodeId, peer: NodeId) {
         if let Some(machine) = self.machines.get_mut(&node) {
             machine.book.forget(peer);
@@ -113,7 +113,7 @@ impl Places {
 }
 
 impl World {
-    /// A machine has become this node, and is told where the others are.
+    /// Registers a new node and configures it with the addresses of the others.
     pub(super) fn place(&mut self, node: NodeId) {
         let known = self.invariants.directory().members.nodes.get(&node);
         let Some(known) = known.filter(|_| self.plan.faults.addresses) else {
@@ -125,14 +125,19 @@ impl World {
             quic,
             http,
         };
-        let others = self.places.machines.values().map(|it| it.at.clone());
+        let others = self
+            .places
+            .machines
+            .values()
+            .map(|machine| machine.at.clone());
         let configured = others.chain([at.clone()]).collect();
         self.places
             .machines
             .insert(node, Machine::new(at, configured));
     }
 
-    /// One node moves, and only its own configuration is edited. Its operator sees to it that it knows where the others are.
+    /// Moves one node and edits only its own configuration. The operator ensures that it has the other nodes'
+    /// addresses.
     pub(super) fn move_one(&mut self, node: NodeId, time: u64) {
         let new = self.places.draw(node);
         let machines = &self.places.machines;
@@ -142,7 +147,7 @@ impl World {
         let others = self.members().filter(|(id, _)| *id != node);
         if !others
             .filter_map(|(id, _)| machines.get(&id))
-            .all(|it| it.is_found_by(&book))
+            .all(|machine| machine.is_found_by(&book))
         {
             return;
         }
@@ -151,7 +156,7 @@ impl World {
         self.places
             .machines
             .entry(node)
-            .and_modify(|it| it.edit(&new));
+            .and_modify(|machine| machine.edit(&new));
     }
 
     /// All nodes move, to new addresses or each to that of the next, and all configurations are edited.
@@ -162,7 +167,7 @@ impl World {
             .places
             .machines
             .values()
-            .map(|it| it.at.clone())
+            .map(|machine| machine.at.clone())
             .collect();
         for (node, next) in nodes.into_iter().zip(old.iter().cycle().skip(1)) {
             self.stop(node, false, time);
@@ -176,11 +181,11 @@ impl World {
             self.places
                 .machines
                 .values_mut()
-                .for_each(|it| it.edit(&new));
+                .for_each(|machine| machine.edit(&new));
         }
     }
 
-    /// A node says where it is to those whom it reaches.
+    /// Announces a node's address to the peers that it can reach.
     pub(super) fn tell_address(&mut self, node: NodeId, to: &[NodeId], quic: &str) {
         for peer in to {
             if self.reaches_one_way(node, *peer)
@@ -192,16 +197,19 @@ impl World {
         }
     }
 
-    /// What a host does with its address book when its steward has looked.
+    /// Updates a node's address book after a reconciler pass, as a real host does.
     pub(super) fn keep_addresses(&mut self, node: NodeId) {
         let machines = self.places.machines.iter();
         let callers = machines.filter(|(peer, _)| {
             self.reaches_one_way(**peer, node) && !self.reaches_one_way(node, **peer)
         });
         let callers: Vec<_> = callers
-            .map(|(peer, it)| (*peer, it.at.quic.clone()))
+            .map(|(peer, machine)| (*peer, machine.at.quic.clone()))
             .collect();
-        let running = self.processes.get(&node).and_then(|it| it.running.as_ref());
+        let running = self
+            .processes
+            .get(&node)
+            .and_then(|process| process.running.as_ref());
         let (Some(machine), Some(running)) = (self.places.machines.get_mut(&node), running) else {
             return;
         };
@@ -216,14 +224,14 @@ impl World {
         self.dial();
     }
 
-    /// Every node dials what its book says.
+    /// Recomputes which nodes can reach each other from their address books.
     pub(super) fn dial(&mut self) {
         let machines = &self.places.machines;
         let mut astray = BTreeSet::new();
         for (from, own) in machines {
             let lost = machines
                 .iter()
-                .filter(|(to, it)| *to != from && !it.is_found_by(&own.book));
+                .filter(|(to, machine)| *to != from && !machine.is_found_by(&own.book));
             astray.extend(lost.map(|(to, _)| (*from, *to)));
         }
         for (from, to) in self.network.set_astray(astray) {
@@ -231,7 +239,7 @@ impl World {
         }
     }
 
-    /// A member that the directory has elsewhere than it is.
+    /// Describes a member whose address in the directory is out of date, if there is one.
     pub(super) fn misplaced(&self) -> Option<String> {
         let nodes = &self.invariants.directory().members.nodes;
         self.members().find_map(|(node, _)| {
@@ -247,7 +255,7 @@ impl World {
         let runs = |node| {
             self.processes
                 .get(node)
-                .is_some_and(|it| it.running.is_some())
+                .is_some_and(|process| process.running.is_some())
         };
         from != to && runs(&from) && runs(&to) && !self.network.is_cut(from, to)
     }

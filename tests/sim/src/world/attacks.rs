@@ -1,4 +1,4 @@
-//! Doing what the nemesis wants.
+//! Injects the faults that the nemesis chooses.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::invariants::Check;
 use crate::plan::MS;
 
 impl World {
-    /// The next fault: the one on the tape, or one that is drawn.
+    /// Injects the next fault, which comes from the tape or from the nemesis.
     pub(super) fn strike(&mut self) -> Check {
         if self.healed {
             return Ok(());
@@ -37,7 +37,7 @@ impl World {
         Some(attack)
     }
 
-    /// When the next fault comes.
+    /// Schedules the next fault.
     pub(super) fn strike_later(&mut self) {
         match &self.script {
             None => {
@@ -58,7 +58,7 @@ impl World {
             let running = process.running.as_ref();
             let statuses = running.map(|running| running.node.statuses());
             let mut fsms = statuses.into_iter().flatten();
-            fsms.any(|it| it.group != GroupId::SYSTEM && it.raft.role == Role::Leader)
+            fsms.any(|status| status.group != GroupId::SYSTEM && status.raft.role == Role::Leader)
         };
         self.processes
             .values()
@@ -66,7 +66,7 @@ impl World {
             .map(|process| process.id)
     }
 
-    /// The fsm with this number, taken modulo how many there are.
+    /// Returns the fsm at index `number`, modulo the number of fsms.
     pub(super) fn fsm(&self, number: u64) -> Option<GroupId> {
         let fsms = self.invariants.fsms();
         let at = number.checked_rem(fsms.len() as u64)?;
@@ -226,7 +226,7 @@ impl World {
         }
     }
 
-    /// A connection is reported lost, and there again soon.
+    /// Reports a connection as lost, and soon afterwards as restored.
     fn alarm(&mut self, node: NodeId, peer: NodeId) {
         self.tell(node, Event::PeerDown(peer));
         let event = Event::PeerUp(peer);
@@ -234,7 +234,7 @@ impl World {
         self.after(time, Action::Tell { node, event });
     }
 
-    /// A cut that comes and goes.
+    /// Starts an intermittent partition.
     pub(super) fn flap(&mut self, side: BTreeSet<u64>, period: u64, times: u64) {
         if times == 0 || self.healed {
             return;
@@ -251,11 +251,11 @@ impl World {
         self.after(2 * period, flap);
     }
 
-    /// A node has become leader: if leaders are hunted, it will not be for long.
+    /// Schedules the crash of a new leader, if the `Hunt` fault is active.
     pub(super) fn hunt(&mut self, node: NodeId) {
         if self.now < self.hunt_until && !self.healed {
             let latency = self.plan.network_latency;
-            // Before anybody hears of what it appended, or while it is being replicated.
+            // Kill the leader either before or during the replication of its first entries.
             let time = match self.random.chance(500) {
                 true => self.random.below(latency / 4),
                 false => self.random.between(latency, 4 * latency),

@@ -1,4 +1,5 @@
-//! Calendars that are days and years wrong: nodes compare them, and an operator mends what no majority can tell.
+//! Simulates wall clocks that are wrong by days or years. Nodes compare their clocks, and an operator resolves the
+//! cases that no majority can decide.
 
 use std::collections::BTreeSet;
 
@@ -12,32 +13,34 @@ use crate::invariants::{Check, violated};
 use crate::plan::MS;
 use crate::process::{EPOCH, MAX_OFFSET};
 
-/// Between two rounds. Elections are faster here than in a cluster, and so is this.
+/// The interval between comparisons. Like the election timeout, it is shorter than in production.
 const INTERVAL: u64 = 100 * MS;
 
-/// In so many of a thousand rounds an operator looks, while there are faults.
+/// The share of rounds in which an operator intervenes during the fault phase.
 const OPERATOR_PER_MILLE: u64 = 50;
 
-/// What decides whether time may have run ahead.
+/// The clock faults so far, which determine whether replicated time is allowed to be ahead.
 #[derive(Debug, Default)]
-pub(super) struct Calendars {
-    /// The nodes whose calendar was ever wrong.
+pub(super) struct ClockFaults {
+    /// The nodes whose wall clock was ever wrong.
     wrong: BTreeSet<NodeId>,
-    /// One of them was so before it had compared it.
+    /// Whether a node's clock was wrong before its first comparison.
     began_wrong: bool,
-    /// It then heard nobody, or was behind and so cannot tell a jump ahead from being set right.
+    /// Whether that node also reached no peer, or was behind and so cannot distinguish a forward jump from a
+    /// correction.
     began_blind: bool,
 }
 
-impl Calendars {
-    /// Jumps never take time ahead, however many; nor does one calendar that is wrong from the start and can be compared.
+impl ClockFaults {
+    /// Returns whether replicated time is allowed to be ahead. Clock jumps never justify that, and neither does a
+    /// single clock that starts wrong but can be compared.
     fn may_be_ahead(&self) -> bool {
         self.began_blind || self.began_wrong && self.wrong.len() > 1
     }
 }
 
 impl World {
-    /// One round at every node.
+    /// Runs one round of clock comparisons on every node.
     pub(super) fn compare_calendars(&mut self) -> Check {
         self.after(INTERVAL, Action::CompareCalendars);
         for node in self.node_ids() {
@@ -63,7 +66,7 @@ impl World {
         }
     }
 
-    /// What is still wrong with time; `None`: nothing.
+    /// Describes a remaining clock problem, if there is one.
     pub(super) fn wrong_time(&self) -> Option<String> {
         let mut processes = self.processes.values();
         let doubted = processes.find_map(|process| {
@@ -74,12 +77,12 @@ impl World {
         doubted.or(ahead.map(|(node, group)| format!("{group} is ahead at {node}")))
     }
 
-    /// A replica whose time is far ahead of the world's.
+    /// Returns a replica whose time is far ahead of the true time.
     fn ahead(&self) -> Option<(NodeId, GroupId)> {
         self.processes.values().find_map(|process| {
             let mut workers = process.running.as_ref()?.workers.iter();
             let latest = EPOCH + self.now + MAX_OFFSET;
-            let (group, _) = workers.find(|(_, it)| it.status().totals.time > latest)?;
+            let (group, _) = workers.find(|(_, worker)| worker.status().totals.time > latest)?;
             Some((process.id, *group))
         })
     }
@@ -98,12 +101,12 @@ impl World {
                 .configuration
                 .voters
                 .iter()
-                .map(|it| it.node)
+                .map(|voter| voter.node)
                 .collect(),
             connected: nodes.filter(|peer| self.reaches(node, *peer)).collect(),
             older: BTreeSet::new(),
             has_leader: system.leader.is_some(),
-            logged: directory.map_or(0, |it| it.status().totals.time),
+            logged: directory.map_or(0, |worker| worker.status().totals.time),
         })
     }
 
@@ -141,7 +144,7 @@ impl World {
         Some(())
     }
 
-    /// Accepts the calendar of a node, and brings back the time of the groups that it leads.
+    /// Accepts a node's wall clock, and rewinds the time of the groups that the node leads.
     fn mend_time(&mut self, node: NodeId) -> Option<()> {
         let now = self.processes[&node].clocks(self.now);
         if self.keeper(node)?.accept(now) {
@@ -151,7 +154,7 @@ impl World {
         for status in self.running(node)?.node.statuses() {
             let (group, entry, waiter) = (status.group, Body::Rewind, None);
             let worker = self.running(node)?.workers.get(&group);
-            let is_ahead = worker.is_some_and(|it| it.status().totals.time > latest);
+            let is_ahead = worker.is_some_and(|worker| worker.status().totals.time > latest);
             if is_ahead && status.raft.role == Role::Leader {
                 self.count("times brought back");
                 let event = Event::ProposeHost {

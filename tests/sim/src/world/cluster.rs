@@ -1,5 +1,5 @@
-//! What operators want of the cluster: nodes that join, get another role, are replaced, drained and
-//! removed; fsms that are created, placed and removed; and plugins that go missing.
+//! Operator actions on the cluster: adding, replacing, draining and removing nodes, changing roles, and creating,
+//! placing and removing fsms. Also simulates lost plugin files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use coracle_driver::directory::{
 use coracle_driver::steward::{LedGroup, Stop, spread};
 use coracle_proto::{DEFAULT_PRIORITY, GroupId, NodeId, Role};
 
-use super::operator::Asker;
+use super::operator::Requester;
 use super::waiters::Purpose;
 use super::{Action, World};
 use crate::access;
@@ -22,16 +22,16 @@ use crate::plan::MS;
 use crate::process::{EPOCH, Process};
 use crate::watch::addresses;
 
-/// How long a ticket is good for that is to be used for sure, nanoseconds.
+/// The lifetime of a ticket that must not expire during the run, in nanoseconds.
 pub(super) const LONG: u64 = 3600 * 1000 * MS;
 
-/// One machine in so many has no ticket of its own.
+/// One in this many joining machines reuses another machine's ticket.
 const BORROWED_EVERY: u64 = 3;
 
 /// A node that is drained stands for election after all the others.
 const DRAINED_PRIORITY: u8 = 0;
 
-/// One change of access in so many is an fsm of a tenant.
+/// One in this many access control actions creates an fsm for a tenant.
 const CREATION_EVERY: u64 = 5;
 
 /// What operators have done to the cluster.
@@ -39,14 +39,14 @@ const CREATION_EVERY: u64 = 5;
 pub(super) struct Cluster {
     /// Machines that have joined, or are about to.
     machines: u64,
-    /// Nodes that are to lead nothing, with their life.
+    /// The drained nodes, with their incarnation numbers.
     drained: BTreeMap<NodeId, u64>,
     /// The file of a plugin has gone missing somewhere.
     lost_plugins: bool,
 }
 
 impl World {
-    /// The fsms of the plan are created. Where members are to change at any time, the spare nodes join.
+    /// Creates the plan's fsms. In runs with membership changes, also joins the spare nodes.
     pub(super) fn found_cluster(&mut self) {
         (1..=self.plan.groups).for_each(|number| self.create(number));
         if self.plan.faults.members {
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// Does what an operator wants.
+    /// Performs an operator action.
     pub(super) fn operate(&mut self, attack: Attack) {
         let expected = None;
         let command = match attack {
@@ -92,7 +92,7 @@ impl World {
                 DirectoryCommand::PlaceFsm { name, placement }
             }
             Attack::Retire { fsm } => {
-                // One is left for the clients.
+                // Keep at least one fsm for the clients.
                 let left = self.invariants.fsms().len() > 1 + self.orders.retirements();
                 let Some(name) = self.name(fsm).filter(|_| left) else {
                     return;
@@ -119,14 +119,14 @@ impl World {
             }
             _ => return,
         };
-        self.order([command].into(), Asker::Operator);
+        self.order([command].into(), Requester::Operator);
     }
 
-    /// A command about tokens and tenants, or an fsm for a tenant that may have no room for it. One at a time: the slowest
-    /// clusters take a few commands a second.
+    /// Changes tokens or tenants, or creates an fsm that may exceed its tenant's quota. Only one such request runs at a
+    /// time, because the slowest clusters commit only a few commands per second.
     fn change_access(&mut self, number: u64) {
         if self.invariants.directory().access.is_empty() {
-            return self.order([access::founded()].into(), Asker::Operator);
+            return self.order([access::founded()].into(), Requester::Operator);
         }
         let mut command = access::command(number, EPOCH + self.now);
         if number.is_multiple_of(CREATION_EVERY) {
@@ -136,30 +136,30 @@ impl World {
             new.name = FSMS[(number / CREATION_EVERY) as usize % FSMS.len()].to_owned();
             // A host stages the plugin first: the nodes that had it may all have left since.
             for node in self.invariants.nodes() {
-                let directory = self.running(node).map(|it| it.directory.state());
-                if directory.is_some_and(|it| it.wants_plugin(&new.plugin)) {
+                let directory = self.running(node).map(|running| running.directory.state());
+                if directory.is_some_and(|directory| directory.wants_plugin(&new.plugin)) {
                     self.store(node, new.plugin);
                 }
             }
         }
-        self.order([command].into(), Asker::Operator);
+        self.order([command].into(), Requester::Operator);
     }
 
-    /// The name of the fsm with this number, taken modulo how many there are.
+    /// Returns the name of the fsm at index `number`, modulo the number of fsms.
     fn name(&self, number: u64) -> Option<String> {
         let group = self.fsm(number)?;
         let (name, _) = self.invariants.directory().fsm_of(group)?;
         Some(name.to_owned())
     }
 
-    /// A new machine joins with a ticket that is good for so long.
+    /// Joins a new machine with a ticket that is valid for `time`.
     pub(super) fn join(&mut self, role: NodeRole, time: u64, replaces: Option<NodeId>) {
         if self.cluster.machines == self.plan.spares {
             return;
         }
         self.cluster.machines += 1;
         let machine = self.plan.nodes + self.cluster.machines;
-        // One in so many comes with the ticket of the machine before it, which was for one.
+        // Some machines reuse the previous machine's single-use ticket.
         let borrowed = time != LONG && machine.is_multiple_of(BORROWED_EVERY);
         let id = machine - u64::from(borrowed);
         let token = JoinToken {
@@ -180,10 +180,10 @@ impl World {
             DirectoryCommand::CreateToken { id, token },
             DirectoryCommand::AddNode(new),
         ];
-        self.order(steps.into(), Asker::Newcomer { replaces });
+        self.order(steps.into(), Requester::Newcomer { replaces });
     }
 
-    /// A machine has become this node, and starts.
+    /// Starts a node that was just admitted to the cluster.
     pub(super) fn admit(&mut self, node: NodeId) {
         let nodes = self.invariants.nodes();
         let time = self.random.below(500 * MS);
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// A node stops for good, because it was removed.
+    /// Permanently stops a node that was removed.
     pub(super) fn leave(&mut self, node: NodeId, stop: Stop) -> Check {
         let text = || format!("{node} was removed and stops: {stop:?}");
         self.trace.remark(self.now, text);
@@ -213,7 +213,7 @@ impl World {
         Ok(())
     }
 
-    /// A node gives up all its leaderships, and takes no others for so long.
+    /// Moves all leaderships off a node, and keeps them off for `time`.
     fn drain(&mut self, node: NodeId, time: u64) {
         let life = self.life(node);
         self.cluster.drained.insert(node, life);
@@ -263,7 +263,7 @@ impl World {
         }
     }
 
-    /// The node that leads a group, as the youngest of those who believe it.
+    /// Returns the most recent leader among the nodes that believe they lead the group.
     fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         let statuses = self.processes.iter().filter_map(|(id, process)| {
             let status = process.running.as_ref()?.node.status(group)?;
@@ -292,9 +292,12 @@ impl World {
         })
     }
 
-    /// The file of a plugin is gone when a process starts again. Another node has it.
+    /// Restarts a node without a plugin file that another node still has.
     fn lose_plugin(&mut self, node: NodeId) {
-        let running = self.processes.get(&node).and_then(|it| it.running.as_ref());
+        let running = self
+            .processes
+            .get(&node)
+            .and_then(|process| process.running.as_ref());
         let workers = running.iter().flat_map(|running| running.workers.values());
         let mut plugins = workers.filter_map(|worker| Some(worker.status().spec?.plugin));
         let Some(plugin) = plugins.find(|plugin| *plugin != MachineSpec::NATIVE) else {
@@ -308,20 +311,20 @@ impl World {
         }
     }
 
-    /// Those who count: a node that was removed may not know it yet, but nobody asks it any more.
+    /// Returns the current members. This excludes removed nodes, even if they have not learned of their removal.
     pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &Process)> {
         let nodes = self.invariants.nodes().into_iter();
         let known = nodes.filter_map(|node| Some((node, self.processes.get(&node)?)));
         known.filter(|(_, process)| process.lives_on())
     }
 
-    /// What no node has any more is brought by an operator: plugins, and the authority's key.
+    /// Has an operator supply the plugins and the certificate authority's key if no node has them any more.
     pub(super) fn bring_what_is_lost(&mut self) {
         if !self.members().any(|(_, process)| process.authority) {
             let processes = self.processes.values_mut();
             processes.for_each(|process| process.authority = true);
         }
-        // Where no disk was at fault there is nothing to bring: nobody may have removed what is needed.
+        // Supply nothing unless a fault caused the loss, so that a wrongly deleted plugin is detected.
         if !self.cluster.lost_plugins && !self.processes.values().any(|process| process.lost) {
             return;
         }

@@ -1,4 +1,4 @@
-//! Disks that fail, lie, fill up, hang, or are gone.
+//! Injects disk faults: I/O errors, ignored syncs, full disks, hangs and total loss.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,8 @@ impl World {
             } if self.plan.atlas.allows(node) => match kind {
                 DiskOperation::Read => self.doom(node, operations, Fault::Read, &[Harm::Error]),
                 DiskOperation::Write => self.doom(node, operations, Fault::Write, &[Harm::Error]),
-                // With a power cut that takes the anchor's notes, this is the loss that the manual says goes unnoticed.
+                // Combined with a power failure that discards the anchor's unsynced writes, this loss is documented as
+                // undetectable.
                 DiskOperation::MisdirectedWrite
                     if self.plan.faults.power && self.plan.settings.anchor_commits > 1 => {}
                 DiskOperation::MisdirectedWrite => {
@@ -42,7 +43,7 @@ impl World {
                 DiskOperation::Sync => {
                     self.doom(node, operations, Fault::Sync, &[Harm::Error, Harm::Dropped]);
                 }
-                // What is read wrongly may be written back.
+                // Corrupt data that was read may be written back.
                 DiskOperation::FlippedRead => {
                     self.doom(
                         node,
@@ -85,12 +86,12 @@ impl World {
         }
     }
 
-    /// After so many operations this goes wrong, unless something else is about to.
+    /// Schedules a disk fault after `operations` more operations, unless another fault is pending.
     fn doom(&mut self, node: u64, operations: u64, fault: Fault, harms: &[Harm]) {
         let Some(process) = self.processes.get_mut(&NodeId(node)) else {
             return;
         };
-        // Together they set back both log and anchor, which the manual says goes unnoticed.
+        // Together these faults roll back both the log and the anchor, which is documented as undetectable.
         if process.fakes_anchor && matches!(fault, Fault::Misdirect) {
             return;
         }
@@ -116,7 +117,7 @@ impl World {
         self.look_for_room(node);
     }
 
-    /// There is room on the disk again.
+    /// Frees space on a full disk.
     pub(super) fn make_room(&mut self, node: NodeId) {
         if let Some(process) = self.processes.get_mut(&node) {
             process.disk.set_capacity(None);
@@ -125,17 +126,17 @@ impl World {
         self.look_for_room(node);
     }
 
-    /// A disk is said to be nearly full for a while.
+    /// Reports a disk as nearly full for `time`.
     pub(super) fn shorten(&mut self, node: NodeId, time: u64) {
         self.short_until.insert(node, self.now + time);
         self.after(time, Action::MakeRoom { node });
         self.look_for_room(node);
     }
 
-    /// Of the disks that were nearly full, the last one stays so. The other nodes have to serve.
+    /// Keeps the last nearly full disk in that state, so that the other nodes must serve the clients.
     pub(super) fn leave_one_short(&mut self) {
         let all = std::mem::take(&mut self.short_until).into_iter();
-        // Such a node gets no replica, so an fsm might never have its number.
+        // Such a node gets no new replica, so an fsm might never reach its replica count.
         let all = all.filter(|_| !self.plan.faults.replicas);
         if let Some((node, _)) = all.max_by_key(|(_, until)| *until) {
             self.short_until.insert(node, u64::MAX);
@@ -151,8 +152,12 @@ impl World {
         let has_another = |group| {
             let members = self.invariants.configuration(group);
             let mut able = members.voters.difference(&members.witnesses);
-            able.any(|it| {
-                it.node != short && self.processes.get(&it.node).is_some_and(Process::lives_on)
+            able.any(|voter| {
+                voter.node != short
+                    && self
+                        .processes
+                        .get(&voter.node)
+                        .is_some_and(Process::lives_on)
             })
         };
         if !self.wanted_groups().all(has_another) {
@@ -161,23 +166,26 @@ impl World {
         }
     }
 
-    /// Tells a node if there has come to be little room, or enough again.
+    /// Notifies a node when its disk space becomes low or recovers.
     pub(super) fn look_for_room(&mut self, node: NodeId) {
         let is_short = self
             .short_until
             .get(&node)
             .is_some_and(|until| self.now < *until);
-        let Some(low) = self.running(node).and_then(|it| it.room_changed(is_short)) else {
+        let Some(low) = self
+            .running(node)
+            .and_then(|running| running.room_changed(is_short))
+        else {
             return;
         };
         self.tell(node, Event::Unfit(Unfit::Disk, low));
         self.tell_who_is_unfit();
     }
 
-    /// Tells all nodes that have little room who else has.
+    /// Tells each node with low disk space which other nodes are also low.
     pub(super) fn tell_who_is_unfit(&mut self) {
         let mut unfit = self.node_ids();
-        unfit.retain(|node| self.running(*node).is_some_and(|it| it.low));
+        unfit.retain(|node| self.running(*node).is_some_and(|running| running.low));
         for node in &unfit {
             self.tell(*node, Event::Unwilling(unfit.iter().copied().collect()));
         }
@@ -212,7 +220,7 @@ impl World {
             return;
         }
         let place = match file {
-            // Those that are there were synced long ago.
+            // Existing snapshot files are already synced, so target the directory.
             FileKind::Snapshot => Some(PathBuf::from("snapshots")),
             _ => path(process, file, time),
         };
@@ -220,7 +228,7 @@ impl World {
             return;
         };
         if matches!(file, FileKind::Anchor) {
-            // A write of the log may be about to go astray: see `doom`.
+            // A misdirected write to the log may be pending; see `doom`.
             if process
                 .harms
                 .is_superset(&[Harm::Error, Harm::Damage].into())
@@ -235,7 +243,7 @@ impl World {
         self.after(time, Action::LieEnds { node });
     }
 
-    /// The lie comes out: the power goes.
+    /// Cuts the power of a disk that ignored syncs, which exposes the lost writes.
     pub(super) fn lie_ends(&mut self, node: NodeId) {
         if self.healed {
             return;
@@ -264,7 +272,7 @@ impl World {
         }
     }
 
-    /// How long the disk of a node takes for a write that would take so long.
+    /// Returns the duration of a write with the base `latency`, including slow and hung disks.
     pub(super) fn disk_time(&self, node: NodeId, latency: u64) -> u64 {
         let Some(process) = self.processes.get(&node) else {
             return latency;
@@ -278,7 +286,7 @@ impl World {
     }
 }
 
-/// The snapshot files of a node, by name and length.
+/// Returns the snapshot files of a node, by name and length.
 fn snapshots(process: &Process) -> Vec<(PathBuf, usize)> {
     let files = process.disk.files().into_iter();
     let files = files.filter(|path| path.starts_with("snapshots"));

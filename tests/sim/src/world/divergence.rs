@@ -1,5 +1,7 @@
-//! Chains are compared in every run, as a host does it, and no replica may be quarantined without cause. Some tests give
-//! cause: nodes with a flaw answer one command otherwise. Their states stay equal, so all that clients see is still checked.
+//! Compares the replicas' outcome chains in every run, and checks that no replica is quarantined without cause.
+//!
+//! Some tests cause divergence: flawed nodes return a different result for one command. Their states remain equal, so
+//! the client history can still be checked.
 
 #[cfg(test)]
 mod tests;
@@ -21,20 +23,20 @@ use crate::invariants::{Check, violated};
 use crate::plan::MS;
 
 const NAME: &str = "divergence";
-/// Between two rounds, nanoseconds. It is shorter than a host's, because runs are.
+/// The interval between comparisons, in nanoseconds. It is shorter than in production because runs are short.
 pub(super) const INTERVAL: u64 = 150 * MS;
-/// So many rulings in a thousand are lost while there are faults, and the others take so long at most.
+/// The share of verdicts that are lost during the fault phase, and the maximum delay of the others.
 const LOST_PER_MILLE: u64 = 200;
 const MAX_DELAY: u64 = 600 * MS;
-/// An operator looks at every so many rounds, once the faults are over.
+/// The number of rounds between operator checks after the fault phase.
 const OPERATOR_ROUNDS: u64 = 40;
 
 /// The divergence of a run.
 #[derive(Debug, Default)]
 pub(super) struct Divergence {
-    /// The nodes with a flaw, each with another.
+    /// The flawed nodes. Each has a different flaw.
     flawed: BTreeSet<NodeId>,
-    /// The groups that were given the command.
+    /// The groups that received the command that causes divergence.
     groups: BTreeSet<GroupId>,
     /// Groups in which a wrong chain may have become the majority's, by a snapshot or by an operator.
     spread: BTreeSet<GroupId>,
@@ -65,26 +67,29 @@ impl World {
                 .node
                 .statuses()
                 .into_iter()
-                .filter(|it| it.raft.role == Role::Leader);
+                .filter(|status| status.raft.role == Role::Leader);
             let led: BTreeMap<_, _> = led
-                .filter_map(|it| {
+                .filter_map(|status| {
                     Some((
-                        it.group,
+                        status.group,
                         (
-                            running.workers.get(&it.group)?.status(),
-                            it.raft.configuration,
+                            running.workers.get(&status.group)?.status(),
+                            status.raft.configuration,
                         ),
                     ))
                 })
                 .collect();
             // Connections come and go all the time here.
             running.comparisons.peers_changed();
-            for (group, index) in running.comparisons.due(clock, led.values().map(|it| &it.0)) {
+            for (group, index) in running
+                .comparisons
+                .due(clock, led.values().map(|statuses| &statuses.0))
+            {
                 let (own, configuration) = &led[&group];
                 let said = self.hear(node, group, index, configuration);
                 if self
                     .running(node)
-                    .is_some_and(|it| it.comparisons.heard(clock, own, index, &said))
+                    .is_some_and(|running| running.comparisons.heard(clock, own, index, &said))
                 {
                     self.tell(
                         node,
@@ -198,7 +203,7 @@ impl World {
             return;
         }
         let said = self.hear(at, group, 0, configuration);
-        // Another one each time: the last one may have lost its snapshot.
+        // Choose a different replica each time, because the previous one may have lost its snapshot.
         let nodes = said
             .keys()
             .cycle()
@@ -244,10 +249,10 @@ impl World {
         self.divergence.may_be_in(group)
             && self
                 .status_of(node, group)
-                .is_some_and(|it| it.quarantine().is_some())
+                .is_some_and(|status| status.quarantine().is_some())
     }
 
-    /// A replica answers from its state.
+    /// Checks that a replica that serves a request is not quarantined.
     pub(super) fn serves(&self, node: NodeId, group: GroupId) -> Check {
         match self.is_quarantined(node, group) {
             true => violated(NAME, format!("{node} {group} answers in quarantine")),
@@ -255,7 +260,8 @@ impl World {
         }
     }
 
-    /// A replica may give a snapshot. If a quarantined one does so all the same, a sound replica will be outvoted.
+    /// Records that a replica may send a snapshot. If a quarantined replica sends one, a correct replica will be
+    /// outvoted.
     pub(super) fn may_give(&mut self, node: NodeId, group: GroupId) {
         if self.divergence.flawed.contains(&node)
             && self.divergence.may_be_in(group)
@@ -265,7 +271,7 @@ impl World {
         }
     }
 
-    /// Whether the replicas of a group that may have diverged have one chain again, and all serve.
+    /// Returns whether all replicas of a group have the same outcome chain and none is quarantined.
     pub(super) fn is_one(&self, group: GroupId) -> bool {
         if !self.divergence.may_be_in(group) {
             return true;
@@ -275,7 +281,7 @@ impl World {
             .filter_map(|node| self.status_of(node, group))
             .collect();
         all.iter()
-            .all(|it| it.quarantine().is_none() && it.chain == all[0].chain)
+            .all(|status| status.quarantine().is_none() && status.chain == all[0].chain)
     }
 
     fn status_of(&self, node: NodeId, group: GroupId) -> Option<WorkerStatus> {

@@ -1,5 +1,4 @@
-//! Carries out what stewards want and what takes time. It may fail, come late, or be done although the
-//! steward is told that it was not.
+//! Runs the reconcilers' asynchronous tasks. A task may fail, be delayed, or succeed but be reported as failed.
 
 use std::collections::BTreeMap;
 
@@ -9,32 +8,32 @@ use coracle_driver::steward::{ReconcileTask, TaskOutcome};
 use coracle_driver::task::{Answer, Outcome};
 use coracle_proto::NodeId;
 
-use super::operator::Asker;
+use super::operator::Requester;
 use super::waiters::Purpose;
 use super::{Action, World};
 use crate::plan::MS;
 
-/// Time for a step, as a host gives it, nanoseconds.
+/// The timeout of one step, as on a real host, in nanoseconds.
 const STEP_TIMEOUT: u64 = 10_000 * MS;
 
-/// How long it takes at most to fetch something, nanoseconds.
+/// The maximum duration of a fetch, in nanoseconds.
 const MAX_FETCH_TIME: u64 = 500 * MS;
 
-/// So many errands in a thousand fail, while there are faults, and of so many that are done nobody hears.
+/// The share of tasks that fail during the fault phase, and also of successful tasks whose result is lost.
 const FAIL_PER_MILLE: u64 = 50;
 
-/// What is under way.
+/// The reconciler tasks in progress.
 #[derive(Debug, Default)]
-pub(super) struct Errands {
+pub(super) struct PendingTasks {
     begun: u64,
-    under_way: BTreeMap<u64, Duty>,
+    under_way: BTreeMap<u64, PendingTask>,
 }
 
-/// An errand, and for whom.
+/// A task and the node that requested it.
 #[derive(Debug, Clone)]
-struct Duty {
+struct PendingTask {
     node: NodeId,
-    /// Its process's life.
+    /// The incarnation number of the requesting process.
     life: u64,
     errand: ReconcileTask,
 }
@@ -49,17 +48,17 @@ impl World {
         let life = self.life(node);
         self.errands.begun += 1;
         let number = self.errands.begun;
-        let duty = Duty { node, life, errand };
+        let duty = PendingTask { node, life, errand };
         self.errands.under_way.insert(number, duty);
         self.after(time, Action::CarryOut { number });
     }
 
-    /// An errand's time has come.
+    /// Runs a scheduled task.
     pub(super) fn carry_out_errand(&mut self, number: u64) {
         let Some(duty) = self.errands.under_way.get(&number) else {
             return;
         };
-        let Duty { node, errand, .. } = duty.clone();
+        let PendingTask { node, errand, .. } = duty.clone();
         if !self.is_wanted(number) {
             self.errands.under_way.remove(&number);
             return;
@@ -97,7 +96,7 @@ impl World {
                 waiter: Some(waiter(group)),
             },
             ReconcileTask::Command(command) => {
-                self.order([command].into(), Asker::Steward { node, number });
+                self.order([command].into(), Requester::Steward { node, number });
                 self.after(STEP_TIMEOUT, Action::GiveUp { number });
                 return;
             }
@@ -116,16 +115,16 @@ impl World {
         self.after(STEP_TIMEOUT, Action::GiveUp { number });
     }
 
-    /// Whether the process that wants an errand still runs.
+    /// Returns whether the process that requested a task is still running.
     pub(super) fn is_wanted(&self, number: u64) -> bool {
         let duty = self.errands.under_way.get(&number);
         duty.is_some_and(|duty| {
             let process = self.processes.get(&duty.node);
-            process.is_some_and(|it| it.running.is_some() && it.life == duty.life)
+            process.is_some_and(|process| process.running.is_some() && process.life == duty.life)
         })
     }
 
-    /// The node has answered, for an errand that it was given.
+    /// Handles a node's response to a task.
     pub(super) fn errand_answered(&mut self, number: u64, answer: &Answer) {
         let done = matches!(
             answer,
@@ -139,7 +138,7 @@ impl World {
         self.end_errand(number, done);
     }
 
-    /// Tells the steward how its errand ended, if it has not been told yet.
+    /// Reports the result of a task to the reconciler, unless it was already reported.
     pub(super) fn end_errand(&mut self, number: u64, done: bool) {
         let wanted = self.is_wanted(number);
         let Some(duty) = self.errands.under_way.remove(&number) else {
@@ -153,7 +152,7 @@ impl World {
             self.count("errand done and not known to be");
         }
         let done = done && !doubted;
-        let Duty { node, errand, .. } = duty;
+        let PendingTask { node, errand, .. } = duty;
         if let Some(running) = self.running(node) {
             running.watch.view.ended.push(TaskOutcome { errand, done });
         }

@@ -1,4 +1,4 @@
-//! What a node gets from others: plugins, images, snapshots, the authority's key.
+//! Fetches plugins, images, snapshots and the certificate authority's key from other nodes.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,7 @@ use super::World;
 const CHUNK_BYTES: usize = 4 << 10;
 
 impl World {
-    /// Fetches something from the first of these nodes that has it. Whether it is here now.
+    /// Fetches an item from the first node in `from` that has it. Returns whether `node` now has the item.
     pub(super) fn fetch(&mut self, node: NodeId, what: Fetch, from: &[NodeId]) -> bool {
         let mut from = from.to_vec();
         from.retain(|peer| self.reaches(node, *peer));
@@ -53,11 +53,14 @@ impl World {
             Fetch::AuthorityKey => {
                 let gives = |peer: &NodeId| {
                     let process = &self.processes[peer];
-                    let directory = process.running.as_ref().map(|it| it.directory.state());
+                    let directory = process
+                        .running
+                        .as_ref()
+                        .map(|running| running.directory.state());
                     let directory = directory.filter(|_| process.authority);
-                    directory.is_some_and(|it| {
-                        let known = it.members.nodes.get(&node);
-                        known.is_some_and(|it| it.role.votes() && !it.leaving)
+                    directory.is_some_and(|directory| {
+                        let known = directory.members.nodes.get(&node);
+                        known.is_some_and(|member| member.role.votes() && !member.leaving)
                     })
                 };
                 let given = from.iter().any(gives);
@@ -75,11 +78,11 @@ impl World {
             running.is_some_and(|running| running.snapshots.has_image(&image))
         };
         let known = from.iter().any(has);
-        // Whoever wants it restored still has it, and brings it again if no node has.
+        // The user who requested the restore still has the image, and uploads it again if no node has it.
         (known || self.random.chance(500)) && self.bring_image(node, image)
     }
 
-    /// The newest snapshot of a peer that is no older than what is missing here.
+    /// Fetches a peer's newest snapshot, if it is at least as recent as the missing one.
     fn fetch_snapshot(
         &self,
         node: NodeId,
@@ -91,7 +94,7 @@ impl World {
         let peers = from.iter().filter_map(|peer| self.processes.get(peer));
         let mut running = peers.filter_map(|peer| peer.running.as_ref());
         running.find_map(|there| {
-            // As on a real node: it may come to nothing if the worker has not gone on from it.
+            // As on a real node, a snapshot may still be discarded until the peer's worker has reached it.
             let reached = there
                 .workers
                 .get(&group)?

@@ -1,5 +1,5 @@
-//! What a node does with images at times of its own choosing. None of it may change what a replica computes: their chains
-//! and the digests of their images are compared in every run.
+//! Saves memory images and idles workers at random times. This must not affect what a replica computes, so every run
+//! compares outcome chains and image digests.
 
 use coracle_driver::fsm::Mode;
 use coracle_driver::task::Task;
@@ -8,11 +8,11 @@ use coracle_proto::{GroupId, NodeId};
 use super::{Action, World};
 use crate::plan::MS;
 
-/// So many times in a thousand, a worker that has nothing more to do is told to rest or to sleep.
+/// The probability that an idle worker is told to rest or to sleep.
 const IDLE_PER_MILLE: u64 = 60;
 
 impl World {
-    /// The saver may be slower than the next checkpoints, and than a crash.
+    /// Schedules the saving of an image. Later checkpoints or a crash may come first.
     pub(super) fn save_soon(&mut self, node: NodeId, group: GroupId) {
         let (life, longest) = (self.life(node), *self.random.pick(&[2, 30, 400]));
         let time = self.random.below(longest * MS);
@@ -23,8 +23,13 @@ impl World {
         if self.life(node) != life {
             return;
         }
-        let worker = self.running(node).and_then(|it| it.workers.get(&group));
-        if let Some(saver) = worker.map(|it| it.saver()).filter(|it| it.is_due()) {
+        let worker = self
+            .running(node)
+            .and_then(|running| running.workers.get(&group));
+        if let Some(saver) = worker
+            .map(|worker| worker.saver())
+            .filter(|saver| saver.is_due())
+        {
             saver.run(|| {});
             self.count("images saved beside commands");
             self.push(node, group, Task::Saved);
@@ -32,8 +37,10 @@ impl World {
     }
 
     pub(super) fn idle(&mut self, node: NodeId, group: GroupId) {
-        let worker = self.running(node).and_then(|it| it.workers.get(&group));
-        match worker.map(|it| it.status().mode) {
+        let worker = self
+            .running(node)
+            .and_then(|running| running.workers.get(&group));
+        match worker.map(|worker| worker.status().mode) {
             Some(Mode::Imaged) if self.random.chance(IDLE_PER_MILLE) => {
                 let task = self.random.pick(&[Task::Rest, Task::Sleep]).clone();
                 self.push(node, group, task);

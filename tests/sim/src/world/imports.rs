@@ -1,4 +1,4 @@
-//! Snapshots that users take away, and what comes of it when they bring them back.
+//! Simulates users who export snapshots and restore them later.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,13 @@ use coracle_proto::{GroupId, Index, NodeId};
 use super::World;
 use super::waiters::Purpose;
 
-/// Snapshots that users keep, at most.
+/// The maximum number of exported snapshots that are kept.
 const MAX_IMAGES: usize = 8;
 
-/// So many nodes in a thousand have an image before it is asked for; the others wait for it.
+/// The share of nodes that have an image before its restore is requested. The others must wait for the image.
 const PRESENT_PER_MILLE: u64 = 700;
 
-/// What users have taken away and want restored.
+/// The exported snapshots and the pending restores.
 #[derive(Debug, Default)]
 pub(super) struct Imports {
     images: Vec<Image>,
@@ -34,17 +34,17 @@ struct Image {
 }
 
 impl Imports {
-    /// Whether this is the waiter of a restore; told once.
+    /// Returns whether `waiter` belongs to a restore, and forgets the waiter.
     pub(super) fn is_asked(&mut self, waiter: WaiterId) -> bool {
         self.asked.remove(&waiter)
     }
 }
 
 impl World {
-    /// A user takes the newest snapshot of a group away, if it is sound.
+    /// Exports the newest snapshot of a group, if it is intact.
     pub(super) fn export(&mut self, node: NodeId, group: GroupId) {
         if self.plan.settings.images {
-            // The next user finds it, if this node leads.
+            // If this node leads, the entry creates a snapshot for the next export.
             let (entry, waiter) = (Body::Export, None);
             self.tell(
                 node,
@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// Uploads a snapshot that was taken away to some of the nodes.
+    /// Uploads an exported snapshot to some of the nodes.
     pub(super) fn upload(&mut self, image: u64) -> Option<Digest> {
         let at = image.checked_rem(self.imports.images.len() as u64)?;
         let digest = self.imports.images[at as usize].digest;
@@ -101,14 +101,14 @@ impl World {
         self.tell(node, event);
     }
 
-    /// Brings a node this image. Whether it is there now.
+    /// Uploads an image to a node. Returns whether the node now has the image.
     pub(super) fn bring_image(&mut self, node: NodeId, digest: Digest) -> bool {
         let mut images = self.imports.images.iter();
         let at = images.position(|image| image.digest == digest);
         at.is_some_and(|at| self.bring(node, at))
     }
 
-    /// A disk that fails meanwhile is the node's to notice; it is brought again when it is missed.
+    /// Writes an image to a node's disk. The node must detect any disk failure itself, and the upload is then repeated.
     fn bring(&mut self, node: NodeId, at: usize) -> bool {
         let files = self.running(node).map(|running| running.snapshots.clone());
         files.is_some_and(|files| put(&files, &self.imports.images[at]))
@@ -127,7 +127,7 @@ fn take(files: &SnapshotFiles, group: GroupId) -> Option<(Image, Index)> {
     put(files, &image).then_some((image, last.index))
 }
 
-/// Whether the image is there, and sound.
+/// Stores an image, and returns whether it is present and intact.
 fn put(files: &SnapshotFiles, image: &Image) -> bool {
     files.has_image(&image.digest)
         || (files.add_to_image(&image.digest, 0, &image.bytes).is_ok()

@@ -1,4 +1,4 @@
-//! After the faults: everything must be well within a bounded time.
+//! Checks that the cluster recovers within a bounded time after the faults end.
 
 use coracle_driver::Event;
 use coracle_driver::fsm::WorkerState;
@@ -15,11 +15,11 @@ const OPERATIONS: u64 = 2;
 /// How long a cluster without a quorum is watched, nanoseconds.
 const HOPELESS: u64 = 3000 * MS;
 
-/// How often it is looked whether all is well, nanoseconds.
+/// The interval between checks for recovery, in nanoseconds.
 const INTERVAL: u64 = 20 * MS;
 
 impl World {
-    /// Faults are over: everybody is up, the network is reliable. One disk may stay nearly full.
+    /// Ends the fault phase: starts all nodes and makes the network reliable. One disk may stay nearly full.
     pub(super) fn heal(&mut self) -> Check {
         self.healed = true;
         self.trace.remark(self.now, || "nemesis: healed".into());
@@ -30,7 +30,7 @@ impl World {
             self.undrain(node);
             if let Some(process) = self.processes.get_mut(&node) {
                 process.heal();
-                // A fault may be in the middle of happening.
+                // A fault may still be in progress.
                 let power = process.harms.contains(&Harm::Power);
                 if process.harms.iter().any(|harm| harm.is_passing()) {
                     self.stop(node, power, 0);
@@ -50,8 +50,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs until every group has taken a new write and answered a linearizable read, all clients
-    /// have got on, and all replicas agree.
+    /// Runs until every group has committed a new write and served a linearizable read, all clients have made progress,
+    /// and all replicas agree.
     pub(super) fn converge(&mut self) -> Check {
         let goals: Vec<_> = self
             .clients
@@ -59,7 +59,7 @@ impl World {
             .map(|client| client.done + OPERATIONS)
             .collect();
         let end = self.now + self.plan.liveness;
-        // Nothing to wait for. That nobody pretends otherwise is what the invariants see.
+        // Without a quorum no progress is expected. The invariants check that no node claims any.
         if self.quorum_is_lost() {
             if self.plan.atlas.keeps_a_quorum(self.plan.nodes) {
                 return violated("atlas", "most of the disks are good, and no quorum is left");
@@ -80,7 +80,7 @@ impl World {
             let waits = self.clients.iter().zip(&goals);
             let waits = waits.filter(|(client, goal)| client.done < **goal || client.owes());
             let waits = waits.count();
-            // Only when nobody asks for more can all be equal for longer than a moment.
+            // The replicas can only stay equal once the clients stop sending requests.
             self.resting |= proves && waits == 0;
             if self.resting && self.agree() && self.unsettled().is_none() {
                 return Ok(());
@@ -96,20 +96,20 @@ impl World {
         }
     }
 
-    /// Whether so many nodes will never run again that no leader can be elected.
+    /// Returns whether so many nodes will never run again that no leader can be elected.
     fn quorum_is_lost(&self) -> bool {
         self.wanted_groups().any(|group| {
             let configuration = self.invariants.configuration(group);
             let voters = configuration.voters.iter();
-            // A voter that has not heard yet that it has joined goes on asking, and then starts.
+            // A voter that has not yet received its join response keeps retrying, and then starts.
             let gone = |node| self.processes.get(node).is_none_or(Process::is_gone);
             let lost = voters.filter(|replica| gone(&replica.node)).count();
             2 * lost >= configuration.voters.len()
         })
     }
 
-    /// Whether there may be no quorum of good copies, and a node or a state machine says so: every
-    /// copy of a snapshot may be damaged.
+    /// Returns whether the run allows damage to a quorum and a node or state machine has reported damage. For example,
+    /// every copy of a snapshot may be corrupt.
     fn is_refused(&self) -> bool {
         let stands_still = |process: &Process| {
             let running = process.running.iter();
@@ -129,12 +129,16 @@ impl World {
             && processes.any(|process| process.lost || stands_still(process))
     }
 
-    /// Whether every replica has applied everything that is known to be committed.
+    /// Returns whether every replica has applied everything that is known to be committed.
     fn agree(&self) -> bool {
         let behind = |group: GroupId| {
             let committed = self.invariants.committed_entries(group);
             let members = self.state_machines(group).into_iter();
-            let lost = |node: &NodeId| self.processes.get(node).is_none_or(|it| !it.lives_on());
+            let lost = |node: &NodeId| {
+                self.processes
+                    .get(node)
+                    .is_none_or(|process| !process.lives_on())
+            };
             let mut applied = members
                 .filter(|node| !lost(node))
                 .map(|node| self.applied(node, group));
@@ -143,13 +147,13 @@ impl World {
         !self.wanted_groups().any(behind)
     }
 
-    /// The groups that have to be well.
+    /// Returns the groups that must recover.
     pub(super) fn wanted_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         let fsms = self.invariants.fsms().into_iter();
         std::iter::once(GroupId::SYSTEM).chain(fsms)
     }
 
-    /// The nodes that run a state machine, as far as is committed.
+    /// Returns the nodes that run a group's state machine, according to the committed configuration.
     pub(super) fn state_machines(&self, group: GroupId) -> Vec<NodeId> {
         let configuration = self.invariants.configuration(group);
         let members = configuration.members();

@@ -1,5 +1,5 @@
-//! Requests about one group that its nodes are given directly, past the directory: other members, another
-//! leader. The stewards undo what the directory does not want.
+//! Membership and leadership requests that bypass the cluster directory. The reconcilers revert any change that
+//! conflicts with the directory.
 
 use coracle_driver::Event;
 use coracle_proto::{Change, ConfigurationChange, GroupId, NodeId, Transition};
@@ -10,11 +10,16 @@ use crate::attack::Step;
 use crate::invariants::Check;
 
 impl World {
-    /// Asks for other members of all fsms. Only nodes of the cluster could ever answer.
+    /// Requests a membership change in every fsm. Nodes outside the cluster are omitted, because they could never
+    /// respond.
     pub(super) fn change_members(&mut self, node: NodeId, steps: &[Step], transition: Transition) {
         let nodes = self.invariants.nodes();
         let known = |step: &&Step| nodes.contains(&NodeId(step.node()));
-        let changes: Vec<Change> = steps.iter().filter(known).map(|it| (*it).into()).collect();
+        let changes: Vec<Change> = steps
+            .iter()
+            .filter(known)
+            .map(|step| (*step).into())
+            .collect();
         if changes.is_empty() && !steps.is_empty() {
             return;
         }
@@ -41,7 +46,7 @@ impl World {
         }
     }
 
-    /// A replica has ended for good.
+    /// Handles the permanent removal of a replica.
     pub(super) fn end(&mut self, node: NodeId, group: GroupId) -> Check {
         self.count("replicas removed");
         let life = self.life(node);

@@ -1,5 +1,7 @@
-//! Runs whose fsms have methods. Beside the clients of every run there are callers, whose commands set timers, emit
-//! events, are refused and wait, and watchers. Nothing here happens or draws a number in any other run.
+//! The workload for fsms with methods. It adds event watchers, and callers whose commands set timers, emit events, are
+//! rejected or wait.
+//!
+//! In other runs this module does nothing and draws no random numbers.
 
 mod callers;
 mod rooms;
@@ -15,7 +17,7 @@ use coracle_driver::task::{Task, WaiterId};
 use coracle_proto::{GroupId, Index, NodeId};
 
 use super::{Action, World};
-use crate::invariants::methods::Meanings;
+use crate::invariants::methods::MethodModels;
 use crate::invariants::{Check, Violation};
 use crate::plan::{MS, Plan};
 use crate::process::EPOCH;
@@ -24,45 +26,45 @@ use callers::Callers;
 use rooms::Room;
 use watchers::Watcher;
 
-/// Between two looks of the watchers and of those who wait, nanoseconds.
+/// The polling interval of watchers and waiting commands, in nanoseconds.
 const INTERVAL: u64 = 10 * MS;
 
-/// No command sets a timer for later than so many nanoseconds.
+/// The maximum delay of a timer, in nanoseconds.
 const LONGEST_TIMER: u64 = 1500 * MS;
 
-/// When timers begin to keep their places, by the seed: in a new cluster, in the middle of the run, or never.
+/// The times at which a seed can enable the feature `timer-order`: at the start, during the run, or never.
 const TIMER_ORDER_FROM: [u64; 4] = [0, 0, 5000 * MS, u64::MAX];
 
-/// All that a run has for methods.
+/// The state of the methods workload.
 #[derive(Debug)]
 pub(super) struct Methods {
     random: Random,
-    meanings: Meanings,
+    meanings: MethodModels,
     callers: Callers,
     rooms: BTreeMap<(NodeId, GroupId), Room>,
     watchers: Vec<Watcher>,
-    /// When the feature `timer-order` comes into use, and the life of each node that has heard of it.
+    /// When the feature `timer-order` is enabled, and the incarnation of each node that has learned of it.
     timer_order: (u64, BTreeMap<NodeId, u64>),
 }
 
-/// Something that is going to happen to them.
+/// A scheduled event of the methods workload.
 #[derive(Debug)]
 pub(super) enum Step {
     /// Callers begin some commands.
     Call,
-    /// This try may have had no answer.
+    /// The retry timeout of this attempt expires.
     Remind(WaiterId),
     Look,
 }
 
-/// What a replica gives a reader of its events, and how far it has applied.
+/// The result of reading a replica's events, with the replica's applied index.
 type Read = (Result<Page, FeedError>, Index);
 
 impl Methods {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
             random: Random::new(plan.seed ^ 0x0000_3e74_0d50_0000),
-            meanings: Meanings::default(),
+            meanings: MethodModels::default(),
             callers: Callers::default(),
             rooms: BTreeMap::new(),
             watchers: Watcher::all(),
@@ -111,7 +113,7 @@ impl World {
         }
     }
 
-    /// A worker has run.
+    /// Compares a worker's status with the model after the worker has run.
     pub(super) fn check_tables(&mut self, node: NodeId, status: &WorkerStatus) -> Check {
         let is_fsm = status.group != GroupId::SYSTEM;
         if !self.plan.settings.methods || !is_fsm || status.state != WorkerState::Running {
@@ -120,7 +122,7 @@ impl World {
         if status
             .tables
             .as_ref()
-            .is_some_and(|it| it.timers.dormant > 0)
+            .is_some_and(|tables| tables.timers.dormant > 0)
         {
             self.count("replica with a dormant timer");
         }
@@ -131,14 +133,15 @@ impl World {
         meaning.shown(node, status)
     }
 
-    /// A user has a snapshot of this group up to `last`.
+    /// Records an exported snapshot of this group at `last`.
     pub(super) fn export_tables(&mut self, group: GroupId, image: Digest, last: Index) {
         if self.plan.settings.methods {
             (self.methods.meanings).exported(&self.invariants, group, (image, last));
         }
     }
 
-    /// A timer that has still to come: in the end all do, but for those that a wrong calendar has put off for long.
+    /// Describes a timer that has yet to fire. All timers must fire, except those that a wrong wall clock set far
+    /// ahead.
     pub(super) fn timer_to_come(&self) -> Option<String> {
         let soon = EPOCH + self.now + LONGEST_TIMER;
         self.invariants.fsms().into_iter().find_map(|group| {
@@ -154,14 +157,17 @@ impl World {
         start: Start,
         topics: &[String],
     ) -> Result<Option<Read>, Violation> {
-        let worker = self.running(node).and_then(|it| it.workers.get(&group));
-        let Some(worker) = worker.filter(|it| it.status().state == WorkerState::Running) else {
+        let worker = self
+            .running(node)
+            .and_then(|running| running.workers.get(&group));
+        let Some(worker) = worker.filter(|worker| worker.status().state == WorkerState::Running)
+        else {
             return Ok(None);
         };
         let published = worker.published();
         let (read, applied) = (published.feed().read(start, topics), published.applied());
         let meaning = self.methods.meanings.of(&self.invariants, group);
-        // Its events may be those of an entry that is skipped, and a cursor from there would rightly be reset elsewhere.
+        // The events may belong to an entry that is later skipped. Other replicas would correctly reset such a cursor.
         if meaning.is_disputed(applied) {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! What a host does around a node: carries events in, and what it wants done out.
+//! Acts as the host of each node: delivers its input events and executes its outputs.
 
 use std::collections::VecDeque;
 
@@ -13,14 +13,14 @@ use crate::invariants::{Check, Harm, Refusal, violated};
 use crate::plan::MS;
 use crate::process::Running;
 
-/// Entries that a worker applies at once, at most.
+/// The maximum number of entries that a worker applies in one turn.
 const MAX_BUDGET: u64 = 40;
 
-/// One in so many times a worker waits for so much longer.
+/// How rarely a worker's turn is delayed, and by what factor.
 const BUSY_ONE_IN: u64 = 50;
 const BUSY_FACTOR: u64 = 1500;
 
-/// How often a node is started again that stopped because of damage.
+/// The maximum number of restarts of a node that stops because of disk damage.
 const MAX_DAMAGED_STOPS: u64 = 3;
 
 /// Snapshot files of a group that are still needed.
@@ -31,11 +31,11 @@ pub(super) struct Retain {
     keep: Vec<SnapshotRef>,
 }
 
-/// The host removes files when it finds the time, nanoseconds.
+/// The maximum delay before unused snapshot files are removed, in nanoseconds.
 const MAX_RETAIN_DELAY: u64 = 500 * MS;
 
 impl World {
-    /// An event for a node: taken in its next turn, lost if it does not run.
+    /// Queues an event for a node's next turn. The event is dropped if the node is down.
     pub(super) fn tell(&mut self, node: NodeId, event: Event) {
         let Some(running) = self.running(node) else {
             return;
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    /// A turn at once, because its clock has changed.
+    /// Schedules an immediate turn for a node whose clock has changed.
     pub(super) fn turn_soon(&mut self, node: NodeId) {
         self.turn_at(node, self.now + 1);
     }
@@ -189,7 +189,7 @@ impl World {
         for group in out.removed {
             self.processes
                 .entry(node)
-                .and_modify(|it| it.quarantines.retain(|kept, _| *kept != group));
+                .and_modify(|process| process.quarantines.retain(|kept, _| *kept != group));
             self.end(node, group)?;
         }
         for group in out.started {
@@ -229,13 +229,15 @@ impl World {
         }
     }
 
-    /// What a node says of itself is true.
+    /// Checks the status that a node reports.
     fn ask_status(&mut self, node: NodeId) -> Check {
         for group in self.invariants.groups() {
             if !self.invariants.asks(group, node) {
                 continue;
             }
-            let status = self.running(node).and_then(|it| it.node.status(group));
+            let status = self
+                .running(node)
+                .and_then(|running| running.node.status(group));
             if let Some(status) = status.filter(|status| status.stopped.is_none()) {
                 self.invariants.said(group, &status.raft)?;
             }
@@ -311,7 +313,9 @@ impl World {
             | Task::Recall { .. }
             | Task::PluginArrived { .. } => {}
         }
-        let worker = self.running(node).and_then(|it| it.workers.get_mut(&group));
+        let worker = self
+            .running(node)
+            .and_then(|running| running.workers.get_mut(&group));
         if let Some(worker) = worker {
             worker.push(task);
             self.work_soon(node, group);
@@ -326,7 +330,7 @@ impl World {
         };
         if running.busy.insert(group) {
             let time = match self.random.below(2 * MS) {
-                // Its thread has much else to do.
+                // Simulate a busy worker thread.
                 time if time < 2 * MS / BUSY_ONE_IN => time * BUSY_FACTOR,
                 time => time,
             };
@@ -337,7 +341,7 @@ impl World {
     /// A worker's turn.
     pub(super) fn work(&mut self, node: NodeId, life: u64, group: GroupId) -> Check {
         let budget = self.random.between(1, MAX_BUDGET);
-        // Mostly few, so that what is committed and what is applied are often not the same.
+        // Favour small budgets, so that the applied index often lags the commit index.
         let budget = (budget * budget / MAX_BUDGET).max(1) as usize;
         let paused = self.processes[&node].paused_until;
         if self.life(node) != life {
@@ -465,7 +469,7 @@ impl World {
         }
     }
 
-    /// The disk has done what it was given, as one commit.
+    /// Completes a node's writes in progress as one commit.
     pub(super) fn written(&mut self, node: NodeId, life: u64) -> Check {
         if self.life(node) != life {
             return Ok(());
@@ -496,9 +500,13 @@ impl World {
         Ok(())
     }
 
-    /// Does what the host had put off.
+    /// Runs all deferred snapshot cleanups of a node.
     fn retain_now(&mut self, node: NodeId) -> Check {
-        while self.retains.get(&node).is_some_and(|it| !it.is_empty()) {
+        while self
+            .retains
+            .get(&node)
+            .is_some_and(|queue| !queue.is_empty())
+        {
             self.retain_next(node)?;
         }
         Ok(())
@@ -531,7 +539,7 @@ impl World {
         }
     }
 
-    /// A node stops by itself: its disk must have given it cause.
+    /// Handles a node that stopped with an error, which an injected disk fault must explain.
     pub(super) fn failed(&mut self, node: NodeId, refusal: Refusal) -> Check {
         let Some(process) = self.processes.get(&node) else {
             return Ok(());
@@ -555,8 +563,7 @@ impl World {
         Ok(())
     }
 
-    /// What damage has done is noticed now and then only by the next write: after a few starts the
-    /// operator gives the node up.
+    /// Abandons a node after a few failed starts. Some damage is detected only by the next write.
     fn give_up(&mut self, node: NodeId, refusal: &Refusal) {
         let Some(process) = self.processes.get_mut(&node) else {
             return;
@@ -573,7 +580,7 @@ impl World {
         }
     }
 
-    /// Stops a process; it comes back after so long.
+    /// Stops a process and schedules its restart after `time`.
     pub(super) fn stop(&mut self, node: NodeId, power: bool, time: u64) {
         if self.running(node).is_none() {
             return;
@@ -588,7 +595,7 @@ impl World {
         self.after(time, Action::Start { node });
     }
 
-    /// Starts a process and checks what it finds.
+    /// Starts a process and checks the state that it recovers.
     pub(super) fn start(&mut self, node: NodeId) -> Check {
         let now = self.now;
         let Some(process) = self.processes.get_mut(&node) else {
@@ -641,7 +648,7 @@ impl World {
         Ok(())
     }
 
-    /// A process does not start.
+    /// Handles a process that failed to start.
     fn refused(&mut self, node: NodeId, refusal: &Refusal) -> Check {
         let Some(process) = self.processes.get_mut(&node) else {
             return Ok(());
@@ -667,7 +674,7 @@ impl World {
         if matches!(refusal, Refusal::Full(_)) {
             self.count("start refused for want of room");
         }
-        // A fault of its disk in the middle of the start, or no room.
+        // A disk fault occurred during startup, or the disk is full.
         if let Some(process) = self.processes.get_mut(&node) {
             process.harms.remove(&Harm::Error);
         }

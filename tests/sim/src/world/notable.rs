@@ -1,4 +1,4 @@
-//! Situations that a sweep must have seen, see [`crate::marks`].
+//! Counts the situations that a sweep must reach; see [`crate::marks`].
 
 use coracle_proto::{GroupId, NodeId, Role};
 
@@ -6,9 +6,13 @@ use super::World;
 use crate::plan::MS;
 
 impl World {
-    /// A node stops.
+    /// Records the coverage marks for a node that is stopping.
     pub(super) fn mark_crash(&mut self, node: NodeId) {
-        let Some(running) = self.processes.get(&node).and_then(|it| it.running.as_ref()) else {
+        let Some(running) = self
+            .processes
+            .get(&node)
+            .and_then(|process| process.running.as_ref())
+        else {
             return;
         };
         let statuses = running.node.statuses();
@@ -22,7 +26,7 @@ impl World {
         let alone = self
             .processes
             .values()
-            .filter(|it| it.running.is_some())
+            .filter(|process| process.running.is_some())
             .count()
             == 1;
         if leads && writes {
@@ -36,7 +40,7 @@ impl World {
         }
     }
 
-    /// A node has become leader of a group.
+    /// Records the coverage marks for a newly elected leader.
     pub(super) fn mark_election(&mut self, node: NodeId, group: GroupId) {
         let now = self.now;
         let (mut rivals, mut hung) = (false, false);
@@ -44,7 +48,7 @@ impl World {
             let status = process
                 .running
                 .as_ref()
-                .and_then(|it| it.node.status(group));
+                .and_then(|running| running.node.status(group));
             let leads = status.is_some_and(|status| status.raft.role == Role::Leader);
             rivals |= *id != node && leads;
             hung |= *id != node && process.hung_until > now;
@@ -57,9 +61,12 @@ impl World {
         }
     }
 
-    /// A process is about to stand still for so long.
+    /// Records the coverage marks for a process that is about to pause for `time`.
     pub(super) fn mark_pause(&mut self, node: NodeId, time: u64) {
-        let running = self.processes.get(&node).and_then(|it| it.running.as_ref());
+        let running = self
+            .processes
+            .get(&node)
+            .and_then(|process| process.running.as_ref());
         let statuses = running.map(|running| running.node.statuses());
         let mut statuses = statuses.iter().flatten();
         let leads = statuses.any(|status| status.raft.role == Role::Leader);

@@ -1,4 +1,4 @@
-//! Replicated restores on real consensus. An operator only begins them, and the stewards do the rest.
+//! Replicated restores on real consensus. An operator only begins them, and the reconcilers do the rest.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use coracle_driver::operations::{
 };
 
 use super::World;
-use super::operator::Asker;
+use super::operator::Requester;
 
 /// Short enough that some operations expire while there are faults.
 const MAX_TIMEOUT_SECONDS: u64 = 5;
@@ -52,7 +52,7 @@ impl World {
                 DirectoryCommand::Operation(OperationStep::Begin(new)),
             ]
             .into(),
-            Asker::Operator,
+            Requester::Operator,
         );
     }
 

@@ -1,5 +1,5 @@
-//! Orders for the directory, of operators and of stewards: each is given to one node after the other
-//! until it is known what came of it. Every command may be repeated.
+//! Submits the directory commands of operators and reconcilers. Each command is retried on successive nodes until its
+//! outcome is known, so any command may be repeated.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,56 +13,59 @@ use coracle_proto::{GroupId, NodeId};
 use super::plugins::Plan;
 use super::waiters::Purpose;
 use super::{Action, World};
-use crate::client::Ask;
+use crate::client::ClientRequest;
 use crate::invariants::Check;
 use crate::plan::MS;
 
-/// After so many timeouts of an order, its next one is longer.
+/// The number of timeouts after which a request's timeout grows.
 const TIMEOUTS_PER_BACKOFF: u64 = 3;
 
-/// Everything that was ordered and has not ended.
+/// The directory requests in progress.
 #[derive(Debug, Default)]
-pub(super) struct Orders {
+pub(super) struct DirectoryRequests {
     given: u64,
     waiting: BTreeMap<u64, Order>,
 }
 
-/// Commands that are given one after the other.
+/// A sequence of directory commands that are submitted in order.
 #[derive(Debug)]
 struct Order {
     steps: VecDeque<DirectoryCommand>,
-    asker: Asker,
-    /// Who is asked next.
+    asker: Requester,
+    /// The node for the next attempt.
     target: NodeId,
-    /// The last question, if it waits for its answer.
+    /// The attempt in flight, if any.
     waiter: Option<WaiterId>,
-    /// How many questions have gone unanswered since the faults have ended.
+    /// The number of attempts that have timed out since the faults ended.
     timeouts: u64,
 }
 
-/// Who gives an order.
+/// The origin of a directory request.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Asker {
+pub(super) enum Requester {
     /// An operator, who reaches every node that runs.
     Operator,
-    /// The same, for a machine that joins; in whose place, if it is to replace a node.
+    /// An operator who joins a machine, optionally to replace a node.
     Newcomer { replaces: Option<NodeId> },
-    /// The same, for a plugin that is to be used once a majority has it.
+    /// An operator who stages a plugin, which is used once a majority has stored it.
     Stager(Plan),
-    /// The steward of this node, for this errand.
+    /// The reconciler of this node, for the task `number`.
     Steward { node: NodeId, number: u64 },
 }
 
-impl Orders {
-    /// Whether no operator waits for anything.
+impl DirectoryRequests {
+    /// Returns whether all operator requests have finished.
     pub(super) fn are_done(&self) -> bool {
         let mut waiting = self.waiting.values();
-        waiting.all(|order| matches!(order.asker, Asker::Steward { .. }))
+        waiting.all(|order| matches!(order.asker, Requester::Steward { .. }))
     }
 
     /// Returns true if an fsm with this plugin is about to be created.
     pub(super) fn is_creating_with(&self, plugin: Digest) -> bool {
-        let mut next = self.waiting.values().filter_map(|it| it.steps.front());
+        let mut next = self
+            .waiting
+            .values()
+            .filter_map(|request| request.steps.front());
         next.any(|command| match command {
             DirectoryCommand::CreateFsm(fsm)
             | DirectoryCommand::CreateFsmAbove { fsm, .. }
@@ -71,18 +74,21 @@ impl Orders {
         })
     }
 
-    /// How many fsms may yet be retired by what was ordered.
+    /// Returns the number of fsms that pending requests may still retire.
     pub(super) fn retirements(&self) -> usize {
-        let next = self.waiting.values().filter_map(|it| it.steps.front());
-        next.filter(|it| matches!(it, DirectoryCommand::RetireFsm { .. }))
+        let next = self
+            .waiting
+            .values()
+            .filter_map(|request| request.steps.front());
+        next.filter(|command| matches!(command, DirectoryCommand::RetireFsm { .. }))
             .count()
     }
 }
 
 impl World {
-    pub(super) fn order(&mut self, steps: VecDeque<DirectoryCommand>, asker: Asker) {
+    pub(super) fn order(&mut self, steps: VecDeque<DirectoryCommand>, asker: Requester) {
         let known = match asker {
-            Asker::Steward { node, .. } => self.system_leader(node).or(Some(node)),
+            Requester::Steward { node, .. } => self.system_leader(node).or(Some(node)),
             _ => None,
         };
         self.orders.given += 1;
@@ -99,20 +105,20 @@ impl World {
         self.after(0, Action::Order { number, unanswered });
     }
 
-    /// Who leads group 0, as a node knows.
+    /// Returns the leader of group 0 according to `node`.
     fn system_leader(&self, node: NodeId) -> Option<NodeId> {
         let running = self.processes.get(&node)?.running.as_ref()?;
         let leader = running.node.status(GroupId::SYSTEM)?.raft.leader?;
         Some(leader.node)
     }
 
-    /// Any node of the cluster.
+    /// Returns a random node of the cluster.
     fn any_node(&mut self) -> NodeId {
         let nodes = self.invariants.nodes();
         *self.random.pick(&nodes)
     }
 
-    /// Asks for the next step, unless the answer to another question is waited for.
+    /// Submits the next command of a request, unless another attempt is in flight.
     pub(super) fn go_on_ordering(&mut self, number: u64, unanswered: Option<WaiterId>) {
         let Some(order) = self.orders.waiting.get(&number) else {
             return;
@@ -122,7 +128,7 @@ impl World {
             self.end_order(number, true);
             return;
         };
-        if let Asker::Steward { number: errand, .. } = asker
+        if let Requester::Steward { number: errand, .. } = asker
             && !self.is_wanted(errand)
         {
             self.orders.waiting.remove(&number);
@@ -142,7 +148,7 @@ impl World {
             order.waiter = Some(waiter);
             order.timeouts = timeouts;
         }
-        // Without backing off, the repeated questions alone can keep a slow directory's queue longer than any timeout.
+        // Without backoff, the retries alone can keep a slow directory's queueing delay above any timeout.
         let timeout = self.random.between(300, 1500) * MS * (1 + timeouts / TIMEOUTS_PER_BACKOFF);
         let unanswered = Some(waiter);
         self.after(timeout, Action::Order { number, unanswered });
@@ -155,7 +161,7 @@ impl World {
                 to,
                 group: GroupId::SYSTEM,
                 waiter,
-                ask: Ask::Command(Command {
+                ask: ClientRequest::Command(Command {
                     body,
                     key: None,
                     caller: None,
@@ -165,19 +171,20 @@ impl World {
         }
     }
 
-    /// Whether a question gets to a node that could answer it.
-    fn gets_through(&self, asker: Asker, to: NodeId, command: &DirectoryCommand) -> bool {
+    /// Returns whether a command can reach the node `to` and be handled there.
+    fn gets_through(&self, asker: Requester, to: NodeId, command: &DirectoryCommand) -> bool {
         match asker {
-            Asker::Steward { node, .. } => node == to || self.reaches(node, to),
-            // Whoever lets a machine in needs the authority's key for its certificate.
-            _ if matches!(command, DirectoryCommand::AddNode(_)) => {
-                self.processes.get(&to).is_some_and(|it| it.authority)
-            }
+            Requester::Steward { node, .. } => node == to || self.reaches(node, to),
+            // A node that admits a machine needs the certificate authority's key to issue the certificate.
+            _ if matches!(command, DirectoryCommand::AddNode(_)) => self
+                .processes
+                .get(&to)
+                .is_some_and(|process| process.authority),
             _ => true,
         }
     }
 
-    /// The answer to a question.
+    /// Handles the response to an attempt.
     pub(super) fn order_answered(
         &mut self,
         number: u64,
@@ -216,7 +223,7 @@ impl World {
         Ok(())
     }
 
-    /// The directory has answered a command. Whether the order goes on.
+    /// Handles the outcome of a directory command. Returns whether the request continues.
     fn ordered(&mut self, number: u64, outcome: &Outcome) -> bool {
         let Some(order) = self.orders.waiting.get_mut(&number) else {
             return false;
@@ -225,9 +232,9 @@ impl World {
             Outcome::Ok(reply) => reply,
             Outcome::Refused(refusal) => {
                 let again = match (Refusal::decode(refusal), order.steps.front_mut()) {
-                    // Two fsms that are created by one entry would be one group.
+                    // Two fsms created by the same entry would get the same group id.
                     (Some(Refusal::SameEntry { .. } | Refusal::NotFounded), _) => true,
-                    // A node was removed since the order was given.
+                    // A node was removed after the request was made.
                     (
                         Some(Refusal::BadPlacement { .. }),
                         Some(
@@ -268,7 +275,7 @@ impl World {
         if let Some(what) = counted(&done) {
             self.count(what);
         }
-        if let (DirectoryCommand::AddNode(_), Asker::Newcomer { replaces }) = (&done, asker)
+        if let (DirectoryCommand::AddNode(_), Requester::Newcomer { replaces }) = (&done, asker)
             && let Some(new) = node_of(reply)
         {
             self.admit(new);
@@ -286,8 +293,8 @@ impl World {
     fn end_order(&mut self, number: u64, done: bool) {
         let order = self.orders.waiting.remove(&number);
         match order.map(|order| order.asker) {
-            Some(Asker::Steward { number, .. }) => self.end_errand(number, done),
-            Some(Asker::Stager(plan)) if done => self.prepared(plan),
+            Some(Requester::Steward { number, .. }) => self.end_errand(number, done),
+            Some(Requester::Stager(plan)) if done => self.prepared(plan),
             _ => {}
         }
     }
@@ -298,7 +305,7 @@ fn node_of(reply: &[u8]) -> Option<NodeId> {
     id.ok().map(NodeId)
 }
 
-/// By which name a command that was applied is counted.
+/// Returns the name of an applied command in the statistics.
 fn counted(command: &DirectoryCommand) -> Option<&'static str> {
     Some(match command {
         DirectoryCommand::AddNode(_) => "nodes joined",

@@ -1,5 +1,7 @@
-//! Clients that pipeline: each has a session, and sends runs without waiting for answers. They are more careless than the
-//! library. They repeat any part of what they have sent, cut in other places, and the network changes the order.
+//! Pipelining clients. Each has a session and sends batches of commands without waiting for responses.
+//!
+//! Unlike the client library, they resend arbitrary ranges with different batch boundaries. The network also reorders
+//! the batches.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +16,12 @@ use crate::invariants::{Check, violated};
 use crate::plan::MS;
 use crate::random::Random;
 
-/// Above those of all other clients.
+/// The first client id of a pipeline, which is above those of the ordinary clients.
 const FIRST_ID: u64 = 10_000;
-/// Commands without an answer, and commands of one run.
+/// The maximum numbers of unanswered commands and of commands in one batch.
 const WINDOW: u64 = 16;
 const LONGEST_RUN: u64 = 5;
-/// So many commands in a row count on one key, so that their replies show their order.
+/// The number of consecutive commands that add to the same key, so that their replies reveal their order.
 const PER_KEY: u64 = 4;
 const DEED: Deed = Deed::Add(1);
 
@@ -30,11 +32,11 @@ pub(super) struct Pipeline {
     group: Option<GroupId>,
     target: NodeId,
     recorder: Recorder,
-    /// Each command with its record, and with what was answered to anybody when it began.
+    /// Each command, with its id in the history and the highest index acknowledged to any client when it began.
     commands: Vec<(Command, u64, Index)>,
-    /// It has the answers to all commands below this number.
+    /// All commands below this sequence number have been answered.
     acknowledged: u64,
-    /// The first command of each run that was sent.
+    /// The first sequence number of each batch that was sent.
     runs: BTreeMap<WaiterId, u64>,
 }
 
@@ -66,7 +68,7 @@ impl Pipeline {
         let end = first + self.random.between(1, LONGEST_RUN);
         for sequence in sent..end {
             let key = format!("p{}.{}", self.id, sequence / PER_KEY);
-            // The key is the name by which the invariants know it, and is not sent.
+            // The key only identifies the command to the invariants, and is not sent.
             let command = Command {
                 body: DEED.body(&key).into(),
                 key: Some(session_key(self.id, sequence)),
@@ -92,7 +94,7 @@ impl Pipeline {
         };
         let bodies = self.commands[first as usize..end as usize]
             .iter()
-            .map(|it| it.0.body.clone())
+            .map(|command| command.0.body.clone())
             .collect();
         (
             waiter,
@@ -137,12 +139,12 @@ impl World {
         self.after(pause, Action::Pipe { pipeline });
     }
 
-    /// An answer came to a run.
+    /// Handles the response to a batch.
     pub(super) fn piped(&mut self, waiter: WaiterId, answer: &Answer) -> Check {
         let Some(pipeline) = self
             .pipelines
             .iter()
-            .position(|it| it.runs.contains_key(&waiter))
+            .position(|pipeline| pipeline.runs.contains_key(&waiter))
         else {
             return Ok(());
         };

@@ -11,7 +11,7 @@ use coracle_proto::{GroupId, Instant, NodeId, Role, Term};
 
 use super::waiters::Purpose;
 use super::{Action, World};
-use crate::client::Ask;
+use crate::client::ClientRequest;
 use crate::invariants::{Check, moves};
 use crate::plan::MS;
 use crate::settings::zone_of;
@@ -22,10 +22,10 @@ const TURN_INTERVAL: u64 = 50 * MS;
 /// The time between two rounds of reports, by the placer's clock.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The clock of a hasty placer runs so many times as fast, so that its timeouts end while the faults last.
+/// The factor by which a placer's clock is accelerated, so that its timeouts expire during the fault phase.
 const HASTY_CLOCK_FACTOR: u64 = 30;
 
-/// What a node keeps free. Its disk is a multiple of this, and large enough for all fsms until a fault fills it.
+/// The space that a node keeps free. Its disk is a multiple of this, and holds all fsms until a fault fills it.
 const RESERVE: Space = Space {
     disk: 128 << 20,
     memory: 128 << 20,
@@ -35,7 +35,7 @@ const RESERVE: Space = Space {
 #[derive(Debug, Default)]
 pub(super) struct Placers {
     at: BTreeMap<NodeId, Polled>,
-    /// When one of them last wanted a move.
+    /// The time at which a placer last requested a move.
     pub(super) last_move: u64,
 }
 
@@ -44,7 +44,7 @@ struct Polled {
     placer: Placer,
     term: Term,
     observed: Option<Instant>,
-    /// The nodes that are missing from the reports, each with the time for which it has been.
+    /// The nodes that are missing from the reports, and for how long each has been missing.
     silent: BTreeMap<NodeId, Duration>,
     reports: BTreeMap<NodeId, NodeReport>,
     /// The placer's commands that have no answer yet.
@@ -67,12 +67,14 @@ impl World {
             let known = self.placers.at.remove(&node);
             let status = self
                 .running(node)
-                .and_then(|it| it.node.status(GroupId::SYSTEM));
-            let Some(status) = status.filter(|it| it.raft.role == Role::Leader) else {
+                .and_then(|running| running.node.status(GroupId::SYSTEM));
+            let Some(status) = status.filter(|status| status.raft.role == Role::Leader) else {
                 continue;
             };
             let term = status.raft.hard_state.term;
-            let mut polled = known.filter(|it| it.term == term).unwrap_or_default();
+            let mut polled = known
+                .filter(|polled| polled.term == term)
+                .unwrap_or_default();
             polled.term = term;
             if self.processes[&node].paused_until <= self.now && polled.waiters.is_empty() {
                 self.poll_placer(node, &mut polled)?;
@@ -84,16 +86,18 @@ impl World {
 
     fn poll_placer(&mut self, node: NodeId, polled: &mut Polled) -> Check {
         let now = self.placer_time(node);
-        let Some(directory) = self.running(node).map(|it| it.directory.state()) else {
+        let Some(directory) = self.running(node).map(|running| running.directory.state()) else {
             return Ok(());
         };
-        let passed = polled.observed.map_or(REPORT_INTERVAL, |it| now.since(it));
+        let passed = polled
+            .observed
+            .map_or(REPORT_INTERVAL, |observed| now.since(observed));
         if passed >= REPORT_INTERVAL {
             let nodes = directory.members.nodes.keys().copied();
             let reports = BTreeMap::from_iter(
                 nodes
                     .clone()
-                    .filter_map(|it| Some((it, self.node_report(node, it)?))),
+                    .filter_map(|peer| Some((peer, self.node_report(node, peer)?))),
             );
             let silence = |node| {
                 (
@@ -101,11 +105,11 @@ impl World {
                     polled
                         .silent
                         .get(&node)
-                        .map_or(Duration::ZERO, |it| *it + passed),
+                        .map_or(Duration::ZERO, |duration| *duration + passed),
                 )
             };
             polled.silent = nodes
-                .filter(|it| !reports.contains_key(it))
+                .filter(|peer| !reports.contains_key(peer))
                 .map(silence)
                 .collect();
             polled.observed = Some(now);
@@ -133,7 +137,10 @@ impl World {
                 // Without the feature `progress`, such a move is recorded as one for balance.
                 let relieves = *reason == MoveReason::Balance && before.iter().any(is_full);
                 self.count(counted(if relieves { MoveReason::Full } else { *reason }));
-                if directory.fsm_of(*group).is_some_and(|it| it.1.is_moving()) {
+                if directory
+                    .fsm_of(*group)
+                    .is_some_and(|fsm| fsm.1.is_moving())
+                {
                     self.count("moves redirected");
                 }
             }
@@ -144,14 +151,23 @@ impl World {
                 key: None,
                 caller: None,
             };
-            self.request(node, GroupId::SYSTEM, waiter, Ask::Command(command))?;
+            self.request(
+                node,
+                GroupId::SYSTEM,
+                waiter,
+                ClientRequest::Command(command),
+            )?;
         }
         Ok(())
     }
 
-    /// The nodes of a new fsm, if there is a placer that knows any.
+    /// Chooses the nodes for a new fsm. Returns `None` if no placer knows a suitable node.
     pub(super) fn choose(&mut self, name: &str, count: u8) -> Option<Vec<NodeId>> {
-        let (&node, _) = self.placers.at.iter().max_by_key(|(_, it)| it.term)?;
+        let (&node, _) = self
+            .placers
+            .at
+            .iter()
+            .max_by_key(|(_, polled)| polled.term)?;
         let (now, directory) = (
             self.placer_time(node),
             self.running(node)?.directory.state(),
@@ -160,7 +176,7 @@ impl World {
         let nodes = placer
             .choose(now, &directory, &[name.to_owned()], count)
             .pop();
-        nodes.filter(|it| !it.is_empty())
+        nodes.filter(|nodes| !nodes.is_empty())
     }
 
     fn placer_time(&self, node: NodeId) -> Instant {
@@ -172,16 +188,16 @@ impl World {
         Instant(self.processes[&node].clock.at(self.now).0 * pace)
     }
 
-    /// What a node tells the one that asks, if it answers.
+    /// Returns the report that `node` sends to `asker`, or `None` if it does not respond.
     fn node_report(&self, asker: NodeId, node: NodeId) -> Option<NodeReport> {
         let (process, placing) = (self.processes.get(&node)?, self.plan.placing);
         let answers =
             process.paused_until <= self.now && (node == asker || self.reaches(asker, node));
         let running = process.running.as_ref().filter(|_| answers)?;
         let large = running.workers.keys().filter(|_| placing.sizes);
-        let stuck = running.workers.iter().filter(|(_, it)| {
+        let stuck = running.workers.iter().filter(|(_, worker)| {
             matches!(
-                it.status().state,
+                worker.status().state,
                 WorkerState::Halted { .. } | WorkerState::Quarantined(_)
             )
         });
@@ -222,7 +238,9 @@ impl World {
             commit_zones: if self.awaits_zones() { 2 } else { 0 },
             is_drained: self.is_drained(node),
             is_unfit: running.low,
-            sizes: large.map(|it| (*it, it.0 % 4 * LOAD_BYTES)).collect(),
+            sizes: large
+                .map(|group| (*group, group.0 % 4 * LOAD_BYTES))
+                .collect(),
             stuck: stuck.map(|(group, _)| *group).collect(),
         })
     }

@@ -1,5 +1,4 @@
-//! Lies that the world may be told: each invariant is not only right, it is asked, at every place at
-//! which the world has something to show to it.
+//! Falsifies the output of nodes in tests, to show that the simulator calls each invariant wherever it applies.
 
 use std::cell::Cell;
 
@@ -13,15 +12,15 @@ use super::waiters::is_administrator;
 use crate::client::Found;
 use crate::{Plan, run};
 
-/// The node that lies.
+/// The node whose output is falsified.
 const LIAR: NodeId = NodeId(1);
 
-/// Seeds within which a lie must be found.
+/// The number of seeds within which a falsification must be detected.
 const SEEDS: u64 = 60;
 
-/// What is told wrongly.
+/// A way to falsify output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lie {
+enum Falsification {
     Write,
     Leader,
     NoStepDown,
@@ -41,65 +40,69 @@ enum Lie {
     NoWish,
 }
 
-/// With the invariant that it breaks.
-const LIES: [(Lie, &str); 17] = [
-    (Lie::Write, "log matching"),
-    (Lie::Leader, "election safety"),
-    (Lie::NoStepDown, "check-quorum"),
-    (Lie::Acknowledgement, "persist before send"),
-    (Lie::Configuration, "membership"),
-    (Lie::Commit, "state machine safety"),
-    (Lie::Snapshot, "state machine safety"),
-    (Lie::Chain, "state machine safety"),
-    (Lie::Stop, "typed refusal"),
-    (Lie::Result, "exactly once"),
-    (Lie::ReadPoint, "linearizability"),
-    (Lie::Changed, "membership"),
-    (Lie::Query, "history"),
-    (Lie::Reply, "directory"),
-    (Lie::Delete, "removal"),
-    (Lie::Leave, "removal"),
-    (Lie::NoWish, "liveness"),
+/// Each falsification, with the invariant that it violates.
+const LIES: [(Falsification, &str); 17] = [
+    (Falsification::Write, "log matching"),
+    (Falsification::Leader, "election safety"),
+    (Falsification::NoStepDown, "check-quorum"),
+    (Falsification::Acknowledgement, "persist before send"),
+    (Falsification::Configuration, "membership"),
+    (Falsification::Commit, "state machine safety"),
+    (Falsification::Snapshot, "state machine safety"),
+    (Falsification::Chain, "state machine safety"),
+    (Falsification::Stop, "typed refusal"),
+    (Falsification::Result, "exactly once"),
+    (Falsification::ReadPoint, "linearizability"),
+    (Falsification::Changed, "membership"),
+    (Falsification::Query, "history"),
+    (Falsification::Reply, "directory"),
+    (Falsification::Delete, "removal"),
+    (Falsification::Leave, "removal"),
+    (Falsification::NoWish, "liveness"),
 ];
 
 thread_local! {
-    static LIE: Cell<Option<Lie>> = const { Cell::new(None) };
+    static LIE: Cell<Option<Falsification>> = const { Cell::new(None) };
 }
 
-fn is(lie: Lie) -> bool {
+fn is(lie: Falsification) -> bool {
     LIE.get() == Some(lie)
 }
 
-/// What a node wants done, or what the liar says that it does.
+/// Applies the active falsification to the output of a node's turn.
 pub(super) fn turned(node: NodeId, out: &mut Outbox) {
     let Some(lie) = LIE.get().filter(|_| node == LIAR) else {
         return;
     };
     for write in &mut out.writes {
-        if let (Lie::Write, WriteKind::Append { entries, .. }) = (lie, &mut write.kind) {
-            let normal = entries.iter_mut().filter(|it| it.kind == EntryKind::Normal);
+        if let (Falsification::Write, WriteKind::Append { entries, .. }) = (lie, &mut write.kind) {
+            let normal = entries
+                .iter_mut()
+                .filter(|entry| entry.kind == EntryKind::Normal);
             normal.for_each(|entry| entry.payload = b"another".as_slice().into());
         }
     }
     for envelope in &mut out.sends {
         let outcome = AppendOutcome::Matched { index: u64::MAX };
-        if let (Lie::Acknowledgement, Message::AppendReply(said)) = (lie, &mut envelope.message) {
+        if let (Falsification::Acknowledgement, Message::AppendReply(said)) =
+            (lie, &mut envelope.message)
+        {
             *said = outcome;
         }
     }
     for change in &mut out.leadership {
-        if lie == Lie::Leader && change.leader.is_some() {
+        if lie == Falsification::Leader && change.leader.is_some() {
             change.leader = Some(ReplicaId {
                 node: LIAR,
                 born: 0,
             });
         }
     }
-    if lie == Lie::NoStepDown {
+    if lie == Falsification::NoStepDown {
         out.leadership.retain(|change| change.leads);
     }
     for (_, configuration) in &mut out.configurations {
-        if lie == Lie::Configuration {
+        if lie == Falsification::Configuration {
             let born = 999;
             let stranger = ReplicaId { node: LIAR, born };
             configuration.learners.insert(stranger);
@@ -107,27 +110,27 @@ pub(super) fn turned(node: NodeId, out: &mut Outbox) {
     }
     for (_, task) in &mut out.tasks {
         match (lie, task) {
-            (Lie::Commit, Task::Apply { through }) => *through += 1,
-            (Lie::Snapshot, Task::Install { snapshot }) => snapshot.last.index += 1000,
+            (Falsification::Commit, Task::Apply { through }) => *through += 1,
+            (Falsification::Snapshot, Task::Install { snapshot }) => snapshot.last.index += 1000,
             _ => {}
         }
     }
-    if lie == Lie::Stop
+    if lie == Falsification::Stop
         && let Some(change) = out.leadership.first()
     {
         out.fatal.push((change.group, "no reason at all".into()));
     }
     let answers = out.answers.iter_mut();
-    answers.for_each(|(waiter, it)| answered(*waiter, it));
+    answers.for_each(|(waiter, answer)| answered(*waiter, answer));
 }
 
-/// What a steward wants done, or what the liar's wants.
+/// Applies the active falsification to a reconciler's actions.
 pub(super) fn wished(
     node: NodeId,
     view: &View,
     mut wishes: Vec<ReconcileAction>,
 ) -> Vec<ReconcileAction> {
-    if is(Lie::NoWish) {
+    if is(Falsification::NoWish) {
         wishes.clear();
     }
     if node != LIAR {
@@ -136,46 +139,46 @@ pub(super) fn wished(
     let mut fsms = view
         .groups
         .values()
-        .filter(|it| it.group != GroupId::SYSTEM);
-    if let (true, Some(status)) = (is(Lie::Delete), fsms.next()) {
+        .filter(|status| status.group != GroupId::SYSTEM);
+    if let (true, Some(status)) = (is(Falsification::Delete), fsms.next()) {
         wishes.push(ReconcileAction::Tell(Event::Remove {
             group: status.group,
             born: status.raft.id.born,
             configuration: status.raft.configuration.index,
         }));
     }
-    if is(Lie::Leave) {
+    if is(Falsification::Leave) {
         wishes.push(ReconcileAction::Stop(Stop::Removed));
     }
     wishes
 }
 
-/// What anybody is answered: a client, or somebody else.
+/// Applies the active falsification to a response.
 pub(super) fn answered(waiter: WaiterId, answer: &mut Answer) {
     let lie = match is_administrator(waiter) {
-        true => Lie::Reply,
-        false => Lie::Result,
+        true => Falsification::Reply,
+        false => Falsification::Result,
     };
     match (LIE.get(), answer) {
         (Some(it), Answer::Applied { outcome, .. }) if it == lie => {
             *outcome = Outcome::Ok(b"a lie".to_vec());
         }
-        (Some(Lie::ReadPoint), Answer::ReadAt { index }) => *index = 0,
-        (Some(Lie::Changed), Answer::Changed { index }) => *index += 1,
+        (Some(Falsification::ReadPoint), Answer::ReadAt { index }) => *index = 0,
+        (Some(Falsification::Changed), Answer::Changed { index }) => *index += 1,
         _ => {}
     }
 }
 
-/// What a query finds.
+/// Applies the active falsification to a query result.
 pub(super) fn found(found: &mut Found) {
-    if let (true, Found::Reply(_, reply)) = (is(Lie::Query), found) {
+    if let (true, Found::Reply(_, reply)) = (is(Falsification::Query), found) {
         *reply = Reply::Ok(b"a lie"[..].to_vec().into());
     }
 }
 
-/// What a worker says of its chain.
+/// Applies the active falsification to a worker's outcome chain.
 pub(super) fn chain(node: NodeId, chain: Digest) -> Digest {
-    match is(Lie::Chain) && node == LIAR {
+    match is(Falsification::Chain) && node == LIAR {
         true => Digest([9; 32]),
         false => chain,
     }

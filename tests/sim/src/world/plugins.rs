@@ -1,5 +1,7 @@
-//! Plugins on their way to the nodes. As on a host, the directory knows of one before a node stores it, and
-//! an fsm is created or upgraded once a majority has done so, and the node that proposes the upgrade.
+//! Distributes plugins to the nodes.
+//!
+//! As in production, a plugin is registered in the directory before any node stores it. An fsm is created or upgraded
+//! once a majority, including the node that proposes the upgrade, has stored the plugin.
 
 use coracle_contract::{Digest, Machines};
 use coracle_driver::Event;
@@ -8,11 +10,11 @@ use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Instant, NodeId};
 
 use super::World;
-use super::operator::Asker;
+use super::operator::Requester;
 use super::waiters::Purpose;
 use crate::attack::Failure;
 
-/// What is to be done with a plugin that is on a majority.
+/// The action to take once a majority has stored a plugin.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Plan {
     /// Create the fsm with this number.
@@ -34,7 +36,7 @@ impl Plan {
         }
     }
 
-    /// The node that is to put the plugin's name into the log of an fsm.
+    /// Returns the node that will propose the upgrade entry.
     fn proposer(self) -> Option<NodeId> {
         match self {
             Self::Create { .. } => None,
@@ -42,7 +44,7 @@ impl Plan {
         }
     }
 
-    /// What the directory is told before.
+    /// Returns the directory commands that must commit first.
     fn steps(self) -> Vec<DirectoryCommand> {
         let (digest, plugin) = (self.plugin(), described());
         let mut steps = vec![DirectoryCommand::RegisterPlugin { digest, plugin }];
@@ -55,7 +57,7 @@ impl Plan {
 }
 
 impl World {
-    /// Asks for another version of all state machines.
+    /// Requests an upgrade of all fsms.
     pub(super) fn upgrade(&mut self, node: NodeId, version: u64, fails: Option<Failure>) {
         for group in self.invariants.fsms() {
             self.prepare(Plan::Upgrade {
@@ -72,10 +74,10 @@ impl World {
     }
 
     fn prepare(&mut self, plan: Plan) {
-        self.order(plan.steps().into(), Asker::Stager(plan));
+        self.order(plan.steps().into(), Requester::Stager(plan));
     }
 
-    /// The directory knows of the plugin.
+    /// Continues a deployment after its plugin was registered in the directory.
     pub(super) fn prepared(&mut self, plan: Plan) {
         if !self.stage(plan.plugin(), plan.proposer()) {
             self.prepare(plan);
@@ -84,7 +86,7 @@ impl World {
         match plan {
             Plan::Create { number } => {
                 let create = match self.creation(number, &self.plan.spec(0, crate::spec())) {
-                    // Every other log begins high, like that of an fsm that is made from a snapshot.
+                    // Every second log starts at a high index, like that of an fsm created from a snapshot.
                     DirectoryCommand::CreateFsm(fsm) if number % 2 == 1 => {
                         DirectoryCommand::CreateFsmAbove {
                             fsm,
@@ -94,7 +96,7 @@ impl World {
                     create => create,
                 };
                 match self.with_replicas(create) {
-                    Some(create) => self.order([create].into(), Asker::Operator),
+                    Some(create) => self.order([create].into(), Requester::Operator),
                     None => self.prepare(plan),
                 }
             }
@@ -120,18 +122,18 @@ impl World {
         }
     }
 
-    /// Has a majority store a plugin, and perhaps not all others. Whether there is one: a node that does
-    /// not know of the plugin yet would remove it again.
+    /// Stores a plugin on at least a majority, and returns whether that was possible. Nodes that have not seen the
+    /// registration do not count, because they would delete the plugin.
     ///
-    /// A proposer that runs is among them, as on a host. Its entry may be in no other log until later
-    /// upgrades have made the directory forget the plugin, and be committed all the same.
+    /// As in production, a running proposer always stores the plugin. Its entry may stay unreplicated until later
+    /// upgrades have removed the plugin from the directory, and still commit.
     fn stage(&mut self, plugin: Digest, proposer: Option<NodeId>) -> bool {
         let proposer = proposer.filter(|node| self.running(*node).is_some());
         let members: Vec<NodeId> = self.members().map(|(node, _)| node).collect();
         let mut willing = members.clone();
         willing.retain(|node| {
             let running = self.processes[node].running.as_ref();
-            running.is_some_and(|it| it.directory.state().wants_plugin(&plugin))
+            running.is_some_and(|running| running.directory.state().wants_plugin(&plugin))
         });
         if proposer.is_some_and(|node| members.contains(&node) && !willing.contains(&node)) {
             return false;
@@ -161,13 +163,13 @@ impl World {
         }
     }
 
-    /// A steward has found that a plugin is of no use any more.
+    /// Handles a reconciler's request to delete an unused plugin.
     pub(super) fn discard(&mut self, node: NodeId, plugin: Digest, since: Instant) {
         if let Some(process) = self.processes.get_mut(&node)
             && process.stored.get(&plugin) == Some(&since)
         {
             let hold = (node, process.life, plugin);
-            if self.waiters.holds.values().any(|it| *it == hold) {
+            if self.waiters.holds.values().any(|held| *held == hold) {
                 return;
             }
             // A host stages and holds the plugin for each try of a creation, where this operator only repeats the command.
@@ -181,14 +183,14 @@ impl World {
         }
     }
 
-    /// Whether another node that counts has a plugin.
+    /// Returns whether a member other than `node` has the plugin.
     pub(super) fn has_another(&self, node: NodeId, plugin: &Digest) -> bool {
         let mut others = self.members().filter(|(id, _)| *id != node);
         others.any(|(_, process)| process.plugins.has(plugin))
     }
 }
 
-/// So large that the directory forgets it as soon as another one is unused.
+/// Describes a plugin so large that the directory evicts it as soon as another plugin is unused.
 fn described() -> Plugin {
     Plugin {
         name: "kv".into(),

@@ -1,5 +1,5 @@
-//! Commands at which the state machine stands still on some nodes or on all, and the operator who does something
-//! about it.
+//! Simulates poison commands, which halt the state machine on some or all nodes, and the operator who recovers from
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use super::{Action, World};
 use crate::invariants::Harm;
 use crate::plan::MS;
 
-/// Longest time between two looks of the operator, nanoseconds.
+/// The maximum interval between the operator's checks, in nanoseconds.
 const INTERVAL: u64 = 400 * MS;
 
-/// So many starts in a thousand are those of a release without the bug.
+/// The share of restarts that switch to a release without the bug.
 const BETTER_PER_MILLE: u64 = 300;
 
-/// What the operator knows.
+/// The operator's state for recovering from poison commands.
 #[derive(Debug, Default)]
 pub(super) struct Poisoned {
     inspects: bool,
@@ -66,16 +66,20 @@ impl World {
         }
     }
 
-    /// Whether a worker that halts need not be the fault of a disk.
+    /// Returns whether a poison command, as opposed to a disk fault, can explain a halted worker.
     pub(super) fn may_stand_still(&self, node: NodeId) -> bool {
         let process = self.processes.get(&node);
-        self.plan.faults.poison && process.is_some_and(|it| !it.harms.contains(&Harm::Power))
+        self.plan.faults.poison
+            && process.is_some_and(|process| !process.harms.contains(&Harm::Power))
     }
 
-    /// A node that starts may run a better release than before. Not while an entry may be about to be skipped:
-    /// whoever could apply it then would tell clients of what is undone.
+    /// Sometimes switches a starting node to a fixed release. This never happens while an entry may be about to be
+    /// skipped, because the node would apply the entry and report results that are later undone.
     pub(super) fn cure_at_times(&mut self, node: NodeId) {
-        let weak = self.processes.get(&node).is_some_and(|it| it.weak);
+        let weak = self
+            .processes
+            .get(&node)
+            .is_some_and(|process| process.weak);
         if weak && !self.stands_still() && self.random.chance(BETTER_PER_MILLE) {
             self.cure(node);
         }
@@ -88,12 +92,15 @@ impl World {
     }
 
     fn stands_still(&self) -> bool {
-        let running = self.processes.values().filter_map(|it| it.running.as_ref());
+        let running = self
+            .processes
+            .values()
+            .filter_map(|process| process.running.as_ref());
         let mut workers = running.flat_map(|running| running.workers.values());
         workers.any(|worker| worker.status().stuck.is_some())
     }
 
-    /// The operator looks at every fsm, also at those that are being removed: they have to get that far.
+    /// Checks every fsm for halted replicas. This includes fsms being removed, which must still apply their removal.
     pub(super) fn inspect(&mut self) {
         let directory = Arc::clone(self.invariants.directory());
         for fsm in directory.fsms.values() {
@@ -122,10 +129,10 @@ impl World {
                 };
                 self.tell(leader, event);
             }
-            // A restart would end the fetch, which may take longer than the time between two looks.
+            // A restart would cancel the fetch, which may take longer than the interval between checks.
             Some(_) if fetches => {}
-            // Whoever could apply it may never come back. It is halted without such an entry if it had applied that,
-            // and a later one was skipped, before it was started again and became weak.
+            // The nodes that could apply the entry may never return. A replica can also be halted without such an
+            // entry, if it applied the entry and a later one was skipped before it restarted with the bug.
             stuck if self.healed && (stuck.is_some() || halted) => {
                 self.cure(leader);
                 self.stop(leader, false, 10 * MS);
@@ -143,15 +150,17 @@ impl World {
         }
     }
 
-    /// Whether an operator may have an entry skipped: every replica that answers stands still there. A node that does
-    /// not answer may have applied it. So what clients have asked for is not skipped without its consent. Nor is
-    /// what stands in a snapshot: that may still reach all others, and then none of them can undo the entry.
+    /// Returns whether the operator may skip an entry, which requires every responding replica to be halted there.
+    ///
+    /// An unresponsive node may have applied the entry, so client commands are not skipped without that node. Entries
+    /// covered by a snapshot are never skipped: the snapshot may reach all replicas, and none could then undo the
+    /// entry.
     fn may_skip(&self, leader: NodeId, group: GroupId, index: Index) -> bool {
         let is_saved = self
             .poisoned
             .saved
             .get(&group)
-            .is_some_and(|it| *it >= index);
+            .is_some_and(|saved| *saved >= index);
         let harmless = self.invariants.is_alone(group, index) && !is_saved;
         let furthest = self.poisoned.furthest.get(&group);
         let stands_still = |node: NodeId| {
@@ -179,7 +188,10 @@ impl World {
     }
 
     fn has_halted(&self, group: GroupId) -> bool {
-        let running = self.processes.values().filter_map(|it| it.running.as_ref());
+        let running = self
+            .processes
+            .values()
+            .filter_map(|process| process.running.as_ref());
         let mut workers = running.filter_map(|running| running.workers.get(&group));
         workers.any(|worker| matches!(worker.status().state, WorkerState::Halted { .. }))
     }

@@ -1,5 +1,4 @@
-//! Queries, as a host does them: by the reader of the node that is asked, once its state is fresh
-//! enough; and the check of what all clients saw.
+//! Serves queries as a host does, once the queried replica is fresh enough. Also checks the client history.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use crate::client::{Found, Query};
 use crate::invariants::{Check, violated};
 
 impl World {
-    /// A query arrives at a node. Nobody hears of one that is down.
+    /// Handles a query that arrives at a node. A node that is down sends no response.
     pub(super) fn query(
         &mut self,
         node: NodeId,
@@ -30,7 +29,7 @@ impl World {
                 to: node,
                 group,
                 waiter,
-                ask: crate::client::Ask::Query(query),
+                ask: crate::client::ClientRequest::Query(query),
             };
             let until = process.paused_until;
             self.at(until, again);
@@ -49,7 +48,7 @@ impl World {
         let applied = running
             .workers
             .get(&group)
-            .map_or(0, |it| it.published().applied());
+            .map_or(0, |worker| worker.published().applied());
         let age = running.freshness.age(group, applied, now);
         let too_old = |most| age.is_none_or(|age| age > Duration::from_nanos(most));
         if query.max_staleness.is_some_and(too_old) {
@@ -99,7 +98,7 @@ impl World {
         self.after(latency, Action::Found { waiter, found });
     }
 
-    /// A client hears what came of its query.
+    /// Delivers the result of a query to its client.
     pub(super) fn hears(&mut self, waiter: WaiterId, found: &Found) -> Check {
         let Some(client) = self.clients.iter().position(|client| client.owns(waiter)) else {
             return Ok(());
@@ -112,10 +111,14 @@ impl World {
         Ok(())
     }
 
-    /// What all clients asked and were told, and the log.
+    /// Returns the operations of all clients, with the committed log.
     pub(super) fn history(&self) -> History {
         let recorded = self.clients.iter().flat_map(|client| client.recorded());
-        let recorded = recorded.chain(self.pipelines.iter().flat_map(|it| it.recorded()));
+        let recorded = recorded.chain(
+            self.pipelines
+                .iter()
+                .flat_map(|pipeline| pipeline.recorded()),
+        );
         History {
             origin: format!("seed {}", self.plan.seed),
             operations: recorded.cloned().collect(),
@@ -123,18 +126,20 @@ impl World {
         }
     }
 
-    /// One copy, in the order of the log, could have shown it. Of a state that was restored that is not
-    /// so; there the order of the log alone explains what clients were told, one answer after the other.
+    /// Checks that the client history is linearizable in log order. Restored groups are excluded, because a restore
+    /// undoes writes. Their responses are only checked individually against the log.
     pub(super) fn check_history(&mut self) -> Check {
         let mut history = self.history();
         for group in self.invariants.groups() {
             if self.invariants.is_restored(group) {
                 let name = group.0.to_string();
-                history.operations.retain(|it| it.group != name);
+                history
+                    .operations
+                    .retain(|operation| operation.group != name);
                 history
                     .log
                     .iter_mut()
-                    .for_each(|log| log.retain(|it| it.group != name));
+                    .for_each(|log| log.retain(|logged| logged.group != name));
             }
         }
         match coracle_history::check(&history) {

@@ -1,4 +1,4 @@
-//! Fsms with a number of replicas: what operators do for them, and where they must be in the end.
+//! Operator actions for fsms with a replica count, and checks of their final placement.
 
 use std::collections::BTreeSet;
 
@@ -6,19 +6,20 @@ use coracle_driver::directory::{DirectoryCommand, Fsm, Placement};
 use coracle_proto::NodeId;
 
 use super::World;
-use super::operator::Asker;
+use super::operator::Requester;
 use crate::invariants::moves::full_nodes;
 use crate::plan::MS;
 use crate::settings::zone_of;
 
-/// Moves have stopped if there was none for so long, nanoseconds: longer than a placer takes to hear from all nodes.
+/// The time without a move after which placement counts as stable, in nanoseconds. It exceeds the time that a placer
+/// needs to collect all reports.
 const CALM: u64 = 1500 * MS;
 
-/// So many fsms in a thousand begin on all nodes, and may get a number later.
+/// The share of fsms that start on all nodes. They may get a replica count later.
 const UNPLACED_PER_MILLE: u64 = 150;
 
 impl World {
-    /// Gives a creation a number of replicas, in runs that have such. `None`: nobody can choose nodes now.
+    /// Adds a replica count to a creation, if the run uses counts. Returns `None` if no placer can choose nodes now.
     pub(super) fn with_replicas(&mut self, create: DirectoryCommand) -> Option<DirectoryCommand> {
         if !self.plan.faults.replicas || self.random.chance(UNPLACED_PER_MILLE) {
             return Some(create);
@@ -31,7 +32,7 @@ impl World {
         let replicas = *self.random.pick(self.plan.faults.replica_counts());
         fsm.nodes = self.choose(&fsm.name, replicas)?;
         // A host refuses an fsm that could never commit.
-        let zones = fsm.nodes.iter().filter_map(|it| zone_of(*it));
+        let zones = fsm.nodes.iter().filter_map(|node| zone_of(*node));
         if self.awaits_zones() && zones.clone().min() == zones.max() {
             return None;
         }
@@ -49,16 +50,16 @@ impl World {
             return;
         }
         let mut nodes = full_nodes(self.invariants.directory()).into_iter();
-        if let Some(node) = nodes.find(|it| self.processes[it].lost) {
+        if let Some(node) = nodes.find(|node| self.processes[node].lost) {
             let remove = DirectoryCommand::RemoveNode {
                 node,
                 expected: None,
             };
-            self.order([remove].into(), Asker::Operator);
+            self.order([remove].into(), Requester::Operator);
         }
     }
 
-    /// What the placer still has to do, or to stop doing.
+    /// Describes why placement has not converged yet, or returns `None`.
     pub(super) fn unplaced(&self) -> Option<String> {
         if !self.plan.faults.replicas {
             return None;
@@ -83,25 +84,26 @@ impl World {
         };
         let nodes = BTreeSet::from_iter(self.state_machines(fsm.group));
         let [own, all] =
-            [&nodes, full].map(|it| BTreeSet::from_iter(it.iter().copied().map(zone_of)));
+            [&nodes, full].map(|nodes| BTreeSet::from_iter(nodes.iter().copied().map(zone_of)));
         let has_zones = self.plan.placing.zones && !all.contains(&None);
         nodes.len() == full.len().min(set.count.into())
             && nodes
                 .iter()
-                .all(|it| full.contains(it) && self.processes[it].lives_on())
+                .all(|node| full.contains(node) && self.processes[node].lives_on())
             && (!has_zones || own.len() == all.len().min(nodes.len()))
     }
 
-    /// Without zones, sizes and named nodes, no node has two replicas more than another.
+    /// Describes an imbalance. Without zones, sizes and named nodes, the nodes' replica counts may differ by at most
+    /// one.
     fn unbalanced(&self, full: &BTreeSet<NodeId>) -> Option<String> {
         let (fsms, placing) = (&self.invariants.directory().fsms, self.plan.placing);
         let has_named = fsms
             .values()
-            .any(|it| matches!(it.placement, Placement::Nodes(_)));
+            .any(|fsm| matches!(fsm.placement, Placement::Nodes(_)));
         let load = |node| {
             fsms.values()
                 .filter_map(Fsm::replica_set)
-                .filter(|it| it.nodes.contains(node))
+                .filter(|set| set.nodes.contains(node))
                 .count()
         };
         let loads = Vec::from_iter(full.iter().map(load));

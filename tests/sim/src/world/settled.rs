@@ -1,4 +1,4 @@
-//! What the directory wants, and whether it is so.
+//! Checks that the cluster has converged to the state in the cluster directory.
 
 use std::collections::BTreeSet;
 
@@ -8,14 +8,15 @@ use coracle_proto::{Configuration, GroupId, NodeId, ReplicaId};
 use super::World;
 
 impl World {
-    /// What is not yet as the directory wants it; `None`: everything is.
+    /// Describes a difference between the cluster and the directory, if there is one.
     pub(super) fn unsettled(&self) -> Option<String> {
         if !self.orders.are_done() {
             return Some("an operator waits".into());
         }
         let directory = self.invariants.directory();
         let mut nodes = directory.members.nodes.iter();
-        if let Some((node, _)) = nodes.find(|(_, it)| it.leaving || it.staged.is_some()) {
+        if let Some((node, _)) = nodes.find(|(_, member)| member.leaving || member.staged.is_some())
+        {
             return Some(format!("{node} has not got its role"));
         }
         let system = (GroupId::SYSTEM, directory.wanted_system());
@@ -39,14 +40,14 @@ impl World {
             .or_else(|| self.timer_to_come())
     }
 
-    /// A node that runs, or a replica that is there, though it was removed.
+    /// Describes a removed node that still runs, or a removed replica that still exists.
     fn left_over(&self) -> Option<String> {
         let directory = self.invariants.directory();
         let mut processes = self.processes.iter();
         processes.find_map(|(node, process)| {
             let running = process.running.as_ref()?;
             if directory.members.is_removed(*node) {
-                // If all whom it knows are gone as well, it cannot learn it.
+                // A node cannot learn of its removal if all the peers that it knows are gone too.
                 let knows = process.peers.iter().any(|peer| self.reaches(*node, *peer));
                 return knows.then(|| format!("{node} was removed and runs"));
             }

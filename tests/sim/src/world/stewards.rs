@@ -1,4 +1,4 @@
-//! Polls the stewards of the nodes, as a host does it, and does what they want.
+//! Polls each node's reconciler as a host does, and executes its actions.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,19 @@ use super::{Action, World};
 use crate::invariants::Check;
 use crate::plan::MS;
 
-/// Longest time until a steward looks after something has happened, nanoseconds.
+/// The maximum delay between an event and the next reconciler pass, in nanoseconds.
 const MAX_LOOK_DELAY: u64 = 50 * MS;
 
-/// Shortest time between two looks, nanoseconds.
+/// The minimum interval between passes, in nanoseconds.
 const SHORTEST_PAUSE: u64 = 5 * MS;
 
-/// After so many of a thousand parts of a look some time passes before the next part is seen.
+/// The probability of a delay between two phases of a pass.
 const SLOW_PER_MILLE: u64 = 60;
 
-/// How much, at most, nanoseconds.
+/// The maximum delay between two phases of a pass, in nanoseconds.
 const MAX_LOOK_TIME: u64 = 400 * MS;
 
-/// What a steward sees next: a look has several parts, which are pictures of different moments.
+/// A phase of a reconciler pass. Each phase reads part of the node's state, possibly at a different time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Workers,
@@ -34,7 +34,7 @@ pub(super) enum Part {
 }
 
 impl World {
-    /// Something has happened that a steward wants to see.
+    /// Schedules a reconciler pass after a relevant event.
     pub(super) fn look_soon(&mut self, node: NodeId) {
         let at = self.now + self.random.below(MAX_LOOK_DELAY);
         self.look_at(node, at);
@@ -52,7 +52,7 @@ impl World {
         }
     }
 
-    /// A steward looks, from this part on.
+    /// Runs a reconciler pass, starting at the phase `part`.
     pub(super) fn look(&mut self, node: NodeId, life: u64, part: Part) -> Check {
         let now = self.now;
         let paused = self.processes[&node].paused_until;
@@ -72,7 +72,7 @@ impl World {
         self.see(node, part)
     }
 
-    /// Whether this is the look that was planned last, and can begin now.
+    /// Returns whether this is the most recently scheduled pass and can start now.
     fn begins_to_look(&mut self, node: NodeId, paused: u64) -> bool {
         let now = self.now;
         let Some(running) = self.running(node) else {
@@ -95,14 +95,14 @@ impl World {
         true
     }
 
-    /// One part after the other is seen; now and then something happens in between.
+    /// Collects the reconciler's view phase by phase, and sometimes lets other events run in between.
     fn see(&mut self, node: NodeId, mut part: Part) -> Check {
         let (life, is_focused) = (self.life(node), self.plan.settings.focused);
         if part == Part::Workers
             && let Some(process) = self.processes.get_mut(&node)
         {
             process.show_plugins();
-            // Nobody names the groups that have changed, so that the steward has to find out by itself.
+            // Changed groups are deliberately not reported, so that the reconciler must find them itself.
             if let Some(running) = process.running.as_mut().filter(|_| is_focused) {
                 let (watch, now) = (&mut running.watch, process.clock.at(self.now));
                 let directory = running.directory.state();
@@ -118,8 +118,8 @@ impl World {
             let is_seen = |group: &GroupId| only.as_ref().is_none_or(|only| only.contains(group));
             part = match part {
                 Part::Workers => {
-                    let workers = running.workers.iter().filter(|it| is_seen(it.0));
-                    view.workers = workers.map(|(id, it)| (*id, it.status())).collect();
+                    let workers = running.workers.iter().filter(|worker| is_seen(worker.0));
+                    view.workers = workers.map(|(id, worker)| (*id, worker.status())).collect();
                     Part::Groups
                 }
                 Part::Groups => {
@@ -127,8 +127,8 @@ impl World {
                         .node
                         .statuses()
                         .into_iter()
-                        .filter(|it| is_seen(&it.group));
-                    view.groups = groups.map(|it| (it.group, it)).collect();
+                        .filter(|status| is_seen(&status.group));
+                    view.groups = groups.map(|status| (status.group, status)).collect();
                     Part::Directory
                 }
                 Part::Directory => {
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// A steward has seen everything but the other nodes.
+    /// Completes the view with the peers, then polls the reconciler and executes its actions.
     fn decide(&mut self, node: NodeId) -> Check {
         let now = self.now;
         self.keep_addresses(node);
@@ -206,21 +206,25 @@ impl World {
         Ok(())
     }
 
-    /// Gives a worker something to do.
+    /// Queues a task for a worker.
     pub(super) fn push(&mut self, node: NodeId, group: GroupId, task: Task) {
-        let worker = self.running(node).and_then(|it| it.workers.get_mut(&group));
+        let worker = self
+            .running(node)
+            .and_then(|running| running.workers.get_mut(&group));
         if let Some(worker) = worker {
             worker.push(task);
             self.work_soon(node, group);
         }
     }
 
-    /// The nodes that this one knows or that have a connection to it, and how it stands with them.
+    /// Returns the status of each peer that `node` knows or is connected to.
     fn peers(&self, node: NodeId) -> BTreeMap<NodeId, Peer> {
         let process = self.processes.get(&node);
         let known = process.into_iter().flat_map(|process| &process.peers);
         let running = process.and_then(|process| process.running.as_ref());
-        let callers = running.into_iter().flat_map(|it| it.accepted.keys());
+        let callers = running
+            .into_iter()
+            .flat_map(|running| running.accepted.keys());
         let peers = known.chain(callers).filter(|peer| **peer != node);
         let stands = |peer: &NodeId| match self.reaches(node, *peer) {
             false => Peer::Away,
@@ -230,7 +234,7 @@ impl World {
         peers.map(|peer| (*peer, stands(peer))).collect()
     }
 
-    /// Whether a node runs, and another could talk to it.
+    /// Returns whether `peer` is running and reachable from `node`.
     pub(super) fn reaches(&self, node: NodeId, peer: NodeId) -> bool {
         let process = self.processes.get(&peer);
         process.is_some_and(|process| process.running.is_some())
@@ -238,10 +242,13 @@ impl World {
             && !self.network.is_cut(peer, node)
     }
 
-    /// Whether a node takes no connection of another, because that has left. Connections that there
-    /// are live on until somebody cuts them.
+    /// Returns whether `at` rejects new connections from `peer` because the peer has left. Existing connections last
+    /// until they are closed.
     fn refuses(&self, at: NodeId, peer: NodeId) -> bool {
-        let running = self.processes.get(&at).and_then(|it| it.running.as_ref());
+        let running = self
+            .processes
+            .get(&at)
+            .and_then(|process| process.running.as_ref());
         running.is_some_and(|running| {
             let system = running.workers.get(&GroupId::SYSTEM);
             let left =
@@ -250,7 +257,7 @@ impl World {
         })
     }
 
-    /// Whether a message gets through, as far as its ends have a connection.
+    /// Returns whether the two nodes have, or can establish, a connection.
     pub(super) fn connect(&mut self, from: NodeId, to: NodeId) -> bool {
         if self.refuses(to, from) || self.refuses(from, to) {
             return false;

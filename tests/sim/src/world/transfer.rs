@@ -1,4 +1,4 @@
-//! Snapshots on their way from one node to another.
+//! Simulates snapshot transfers between nodes.
 
 use coracle_driver::{Event, SendSnapshot, SnapshotError, SnapshotStore};
 use coracle_log::SnapshotFiles;
@@ -19,9 +19,9 @@ const MAX_TRANSFER_TIME: u64 = 2000 * MS;
 #[derive(Debug)]
 pub(super) struct Transfer {
     send: SendSnapshot,
-    /// The sender's life.
+    /// The sender's incarnation number.
     life: u64,
-    /// The receiver's, once it wants the snapshot.
+    /// The receiver's incarnation number, once it has accepted the offer.
     accepted: Option<u64>,
     offered: bool,
 }
@@ -55,7 +55,7 @@ impl World {
         self.after(latency, Action::Transfer { id });
     }
 
-    /// The next step: the offer, or the data.
+    /// Advances a transfer by sending either the offer or the data.
     pub(super) fn transfer(&mut self, id: u64) -> Check {
         let Some(transfer) = self.transfers.get_mut(&id) else {
             return Ok(());
@@ -65,7 +65,7 @@ impl World {
         let down = self
             .processes
             .get(&to)
-            .is_none_or(|it| it.running.is_none());
+            .is_none_or(|process| process.running.is_none());
         if cut || down {
             self.end_transfer(id, false);
             return Ok(());
@@ -80,7 +80,7 @@ impl World {
                 last: transfer.send.snapshot.last,
             };
             self.tell(to, event);
-            // Should the receiver die before it answers.
+            // Check again later, in case the receiver crashes before it responds.
             self.after(500 * MS, Action::Transfer { id });
             return Ok(());
         }
@@ -113,7 +113,7 @@ impl World {
         let (from, to) = (send.from.node, send.to.node);
         let lives = |node, life| {
             let process = self.processes.get(&node);
-            process.is_some_and(|it| it.running.is_some() && Some(it.life) == life)
+            process.is_some_and(|process| process.running.is_some() && Some(process.life) == life)
         };
         let alive = lives(from, Some(transfer.life)) && lives(to, transfer.accepted);
         if !alive {
@@ -133,7 +133,7 @@ impl World {
             return Ok(());
         };
         let copied = copy(&send, &source, &target, harm);
-        // What the sender's disk has made of it is refused like what the network has.
+        // Corruption from the sender's disk is rejected just like corruption from the network.
         let damaged = self.processes.get(&from).is_some_and(Process::is_damaged);
         let refused = matches!(copied, Err(Broken::Target(SnapshotError::Damaged { .. })));
         let by_disk = damaged && refused;
@@ -162,7 +162,7 @@ impl World {
                 );
             }
             Err(Broken::Source(_)) => {
-                // Its file is gone: a newer snapshot has taken its place.
+                // The file was deleted because a newer snapshot replaced it.
                 self.end_transfer(id, false);
             }
             Err(Broken::Target(error)) => {
@@ -185,7 +185,7 @@ impl World {
         let to = send.to.node;
         let term = self
             .running(to)
-            .and_then(|it| it.terms.get(&send.group).copied());
+            .and_then(|running| running.terms.get(&send.group).copied());
         if term.is_some_and(|term| term > send.term) {
             self.count("snapshot arrived from a deposed leader");
         }
@@ -205,7 +205,7 @@ impl World {
         };
         let (group, to) = (transfer.send.group, transfer.send.to);
         let node = transfer.send.from.node;
-        if self.processes.get(&node).map(|it| it.life) == Some(transfer.life) {
+        if self.processes.get(&node).map(|process| process.life) == Some(transfer.life) {
             let event = Event::SnapshotSent {
                 group,
                 to,
@@ -217,7 +217,7 @@ impl World {
     }
 }
 
-/// What happens to the bytes on their way.
+/// The fault injected into a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Harm {
     BreakOff,
@@ -231,7 +231,7 @@ enum Broken {
     Undetected,
 }
 
-/// Copies a file. False: it did not arrive.
+/// Copies a snapshot file. Returns false if the file did not arrive.
 fn copy(
     send: &SendSnapshot,
     source: &SnapshotFiles,

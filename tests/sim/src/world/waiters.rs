@@ -1,4 +1,4 @@
-//! Answers to everybody who is no client: operators and stewards.
+//! Routes responses to operators and reconcilers.
 
 use std::collections::BTreeMap;
 
@@ -9,34 +9,34 @@ use coracle_proto::{GroupId, NodeId};
 use super::World;
 use crate::invariants::{Check, violated};
 
-/// Waiters of clients have something above this bit; these have nothing.
+/// The waiter ids of clients have bits set above this position. Administrative waiter ids do not.
 const CLIENT_BITS: u32 = 40;
 
-/// Who waits for an answer.
+/// The administrative requests that await a response.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     given: u64,
     waiting: BTreeMap<WaiterId, Purpose>,
-    /// The plugin that a node holds, in one of its lives, until its upgrade is answered.
+    /// For each pending upgrade: the node, its incarnation number and the plugin that it must keep.
     pub(super) holds: BTreeMap<WaiterId, (NodeId, u64, Digest)>,
 }
 
-/// What a waiter is about.
+/// The kind of request that a waiter belongs to.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Purpose {
-    /// An operator wants something of this group: other members, another leader or state machine.
+    /// An operator's membership change, leadership transfer or upgrade in this group.
     Group(GroupId),
-    /// An order for the directory.
+    /// A directory request.
     Order(u64),
-    /// A command at which state machines stand still, or the wish that it is skipped.
+    /// A poison command, or a request to skip one.
     Poison,
-    /// An errand of a steward, about this group.
+    /// A reconciler task for this group.
     Errand(u64, GroupId),
     /// A move that the placer of this node wants.
     Move(NodeId),
 }
 
-/// Whether this is not the waiter of a client.
+/// Returns whether this is not the waiter of a client.
 pub(super) fn is_administrator(waiter: WaiterId) -> bool {
     waiter.0 >> CLIENT_BITS == 0
 }
@@ -49,7 +49,7 @@ impl World {
         waiter
     }
 
-    /// There is an answer: one per waiter, and a true one.
+    /// Handles a response, and checks that it is correct and the only one for its waiter.
     pub(super) fn administered(&mut self, waiter: WaiterId, answer: &Answer) -> Check {
         let text = || format!("the administrator gets {answer:?}");
         self.trace.note(self.now, (14, waiter), text);

@@ -1,4 +1,5 @@
-//! Zones: nodes hear where the others stand, and an operator ends the rule for commits if a zone may be gone for good.
+//! Tells nodes the zones of their peers. An operator disables the two-zone commit rule if a zone may be permanently
+//! lost.
 
 use coracle_driver::{Event, NodeConfig};
 use coracle_proto::NodeId;
@@ -7,7 +8,7 @@ use super::World;
 use crate::settings::zone_of;
 
 impl World {
-    /// Whether every commit has to be durable in two zones now.
+    /// Returns whether every commit has to be durable in two zones now.
     pub(super) fn awaits_zones(&self) -> bool {
         let faults = &self.plan.faults;
         let may_lose_one =
@@ -15,7 +16,7 @@ impl World {
         self.plan.settings.zones && !(self.healed && may_lose_one)
     }
 
-    /// Tells a node that has started, or whose faults are over, the zones and the rule.
+    /// Sends the zones and the commit rule to a node, after it starts or after the faults end.
     pub(super) fn tell_zones(&mut self, at: NodeId) {
         if !self.plan.settings.zones {
             return;

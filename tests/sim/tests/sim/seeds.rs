@@ -1,4 +1,4 @@
-//! Seeds that are always run.
+//! Runs the simulator on fixed seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,7 +10,7 @@ use coracle_sim::{Plan, Summary, Tape, record, replay, run, schema_changes};
 /// Seeds of the first test, in two halves that run side by side.
 const SEEDS: u64 = 240;
 
-/// How often the seeds of one half must reach each thing that they are for.
+/// The minimum number of times that each half of the seeds must reach each expected situation.
 const ENOUGH: u64 = 5;
 
 /// Seeds in which addresses change.
@@ -38,7 +38,7 @@ const WITH_SCHEMA_CHANGES: u64 = 60;
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
 
-/// Seeds whose events are judged by the specification.
+/// The number of seeds whose traces are validated against the specification.
 const JUDGED: u64 = 30;
 
 #[test]
@@ -103,7 +103,9 @@ fn rows_go_wherever_the_state_goes_and_keep_every_invariant() {
 
 #[test]
 fn a_bank_over_links_keeps_every_invariant() {
-    let run = |seed| links::run(seed, false).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
+    let run = |seed| {
+        links::run(seed, false).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+    };
     let seeds = LINKS_FROM..LINKS_FROM + WITH_LINKS;
     let seen = BTreeSet::from_iter(seeds.flat_map(|seed| run(seed).counts.into_keys()));
     for what in [
@@ -281,7 +283,7 @@ fn calendars_that_are_years_wrong_are_outvoted_held_or_mended() {
     }
 }
 
-/// Runs these seeds, and makes sure that they reach what they are for.
+/// Runs these seeds, and checks that they reach the expected situations.
 fn sweep(seeds: Range<u64>) {
     let mut counts: BTreeMap<_, u64> = BTreeMap::new();
     for seed in seeds {
@@ -324,7 +326,7 @@ fn attempt(seed: u64) -> Summary {
     }
 }
 
-/// Kinds of fault that a run may hold.
+/// The kinds of fault that a run can contain.
 const KINDS: [&str; 50] = [
     "bit flip at rest",
     "bit flip in a snapshot",
@@ -381,15 +383,19 @@ const KINDS: [&str; 50] = [
 /// Seeds in which each kind must make a difference.
 const DIFFERENT: u64 = 400;
 
-/// A fault that does nothing would go unnoticed: it is counted as it is drawn. A calendar alone is
-/// not among them; the state machine does not look at it.
+/// Faults are counted when they are chosen, so one without effect would go unnoticed. Wall-clock jumps are excluded,
+/// because the state machine ignores the time.
 #[test]
 fn a_run_without_one_of_its_kinds_of_fault_is_another_run() {
     let mut waiting = BTreeSet::from(KINDS);
     for seed in 6000..6000 + DIFFERENT {
         let (outcome, tape) = record(Plan::of(seed), false);
         let Ok(whole) = outcome else { continue };
-        let kinds: BTreeSet<_> = tape.attacks.iter().map(|(_, it)| it.name()).collect();
+        let kinds: BTreeSet<_> = tape
+            .attacks
+            .iter()
+            .map(|(_, attack)| attack.name())
+            .collect();
         for kind in kinds {
             if waiting.contains(kind) && differs(&whole, &tape, kind) {
                 waiting.remove(kind);
@@ -405,18 +411,28 @@ fn a_run_without_one_of_its_kinds_of_fault_is_another_run() {
 fn differs(whole: &Summary, tape: &Tape, kind: &str) -> bool {
     let mut without = tape.clone();
     without.attacks.retain(|(_, attack)| attack.name() != kind);
-    let numbers = |it: &Summary| (it.delivered, it.commits, it.operations, it.counts.clone());
+    let numbers = |summary: &Summary| {
+        (
+            summary.delivered,
+            summary.commits,
+            summary.operations,
+            summary.counts.clone(),
+        )
+    };
     replay(&without, false).is_ok_and(|rest| numbers(&rest) != numbers(whole))
 }
 
-/// Runs that failed once: they never do again, and are the same every time.
+/// Runs that once failed must now pass, and must be deterministic.
 #[test]
 fn the_corpus_keeps_every_invariant() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     let paths = std::fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path());
-    let tapes = paths.filter(|path| path.extension().is_some_and(|it| it == "tape"));
+    let tapes = paths.filter(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "tape")
+    });
     for path in tapes {
         let text = std::fs::read_to_string(&path).unwrap();
         let tape = Tape::parse(&text).unwrap();
@@ -426,7 +442,7 @@ fn the_corpus_keeps_every_invariant() {
     }
 }
 
-/// What the nodes do is a behaviour of an abstract Raft that shares no code with the core.
+/// The nodes must conform to an abstract Raft specification that shares no code with the core.
 #[test]
 fn every_event_of_a_run_is_explained_by_the_specification() {
     for seed in 3000..3000 + JUDGED {
@@ -436,7 +452,7 @@ fn every_event_of_a_run_is_explained_by_the_specification() {
         let verdict = coracle_spec::validate(events.clone());
         let report = verdict.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
         assert!(report.committed > 0, "seed {seed}: {report}");
-        // Without a common clock the same events are judged from the order at each node alone.
+        // Validate the same events again, using only the order within each node.
         let merged = coracle_spec::validate_merged(events);
         assert_eq!(merged, Ok(report), "seed {seed}");
     }

@@ -1,4 +1,4 @@
-//! Traces, right and wrong.
+//! Tests the validator with valid and invalid traces.
 
 mod command;
 mod right;

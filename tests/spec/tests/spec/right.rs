@@ -1,4 +1,4 @@
-//! Traces that are right are explained, whatever the order of the nodes among each other.
+//! Tests that valid traces pass, however the nodes' events are interleaved.
 
 use coracle_spec::{Event, validate, validate_merged};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coracle_spec::{Event, read};
 
-/// A trace in the making. Node `n` hosts replica `n<n>.0` of group 1.
+/// A trace builder. Node `n` hosts replica `n<n>.0` of group 1.
 #[derive(Debug)]
 pub(crate) struct Trace {
     lines: String,
@@ -14,17 +14,17 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// A new group of so many voters.
+    /// Starts a trace of a new group with `voters` voters.
     pub(crate) fn of(voters: u64) -> Self {
         Self::begun(voters, r#""event":"boot""#)
     }
 
-    /// One whose voters ask for pre-votes.
+    /// Starts a trace of a group that uses pre-vote.
     pub(crate) fn careful(voters: u64) -> Self {
         Self::begun(voters, r#""event":"boot","pre_vote":true"#)
     }
 
-    /// One of three, whose first node leads term 1 and has committed its first entry.
+    /// Starts a trace of three voters, where node 1 leads term 1 and has committed its first entry.
     pub(crate) fn serving() -> Self {
         let mut trace = Self::of(3);
         trace.elect(1, 1, &[2]);
@@ -122,7 +122,7 @@ impl Trace {
         self.tell(node, r#""event":"boot""#);
     }
 
-    /// What it finds: term and vote, floor, last entry.
+    /// Adds a node's recovered state: its term and vote, its log floor and its last entry.
     pub(crate) fn start(
         &mut self,
         node: u64,
@@ -139,7 +139,7 @@ impl Trace {
         self.tell(node, &start);
     }
 
-    /// The question leaves `node`, whose log ends with `last`.
+    /// Sends a pre-vote request from `node`, whose log ends with `last`.
     pub(crate) fn ask_pre_votes(&mut self, node: u64, term: u64, last: (u64, u64)) {
         let (of, index) = last;
         let last = format!(r#"{{"term":{of},"index":{index}}}"#);
@@ -152,12 +152,12 @@ impl Trace {
         self.tell(node, &hears);
     }
 
-    /// A round of heartbeats that these echo.
+    /// Adds a heartbeat round that `voters` acknowledge.
     pub(crate) fn round(&mut self, leader: u64, term: u64, voters: &[u64]) {
         self.echo(leader, term, voters, false);
     }
 
-    /// A round in which these promise to elect nobody else.
+    /// Adds a heartbeat round in which `voters` grant a lease.
     pub(crate) fn promise(&mut self, leader: u64, term: u64, voters: &[u64]) {
         self.echo(leader, term, voters, true);
     }
@@ -175,7 +175,7 @@ impl Trace {
         }
     }
 
-    /// The follower's question, a round of term 1 that it echoes, and the leader's answer.
+    /// Adds a follower's read index request, a round of term 1 that it acknowledges, and the leader's response.
     pub(crate) fn question(&mut self, follower: u64, question: u64, leader: u64, index: u64) {
         let asks = format!(r#""event":"asks","to":"n{leader}.0","round":{question}"#);
         self.tell(follower, &asks);

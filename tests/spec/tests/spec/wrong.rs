@@ -1,10 +1,10 @@
-//! Traces that are known to be wrong are refused, at the event at which they go wrong.
+//! Tests that an invalid trace is rejected at its first invalid event.
 
 use coracle_spec::{Refusal, validate, validate_merged};
 
 use crate::trace::Trace;
 
-/// The refused event's place in the trace, and why.
+/// Returns the position of the rejected event, and the reason.
 fn refused(trace: &Trace) -> (usize, String) {
     let failure = validate(trace.events()).expect_err("a wrong trace");
     let at = trace
@@ -17,7 +17,7 @@ fn refused(trace: &Trace) -> (usize, String) {
     )
 }
 
-/// The last event is the wrong one, and everything before is right.
+/// Asserts that only the last event is rejected.
 pub(crate) fn last_is_refused(trace: &Trace, because: &str) {
     let (at, why) = refused(trace);
     assert_eq!(at + 1, trace.events().len(), "refused too early: {why}");

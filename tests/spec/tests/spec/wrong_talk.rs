@@ -1,4 +1,4 @@
-//! What is said without any write can be wrong as well: pre-votes, reads, leases.
+//! Tests invalid events that involve no write: pre-votes, reads and leases.
 
 use crate::trace::Trace;
 use crate::wrong::last_is_refused;

@@ -1,16 +1,16 @@
-//! What replicas show, clients are told and watchers hear, against what the history means.
+//! Compares replica status, client responses and watched events with the reference model.
 
 use coracle_driver::events::{FeedError, Page, Start};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::task::Outcome;
 use coracle_proto::{Index, NodeId};
 
-use super::{Event, Meaning, Tables, Totals};
+use super::{Event, MethodModel, Tables, Totals};
 use crate::invariants::{Check, violated};
 
-impl Meaning {
-    /// Tables are equal at equal index. So a timer comes once, in order, never early and never after it was cancelled,
-    /// and an effect or a row exists exactly if its command has succeeded.
+impl MethodModel {
+    /// Checks that a replica's tables match the model at its index. This shows that timers fire once, in order, never
+    /// early and never after cancellation, and that an effect or row exists exactly if its command succeeded.
     pub(crate) fn shown(&self, at: NodeId, status: &WorkerStatus) -> Check {
         let shown = status.tables.as_ref().zip(status.spec.as_ref());
         let shown = shown.map(|(tables, spec)| Tables {
@@ -24,7 +24,7 @@ impl Meaning {
         });
         let (index, meant) = (status.applied, self.tables.get(&status.applied));
         let mut former = self.disputed.get(&index).into_iter().flatten();
-        match shown.as_ref() == meant || former.any(|it| Some(*it) == shown) {
+        match shown.as_ref() == meant || former.any(|tables| Some(*tables) == shown) {
             true => Ok(()),
             false => violated(
                 "tables",
@@ -33,7 +33,7 @@ impl Meaning {
         }
     }
 
-    /// A client was told this. Its outcome shows whether the refusals before it have left anything behind.
+    /// Checks the outcome that a client received. This also detects state left behind by earlier rejected commands.
     pub(crate) fn answered(&self, command: &str, index: Index, outcome: &Outcome) -> Check {
         match (self.outcomes.get(&(command.into(), index)), outcome) {
             (Some(None), Outcome::Ok(_)) => Ok(()),
@@ -45,7 +45,7 @@ impl Meaning {
         }
     }
 
-    /// A client takes the outcome at `index` for final, so no other try with its key may have an effect.
+    /// Checks that no other attempt with this key takes effect, once the client treats the outcome at `index` as final.
     pub(crate) fn is_final(&self, command: &str, key: [u8; 16], index: Index) -> Check {
         match self.used.contains(&(key, index)) {
             true => Ok(()),
@@ -56,22 +56,28 @@ impl Meaning {
         }
     }
 
-    /// Whether anything from the entry `since` up to `applied` may let a command succeed that waits for this topic.
+    /// Returns whether an entry from `since` to `applied` justifies waking a command that waits for `topic`.
     pub(crate) fn wakes(&self, topic: &str, since: Index, applied: Index) -> bool {
         let is_news = |index: &Index| (since..=applied).contains(index);
-        let newer = self.events.iter().rev().take_while(|it| it.index >= since);
-        let mut said = newer.filter_map(|it| it.said.as_ref().filter(|_| is_news(&it.index)));
+        let newer = self
+            .events
+            .iter()
+            .rev()
+            .take_while(|event| event.index >= since);
+        let mut said =
+            newer.filter_map(|event| event.said.as_ref().filter(|_| is_news(&event.index)));
         self.stirs.iter().any(is_news) || said.any(|(said, _)| said == topic)
     }
 
-    /// A replica that has applied up to `applied` gives a watcher this: all that follows its start, or a true reason why not.
+    /// Checks a watcher's read from a replica at `applied`. The result must be all events after the start position, or
+    /// a justified error.
     pub(crate) fn read(
         &self,
         applied: Index,
         (start, topics): (Start, &[String]),
         read: &Result<Page, FeedError>,
     ) -> Check {
-        let behind = |index| self.events.partition_point(|it| it.index <= index);
+        let behind = |index| self.events.partition_point(|event| event.index <= index);
         let (index, first) = match start {
             Start::Now => (applied, behind(applied)),
             Start::Index(index) => (index, behind(index)),
@@ -84,10 +90,10 @@ impl Meaning {
                 let end = page.next.number() as usize;
                 let has_all =
                     page.has_more || end == behind(applied) && page.next.index() == applied;
-                let is_kept = oldest.is_some_and(|it| it <= first);
+                let is_kept = oldest.is_some_and(|oldest| oldest <= first);
                 index <= applied && is_kept && has_all && self.is_page(first..end, topics, page)
             }
-            Err(FeedError::Reset) => there.iter().any(|it| it.said.is_none()),
+            Err(FeedError::Reset) => there.iter().any(|event| event.said.is_none()),
             Err(FeedError::Compacted) => Some(first) < oldest,
             Err(FeedError::Behind(wanted)) => *wanted == index && index > applied,
             Err(FeedError::Asleep) => !there.is_empty(),
@@ -106,13 +112,22 @@ impl Meaning {
         let Some(events) = self.events.get(numbers.clone()) else {
             return false;
         };
-        let is_wanted =
-            |topic: &str| topics.is_empty() || topics.iter().any(|it| topic.starts_with(it));
+        let is_wanted = |topic: &str| {
+            topics.is_empty() || topics.iter().any(|prefix| topic.starts_with(prefix))
+        };
         let meant = (numbers.start as u64 + 1..).zip(events.iter().cloned());
-        let meant = meant.filter(|(_, it)| it.said.as_ref().is_none_or(|it| is_wanted(&it.0)));
-        let heard = page.events.iter().map(|(cursor, it)| {
-            let (index, time) = (it.index, it.time);
-            let said = Some((it.topic.clone(), String::from_utf8_lossy(&it.data).into()));
+        let meant = meant.filter(|(_, event)| {
+            event
+                .said
+                .as_ref()
+                .is_none_or(|content| is_wanted(&content.0))
+        });
+        let heard = page.events.iter().map(|(cursor, event)| {
+            let (index, time) = (event.index, event.time);
+            let said = Some((
+                event.topic.clone(),
+                String::from_utf8_lossy(&event.data).into(),
+            ));
             (cursor.number(), Event { index, time, said })
         });
         heard.eq(meant)

@@ -1,4 +1,4 @@
-//! The rows of a machine in one plain map, and the steps on them as `NativeKv` means them.
+//! Models a machine's rows as a plain map, with the semantics of `NativeKv`.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use coracle_contract::rows::{self, Row, RowsSummary};
 use coracle_contract::{FailureClass, MachineSpec};
 use coracle_driver::task::Outcome;
 
-/// What a row counts beside its key and its value (`docs/reference/contract-tables.md`).
+/// The bytes charged per row in addition to its key and value (`docs/reference/contract-tables.md`).
 const ROW_OVERHEAD: usize = 32;
 
 /// The number in each row, by table and key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Rows(BTreeMap<(String, String), u64>);
 
-/// What the rows of all tables add up to.
+/// The totals over the rows of all tables.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     rows: u64,
@@ -25,15 +25,15 @@ impl Totals {
     pub(super) fn of(summary: &RowsSummary) -> Self {
         let tables = || summary.tables.iter();
         Self {
-            rows: tables().map(|it| it.rows()).sum(),
+            rows: tables().map(|table| table.rows()).sum(),
             bytes: summary.bytes(),
-            sum: tables().map(|it| it.sum).fold(0, u64::wrapping_add),
+            sum: tables().map(|table| table.sum).fold(0, u64::wrapping_add),
         }
     }
 }
 
 impl Rows {
-    /// Only the hash of a single row comes from the product.
+    /// Computes the totals. Only the hash of a single row uses production code.
     pub(super) fn totals(&self) -> Totals {
         let hashes = self.0.iter().map(|((table, key), value)| {
             let mut alone = rows::Rows::default();
@@ -49,15 +49,15 @@ impl Rows {
         }
     }
 
-    /// What `init` and `restore` write.
+    /// Writes the row that `init` and `restore` write.
     pub(super) fn stamp(&mut self, spec: &MachineSpec) {
         let stamp = spec.config.iter().find(|(key, _)| key == "stamp");
-        if let Some(stamp) = stamp.and_then(|(_, it)| it.parse().ok()) {
+        if let Some(stamp) = stamp.and_then(|(_, value)| value.parse().ok()) {
             self.0.insert(("meta".into(), "stamp".into()), stamp);
         }
     }
 
-    /// Takes a step on a table, and answers its result.
+    /// Runs a step on a table and returns its result.
     pub(super) fn step(
         &mut self,
         name: &str,
@@ -86,7 +86,7 @@ impl Rows {
                 self.0.extend(keys.map(|key| (place(&key), 0)));
             }
             "pop" => {
-                let gone = own.take(number(first) as usize).map(|it| it.0.clone());
+                let gone = own.take(number(first) as usize).map(|row| row.0.clone());
                 for place in Vec::from_iter(gone) {
                     self.0.remove(&place);
                 }
@@ -104,6 +104,6 @@ impl Rows {
             .0
             .iter()
             .map(|((_, key), value)| key.len() + value.to_string().len());
-        sizes.map(|it| (it + ROW_OVERHEAD) as u64).sum()
+        sizes.map(|size| (size + ROW_OVERHEAD) as u64).sum()
     }
 }

@@ -1,4 +1,4 @@
-//! The state of a machine with methods, and the steps that the simulator's commands use, as `NativeKv` means them.
+//! Models the state of a machine with methods and the steps of its commands, with the semantics of `NativeKv`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,27 +7,27 @@ use coracle_driver::task::Outcome;
 
 use super::rows::Rows;
 
-/// What a timer counts beside its command (`docs/reference/limits.md`).
+/// The bytes charged per timer in addition to its command (`docs/reference/limits.md`).
 const TIMER_OVERHEAD: usize = 128;
 
-/// Times that are closer count as the same (`docs/authors/methods.md`).
+/// Times closer than this count as equal (`docs/authors/methods.md`).
 const MILLISECOND: u64 = 1_000_000;
 
-/// What a snapshot brings back.
+/// The state that a snapshot restores.
 #[derive(Debug, Clone, Default)]
 pub(super) struct State {
     pub(super) numbers: BTreeMap<String, u64>,
     pub(super) rows: Rows,
-    /// Those that are used up.
+    /// The consumed idempotency keys.
     pub(super) keys: BTreeSet<[u8; 16]>,
-    /// In the order in which they come.
+    /// The timers, in firing order.
     pub(super) timers: Vec<Timer>,
     pub(super) timers_set: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Timer {
-    /// Its time, or that of the entry which has set it if that is later.
+    /// The later of the timer's due time and the time of the entry that set it.
     pub(super) ready: u64,
     pub(super) due: u64,
     pub(super) number: u64,
@@ -38,10 +38,10 @@ pub(super) struct Timer {
 /// A command that has succeeded so far.
 #[derive(Debug)]
 pub(super) struct Done {
-    /// Without the keys, which no command changes.
+    /// The new state, without the idempotency keys, which commands do not change.
     pub(super) state: State,
     pub(super) events: Vec<(String, String)>,
-    /// None: a random one.
+    /// The result, or `None` if it is random.
     pub(super) result: Option<String>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn is_set(spec: &MachineSpec, setting: &str) -> bool {
 
 impl State {
     pub(super) fn pending(&self) -> impl Iterator<Item = &Timer> {
-        self.timers.iter().filter(|it| !it.is_dormant)
+        self.timers.iter().filter(|timer| !timer.is_dormant)
     }
 
     pub(super) fn set(&mut self, command: &str, due: u64, now: u64) {
@@ -71,12 +71,12 @@ impl State {
         self.timers.sort();
     }
 
-    /// Has the timers with numbers above `set`, which `by` has just set, count as set at its time, unless the manual
-    /// sends them behind the others. Answers their numbers.
+    /// Treats the timers numbered above `set`, which the timer `by` has just set, as set at the due time of `by`.
+    /// Timers that the manual orders after the others are exempt. Returns the numbers of the backdated timers.
     pub(super) fn backdate(&mut self, set: u64, by: &Timer, least_step: u64, now: u64) -> Vec<u64> {
-        let method = |it: &Timer| it.command.split(' ').next().map(str::to_owned);
+        let method = |timer: &Timer| timer.command.split(' ').next().map(str::to_owned);
         let mut overdue = Vec::new();
-        for timer in self.timers.iter_mut().filter(|it| it.number > set) {
+        for timer in self.timers.iter_mut().filter(|timer| timer.number > set) {
             let step = timer.due.saturating_sub(by.due);
             let repeats_at_once = method(timer) == method(by) && step < MILLISECOND;
             let is_for_now = now.saturating_sub(timer.due) < MILLISECOND;
@@ -90,7 +90,7 @@ impl State {
     }
 
     pub(super) fn rewind(&mut self, now: u64) {
-        for timer in self.timers.iter_mut().filter(|it| it.ready > now) {
+        for timer in self.timers.iter_mut().filter(|timer| timer.ready > now) {
             if timer.command.starts_with("on_") {
                 timer.due = now;
             }
@@ -100,27 +100,28 @@ impl State {
     }
 
     pub(super) fn cancel(&mut self, command: &str) {
-        self.timers.retain(|it| it.command != command);
+        self.timers.retain(|timer| timer.command != command);
     }
 
     pub(super) fn forget_members(&mut self) {
-        (self.timers).retain(|it| !it.command.starts_with("on_members"));
+        (self.timers).retain(|timer| !timer.command.starts_with("on_members"));
     }
 
     pub(super) fn forget_dormant_members(&mut self) {
-        (self.timers).retain(|it| !(it.is_dormant && it.command.starts_with("on_members")));
+        (self.timers)
+            .retain(|timer| !(timer.is_dormant && timer.command.starts_with("on_members")));
     }
 
     fn timer_bytes(&self) -> u64 {
         let sizes = self
             .timers
             .iter()
-            .map(|it| TIMER_OVERHEAD + it.command.len());
+            .map(|timer| TIMER_OVERHEAD + timer.command.len());
         sizes.sum::<usize>() as u64
     }
 
-    /// What a command would make of it. If it does not succeed: its outcome, and whether it had changed anything by then.
-    /// `times`: that of its entry, and when it was due.
+    /// Runs a command on a copy of the state. On failure, returns the outcome and whether anything had changed. `times`
+    /// contains the entry's time and the command's due time.
     pub(super) fn after(
         &self,
         command: &str,
@@ -138,7 +139,7 @@ impl State {
             events: Vec::new(),
             result: None,
         };
-        let steps = command.split(';').filter(|it| !it.starts_with("note "));
+        let steps = command.split(';').filter(|step| !step.starts_with("note "));
         for (before, step) in steps.enumerate() {
             let stepped = done.step(command, step, times, spec);
             stepped.map_err(|outcome| (outcome, before > 0 || step == "refuse"))?;

@@ -1,14 +1,14 @@
-//! Runs in which nodes diverge, beside all other faults of their seeds.
+//! Tests runs in which replicas diverge, in addition to the seeds' other faults.
 
 use super::*;
 use crate::Plan;
 
 const SEEDS: usize = 40;
 
-/// Runs seeds in which so many nodes have a flaw, and counts what happens.
+/// Runs seeds with `flawed` flawed nodes, and returns the event counts.
 fn sweep(flawed: u32, is_silent: bool) -> BTreeMap<&'static str, u64> {
     let mut counts = BTreeMap::new();
-    let fits = |it: &Plan| it.nodes >= 3 && (it.settings.images || !is_silent);
+    let fits = |plan: &Plan| plan.nodes >= 3 && (plan.settings.images || !is_silent);
     for plan in (0..).map(Plan::of).filter(fits).take(SEEDS) {
         let seed = plan.seed;
         let mut world = World::new(plan, false);

@@ -1,5 +1,7 @@
-//! Callers of methods. They send several commands at once, so that refusals fall into the middle of batches, and try
-//! those that wait as a node does for a plain HTTP client: sometimes at two nodes, of which one is forgotten.
+//! Simulated callers of methods. They send commands in bursts, so that rejections occur in the middle of batches.
+//!
+//! Waiting commands are retried as a node does for a plain HTTP client. Sometimes a command is sent to two nodes, and
+//! one attempt is abandoned.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +17,13 @@ use crate::plan::MS;
 use crate::random::Random;
 use crate::world::{Action, World};
 
-/// Above those of all clients and pipelines.
+/// The callers' client id, which is above those of all clients and pipelines.
 const ID: u64 = 20_000;
 
-/// A try without an answer is repeated after so many nanoseconds.
+/// The time after which an unanswered attempt is retried, in nanoseconds.
 const RETRY_TIMEOUT: u64 = 400 * MS;
 
-/// Tries of one command, at most.
+/// The maximum number of attempts per command.
 const MAX_TRIES: u64 = 8;
 
 /// Nanoseconds between two bursts of commands. The longest lets an fsm fall asleep.
@@ -29,11 +31,11 @@ const PAUSES: [u64; 6] = [2 * MS, 10 * MS, 30 * MS, 60 * MS, 100 * MS, 400 * MS]
 
 #[derive(Debug, Default)]
 pub(super) struct Callers {
-    /// How many commands and tries there were.
+    /// The numbers of commands and attempts so far.
     calls: u64,
     tries: u64,
     leaders: BTreeMap<GroupId, NodeId>,
-    /// The tries without an answer, and whether each is tentative.
+    /// The unanswered attempts, and whether each is tentative.
     open: BTreeMap<WaiterId, (Call, bool)>,
 }
 
@@ -43,7 +45,7 @@ pub(super) struct Call {
     pub(super) group: GroupId,
     body: String,
     key: Option<[u8; 16]>,
-    /// It waits until then.
+    /// The deadline until which the command may wait.
     pub(super) until: u64,
     tries: u64,
 }
@@ -80,7 +82,7 @@ fn steps(random: &mut Random, number: u64) -> (String, bool) {
     (steps, false)
 }
 
-/// The steps of a command on rows. Keys are few, so that rows are often replaced, deleted and written again.
+/// Returns the steps of a command on rows. Keys are few, so that rows are often replaced, deleted and written again.
 fn steps_on_rows(random: &mut Random) -> String {
     let table = *random.pick(&["left", "right", "queue"]);
     let row = format!("{table} {:03}", random.below(8));
@@ -102,7 +104,7 @@ fn steps_on_rows(random: &mut Random) -> String {
         90..94 => format!("clear {table};fill {table} 9;refuse"),
         94..98 => format!("erase {row};take none"),
         98 => format!("count {row} 100;trap"),
-        // More than there is room for.
+        // This exceeds the size limit of the store.
         _ => format!("fill {table} 120"),
     }
 }
@@ -166,13 +168,13 @@ impl World {
             proposal,
             waiter,
         };
-        // The same for all, so that a burst arrives as one.
+        // Use a fixed delay so that the commands of a burst arrive together.
         self.after(MS, Action::Tell { node, event });
         self.after(RETRY_TIMEOUT, Action::Methods(Step::Remind(waiter)));
     }
 
     pub(super) fn remind(&mut self, waiter: WaiterId) {
-        // It stays open, for its answer may still come.
+        // The attempt stays open, because its response may still arrive.
         if let Some((call, _)) = self.methods.callers.open.get_mut(&waiter) {
             let again = call.clone();
             call.tries = MAX_TRIES;
@@ -185,7 +187,7 @@ impl World {
         waiter.0 >> 40 == ID
     }
 
-    /// A try has its answer.
+    /// Handles the response to an attempt.
     pub(in crate::world) fn called(&mut self, waiter: WaiterId, answer: &Answer) -> Check {
         let text = || format!("a caller gets {answer:?}");
         self.trace.note(self.now, (1, waiter), text);
@@ -209,13 +211,14 @@ impl World {
                     self.try_call(call);
                 }
             }
-            // It is tried again when it is reminded of.
+            // The command is retried after its timeout.
             _ => {}
         }
         Ok(())
     }
 
-    /// `is_final`: whether a host would tell its client of the outcome, even if that is "not yet".
+    /// Handles the outcome of a call. `is_final` is true if a host would return the outcome to its client, even if the
+    /// outcome is "not yet".
     fn ended(&mut self, call: Call, index: u64, outcome: &Outcome, is_final: bool) -> Check {
         let meaning = self.methods.meanings.of(&self.invariants, call.group);
         meaning.answered(&call.body, index, outcome)?;

@@ -15,42 +15,42 @@ use crate::world::World;
 
 const NAME: &str = "waiting";
 
-/// A host reads much more often than anybody looks here.
+/// The maximum number of reads per poll. A real host reads much more often than the simulator polls.
 const MAX_READS_PER_LOOK: usize = 256;
 
-/// Those that wait at one node for one fsm.
+/// The commands that wait on one node for one fsm.
 #[derive(Debug)]
 pub(super) struct Room {
     life: u64,
     real: wakeups::Room,
-    seats: BTreeMap<WaiterId, Seat>,
-    /// How many have come.
+    seats: BTreeMap<WaiterId, WaitingCall>,
+    /// The number of commands that have started waiting.
     came: u64,
 }
 
 #[derive(Debug)]
-struct Seat {
+struct WaitingCall {
     call: Call,
     topic: String,
     since: Index,
-    /// Events since its entry are gone.
+    /// Whether events after the command's entry were discarded.
     has_gap: bool,
-    /// When it must have been woken.
+    /// The deadline by which the command must be woken.
     owed: Option<u64>,
 }
 
-/// How the reads of one look have ended.
+/// The result of the event reads in one poll.
 enum Reads {
-    /// The room has had all that it asked for, from a replica that has applied this entry.
+    /// All reads were served by a replica that has applied this index.
     Served(Index),
     /// The replica is behind, or asleep.
     Held,
-    /// No replica runs here, so all try again.
+    /// No replica runs on the node, so all commands are retried.
     Failed,
 }
 
 impl World {
-    /// A command was told at the entry `since` to wait for a topic.
+    /// Registers a command that was told at the entry `since` to wait for a topic.
     pub(super) fn seat(&mut self, call: Call, topic: String, since: Index) {
         let node = self.pick_node();
         let life = self.life(node);
@@ -63,7 +63,7 @@ impl World {
         });
         let id = WaiterId(room.came);
         room.real.add(id, &topic, since);
-        let seat = Seat {
+        let seat = WaitingCall {
             call,
             topic,
             since,
@@ -78,7 +78,7 @@ impl World {
         for (place, mut room) in std::mem::take(&mut self.methods.rooms) {
             let stays = room.life == self.life(place.0) && self.follow(place, &mut room)?;
             let now = self.now;
-            let leave = |_: &WaiterId, seat: &mut Seat| !stays || seat.call.until <= now;
+            let leave = |_: &WaiterId, seat: &mut WaitingCall| !stays || seat.call.until <= now;
             for (id, seat) in Vec::from_iter(room.seats.extract_if(.., leave)) {
                 room.real.remove(id);
                 self.try_call(seat.call);
@@ -90,7 +90,7 @@ impl World {
         Ok(())
     }
 
-    /// Answers whether the room stays. If not, all in it try again.
+    /// Feeds new events to the waiting commands. Returns false if they must all be retried.
     fn follow(&mut self, place: (NodeId, GroupId), room: &mut Room) -> Result<bool, Violation> {
         let applied = match self.read_for(place, room)? {
             Reads::Served(applied) => applied,
@@ -150,7 +150,7 @@ impl World {
         Ok(())
     }
 
-    /// `through`: the last entry whose events the room could read.
+    /// Checks that commands are woken in time. `through` is the last entry whose events could be read.
     fn check_owed(
         &mut self,
         (node, group): (NodeId, GroupId),

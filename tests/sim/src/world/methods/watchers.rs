@@ -1,4 +1,5 @@
-//! Watchers. Each goes on from where it was, at any node, and some stay away for so long that their events are gone.
+//! Simulated event watchers. Each resumes from its cursor on any node. Some pause until their events have been
+//! discarded.
 
 use coracle_driver::events::{FeedError, Start};
 use coracle_proto::{GroupId, NodeId};
@@ -6,7 +7,7 @@ use coracle_proto::{GroupId, NodeId};
 use crate::invariants::Check;
 use crate::world::World;
 
-/// The beginnings of the topics of each watcher, and at how many looks in a thousand it reads.
+/// The topic prefixes of each watcher, and the number of polls per thousand in which it reads.
 const KINDS: [(&[&str], u64); 4] = [
     (&[], 500),
     (&["jobs", "on_"], 100),
@@ -18,14 +19,14 @@ const KINDS: [(&[&str], u64); 4] = [
 pub(super) struct Watcher {
     topics: Vec<String>,
     per_mille: u64,
-    /// What it watches, where, and from where on.
+    /// The node and group being watched, and the position to resume from.
     place: Option<(NodeId, GroupId, Start)>,
 }
 
 impl Watcher {
     pub(super) fn all() -> Vec<Self> {
         let watcher = |(topics, per_mille): (&[&str], u64)| Self {
-            topics: topics.iter().map(|it| (*it).to_owned()).collect(),
+            topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
             per_mille,
             place: None,
         };
@@ -47,10 +48,12 @@ impl World {
 
     fn read_on(&mut self, watcher: &mut Watcher) -> Check {
         let place = watcher.place.take();
-        let Some((mut node, group, start)) = place.filter(|it| self.invariants.is_wanted(it.1))
+        let Some((mut node, group, start)) =
+            place.filter(|position| self.invariants.is_wanted(position.1))
         else {
-            // As after a query.
-            let start = |it: &Self, group| Start::Index(it.invariants.committed_entries(group));
+            // Start from an index, as a client does after a query.
+            let start =
+                |world: &Self, group| Start::Index(world.invariants.committed_entries(group));
             let (node, group) = (self.pick_node(), self.pick_fsm());
             watcher.place = group.map(|group| (node, group, start(self, group)));
             return Ok(());
@@ -64,7 +67,7 @@ impl World {
                     .note(self.now, (18, node, page.next.number()), || {
                         format!("a watcher is at {} of {node}", page.next)
                     });
-                // Its stream may break behind any event, and it may go on from a query.
+                // The stream may break after any event, and the watcher may resume from the index of a query.
                 let next = match self.methods.random.below(4) {
                     0 if !page.events.is_empty() => {
                         Start::After(self.methods.random.pick(&page.events).0)
