@@ -102,7 +102,7 @@ impl Replays {
                 through,
                 Some(halfway(deadline).min(Instant::now() + PLAN_TIME)),
             )?;
-            let mut shown = run.to_report();
+            let mut shown = run.summarize();
             shown.log_end = (shown.through < through).then_some(through);
             Ok(shown)
         })
@@ -142,7 +142,7 @@ impl Replays {
                 }
                 run.advance(this.applied(group), None)?;
             }
-            let (shown, saved) = (run.to_report(), run.rerun.save()?);
+            let (shown, saved) = (run.summarize(), run.rerun.save()?);
             if !asked.is_wanted {
                 return Ok((shown, saved.digest, pause));
             }
@@ -305,7 +305,7 @@ impl Run<'_> {
         })
     }
 
-    fn to_report(&mut self) -> Replayed {
+    fn summarize(&mut self) -> Replayed {
         let ends = self.rerun.ends(&mut *self.allowance);
         differences::replayed(self.range, self.rerun.comparison(), ends)
     }
