@@ -310,12 +310,12 @@ struct coracle_place {
     void __ubsan_handle_##check(const struct coracle_place *place, __VA_ARGS__) { \
         coracle_panic(place->file, place->line, what); \
     }
-CORACLE_CHECK(add_overflow, "the sum is too large", int a, int b)
-CORACLE_CHECK(sub_overflow, "the difference is too large", int a, int b)
-CORACLE_CHECK(mul_overflow, "the product is too large", int a, int b)
-CORACLE_CHECK(negate_overflow, "the number is too large to be negated", int a)
+CORACLE_CHECK(add_overflow, "integer overflow in addition", int a, int b)
+CORACLE_CHECK(sub_overflow, "integer overflow in subtraction", int a, int b)
+CORACLE_CHECK(mul_overflow, "integer overflow in multiplication", int a, int b)
+CORACLE_CHECK(negate_overflow, "integer overflow in negation", int a)
 CORACLE_CHECK(divrem_overflow, "division by zero", int a, int b)
-CORACLE_CHECK(shift_out_of_bounds, "a shift by too many bits", int a, int b)
+CORACLE_CHECK(shift_out_of_bounds, "shift count out of range", int a, int b)
 CORACLE_CHECK(out_of_bounds, "the index is out of bounds", int index)
 CORACLE_CHECK(type_mismatch_v1, "the pointer is NULL", int pointer)
 
@@ -434,8 +434,8 @@ static char coracle_path[256];
 // Describes the first part of `value` that would not survive a round trip through JSON, or returns NULL.
 static const char *coracle_validate(const json *value) {
     coracle_path[0] = 0;
-    if (value->kind == JSON_REAL && !isfinite(value->real)) return "a number that a `json` cannot keep exactly";
-    if (value->kind == JSON_TEXT && !value->text) return "a text that is NULL";
+    if (value->kind == JSON_REAL && !isfinite(value->real)) return "a number that a `json` cannot represent exactly";
+    if (value->kind == JSON_TEXT && !value->text) return "a NULL string";
     if (value->kind != JSON_LIST && value->kind != JSON_OBJECT) return NULL;
     int index = 0;
     for (const json *item = value->first; item; item = item->next, index++) {
@@ -708,7 +708,9 @@ static bool coracle_is_text(const char *text, size_t size) {
 static void coracle_check_topic(const char *topic, size_t size) {
     bool fits = size > 0 && size <= CORACLE_MAX_TOPIC && coracle_is_text(topic, size);
     for (size_t at = 0; fits && at < size; at++) fits = !iscntrl((unsigned char)topic[at]);
-    if (!fits) CORACLE_BUG("\"%.64s\" is no topic: want printable text of 1 to %d bytes", topic, CORACLE_MAX_TOPIC);
+    if (!fits) {
+        CORACLE_BUG("\"%.64s\" is not a valid topic: expected printable text of 1 to %d bytes", topic, CORACLE_MAX_TOPIC);
+    }
 }
 
 // Returns the current reply as a NUL-terminated string.
@@ -744,7 +746,9 @@ static const coracle_method *coracle_find(const char *name) {
 }
 
 static FILE *coracle_begin_effect(int kind) {
-    if (!coracle_running.is_command) CORACLE_BUG("only commands and timer methods of CORACLE_METHODS have events and timers, and send");
+    if (!coracle_running.is_command) {
+        CORACLE_BUG("only commands and timer methods of CORACLE_METHODS can use events, timers and messages");
+    }
     coracle_running.count++;
     fputc(kind, coracle_running.effects);
     return coracle_running.effects;
@@ -801,11 +805,15 @@ static void coracle_print_canonical(FILE *file, const json *value) {
 
 static void coracle_print_call(FILE *file, const char *name, const json *arguments) {
     const coracle_method *method = coracle_find(name);
-    if (!method || method->kind == CORACLE_IS_QUERY) CORACLE_BUG("a timer cannot call `%s`: list it as CORACLE_TIMER", name);
+    if (!method || method->kind == CORACLE_IS_QUERY) {
+        CORACLE_BUG("a timer cannot call `%s`: list it as CORACLE_TIMER", name);
+    }
     const json none = {JSON_OBJECT};
     if (!arguments) arguments = &none;
     if (arguments->kind != JSON_OBJECT) CORACLE_BUG("the arguments of the timer `%s` must be an object, or NULL", name);
-    if (arguments->count && method->function.input == CORACLE_NONE) CORACLE_BUG("`%s` takes no arguments: give NULL", name);
+    if (arguments->count && method->function.input == CORACLE_NONE) {
+        CORACLE_BUG("`%s` takes no arguments: pass NULL", name);
+    }
     const char *problem = coracle_validate(arguments);
     if (problem) CORACLE_BUG("the argument `%s` of the timer `%s` is %s", coracle_path + 1, name, problem);
     long at = coracle_begin_sized(file);
@@ -830,10 +838,12 @@ void coracle_cancel(const char *method, const json *arguments) {
 }
 
 static FILE *coracle_begin_message(const char *link, const char *method, const json *arguments, int when) {
-    if (!*method || strchr(method, ' ')) CORACLE_BUG("\"%.64s\" is no name of a method", method);
+    if (!*method || strchr(method, ' ')) CORACLE_BUG("\"%.64s\" is not a valid method name", method);
     const json none = {JSON_OBJECT};
     if (!arguments) arguments = &none;
-    if (arguments->kind != JSON_OBJECT) CORACLE_BUG("the arguments of the message `%s` must be an object, or NULL", method);
+    if (arguments->kind != JSON_OBJECT) {
+        CORACLE_BUG("the arguments of the message `%s` must be an object, or NULL", method);
+    }
     const char *problem = coracle_validate(arguments);
     if (problem) CORACLE_BUG("the argument `%s` of the message `%s` is %s", coracle_path + 1, method, problem);
     FILE *file = coracle_begin_effect(CORACLE_SEND);
@@ -851,9 +861,11 @@ static FILE *coracle_begin_message(const char *link, const char *method, const j
 static void coracle_print_callback(FILE *file, const char *name, const json *kept) {
     const coracle_method *method = coracle_find(name);
     if (!method || method->kind != CORACLE_IS_TIMER || method->function.input == CORACLE_NONE) {
-        CORACLE_BUG("`%s` cannot take an answer: give it a parameter `json *`, and list it as CORACLE_TIMER", name);
+        CORACLE_BUG("`%s` cannot receive an answer: give it a parameter `json *`, and list it as CORACLE_TIMER", name);
     }
-    if (json_is(kept, JSON_OBJECT) && json_get(kept, "answer")) CORACLE_BUG("the host gives `%s` its `answer`: leave it out", name);
+    if (json_is(kept, JSON_OBJECT) && json_get(kept, "answer")) {
+        CORACLE_BUG("the host passes `answer` to `%s`: omit that argument", name);
+    }
     coracle_print_call(file, name, kept);
 }
 
@@ -907,7 +919,7 @@ static void coracle_check_result(const coracle_method *method) {
     const char *text = coracle_reply_text();
     json result = {0};
     if (!coracle_is_text(text, coracle_end - coracle_begin) || !coracle_parse_all(&result, text, -1)) {
-        CORACLE_BUG("the result of `%s` is no JSON: %.64s; reply_json puts a text into quotes", method->name, text);
+        CORACLE_BUG("the result of `%s` is not valid JSON: %.64s; use reply_json to quote a string", method->name, text);
     }
     json_set(&result, JSON_NULL);
 }
@@ -1046,8 +1058,8 @@ answer coracle_load(FILE *file) {
     getdelim(&text, &capacity, 0, file);
     if (!text || !coracle_parse_all(&state, text, -1)) {
         bool is_marked = text && (strstr(text, "{\"~#state\":") == text || strstr(text, "\n{\"~#state\":"));
-        return refuse(is_marked ? "the snapshot is a marked state, with values that plain JSON does not have: C reads only plain states"
-                                : "the snapshot is not JSON, or has a text with a zero or half a character in it");
+        return refuse(is_marked ? "the snapshot has type tags or shared objects, but the C SDK reads only plain JSON"
+                                : "the snapshot is not JSON, or has a string with a NUL character or an unpaired surrogate");
     }
     free(text);
     if (state.kind != JSON_OBJECT) return refuse("the snapshot is not an object");
@@ -1059,7 +1071,7 @@ answer coracle_load(FILE *file) {
         while (variable->name && strcmp(variable->name, value->key)) variable++;
         if (!variable->name || !coracle_assign(variable, value)) {
             if (coracle_config("coracle.unknown_field")) return coracle_report_unknown(variable->name ? NULL : value->key);
-            return refuse("the snapshot has another `%s`", value->key);
+            return refuse("the snapshot's field `%s` matches no state variable in name and type", value->key);
         }
     }
     return ACCEPTED;

@@ -253,12 +253,12 @@ void abort() {
 // Handlers for zig c++ -fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,null
 #define CORACLE_CHECK(check, what, ...) \
     void __ubsan_handle_##check(const Place* place, __VA_ARGS__) { panic(place->file, place->line, what); }
-CORACLE_CHECK(add_overflow, "the sum is too large", int, int)
-CORACLE_CHECK(sub_overflow, "the difference is too large", int, int)
-CORACLE_CHECK(mul_overflow, "the product is too large", int, int)
-CORACLE_CHECK(negate_overflow, "the number is too large to be negated", int)
+CORACLE_CHECK(add_overflow, "integer overflow in addition", int, int)
+CORACLE_CHECK(sub_overflow, "integer overflow in subtraction", int, int)
+CORACLE_CHECK(mul_overflow, "integer overflow in multiplication", int, int)
+CORACLE_CHECK(negate_overflow, "integer overflow in negation", int)
 CORACLE_CHECK(divrem_overflow, "division by zero", int, int)
-CORACLE_CHECK(shift_out_of_bounds, "a shift by too many bits", int, int)
+CORACLE_CHECK(shift_out_of_bounds, "shift count out of range", int, int)
 CORACLE_CHECK(out_of_bounds, "the index is out of bounds", int)
 CORACLE_CHECK(type_mismatch_v1, "the pointer is null", int)
 
@@ -653,7 +653,7 @@ template <class M> Result snapshot() {
         machine<M>->snapshot(stream);
         text = std::move(stream).str();
     } else if (!write(text, *machine<M>)) {
-        return std::unexpected("an optional that holds an empty one would come back empty" + place() + ": put a struct between them");
+        return std::unexpected("an optional that holds an empty optional would be restored as empty" + place() + ": put a struct between them");
     }
     flush(text, 0);
     return {};
@@ -669,7 +669,7 @@ template <class M> Result restore(std::string text) {
         Reader reader{text, true};
         if (reader.read_all(*machine<M>)) return {};
         if (text.starts_with("{\"~#state\":") || text.contains("\n{\"~#state\":")) {
-            return std::unexpected("the snapshot is a marked state, with values that plain JSON does not have: C++ reads only plain states");
+            return std::unexpected("the snapshot has type tags or shared objects, but the C++ SDK reads only plain JSON");
         }
         std::string wanted = reader.wanted + place();
         auto unknown = std::exchange(unknown_field, {});
@@ -689,7 +689,7 @@ template <class M> Result restore(std::string text) {
             write(report, unknown);
             return std::unexpected(report + "}");
         }
-        return std::unexpected("the snapshot is another one: want " + wanted);
+        return std::unexpected("the snapshot is incompatible: expected " + wanted);
     }
 }
 
@@ -789,13 +789,15 @@ inline std::string json_of(const Answer& answer) {
 inline void check_topic(std::string_view topic) {
     auto is_control = [](unsigned char c) { return c < ' ' || c == 0x7f; };
     if (topic.empty() || topic.size() > max_topic_bytes || !is_utf8(topic) || std::ranges::any_of(topic, is_control)) {
-        bug("\"" + std::string(topic.substr(0, max_name_bytes)) + "\" is no topic: want printable text of 1 to " +
+        bug("\"" + std::string(topic.substr(0, max_name_bytes)) + "\" is not a valid topic: expected printable text of 1 to " +
             std::to_string(max_topic_bytes) + " bytes");
     }
 }
 
 inline void begin_effect(Effect kind) {
-    if (!running.is_command) bug("only commands and timer methods of CORACLE_METHODS have events and timers, and send");
+    if (!running.is_command) {
+        bug("only commands and timer methods of CORACLE_METHODS can use events, timers and messages");
+    }
     running.count++;
     add_number(running.effects, kind);
 }
@@ -813,7 +815,7 @@ template <class T> std::string canonical(const T& value, bool is_arguments = fal
     std::string json;
     if constexpr (std::floating_point<T>) {
         char digits[std::numeric_limits<double>::max_exponent10 + 16];
-        if (!std::isfinite(value)) bug("the arguments of a timer or message cannot have a number that is not finite");
+        if (!std::isfinite(value)) bug("numbers in the arguments of a timer or message must be finite");
         auto format = value == 0 || std::abs(value) >= 1e-6 ? std::chars_format::fixed : std::chars_format::scientific;
         json.append(digits, std::to_chars(digits, std::end(digits), value == 0 ? 0 : value, format).ptr);
     } else if constexpr (std::is_arithmetic_v<T> || Text<T>) {
@@ -844,7 +846,9 @@ template <class T> std::string canonical(const T& value, bool is_arguments = fal
 template <auto function> void add_call(const Arguments<function>& arguments) {
     std::string name(name_of_method<function>());
     const Method* method = find_method(name);
-    if (!method || method->kind == Kind::query) bug("a timer cannot call `" + name + "`: list it in CORACLE_METHODS as a timer");
+    if (!method || method->kind == Kind::query) {
+        bug("a timer cannot call `" + name + "`: list it in CORACLE_METHODS as a timer");
+    }
     add_sized(running.effects, name + " " + canonical(arguments, true));
 }
 
@@ -866,7 +870,9 @@ template <auto function> void cancel(const Arguments<function>& arguments) {
 
 template <class T> void begin_message(std::string_view link, std::string_view method, const T& arguments, AnswersTaken taken) {
     static_assert(known<T> && !List<T>, "the arguments of a message must be a simple struct or a std::map");
-    if (method.empty() || method.contains(' ')) bug("\"" + std::string(method.substr(0, max_name_bytes)) + "\" is no name of a method");
+    if (method.empty() || method.contains(' ')) {
+        bug("\"" + std::string(method.substr(0, max_name_bytes)) + "\" is not a valid method name");
+    }
     begin_effect(Effect::send);
     add_sized(running.effects, link);
     add_sized(running.effects, std::string(method) + " " + canonical(arguments, true));
@@ -878,8 +884,10 @@ template <auto callback> void add_callback(const Arguments<callback>& kept) {
                   "the arguments of a callback need a field `coracle::MessageAnswer answer`");
     std::string name(name_of_method<callback>());
     const Method* method = find_method(name);
-    if (!method || method->kind != Kind::timer) bug("`" + name + "` cannot take an answer: list it in CORACLE_METHODS as a timer");
-    if (kept.answer != MessageAnswer{}) bug("the host gives `" + name + "` its `answer`: leave it out");
+    if (!method || method->kind != Kind::timer) {
+        bug("`" + name + "` cannot receive an answer: list it in CORACLE_METHODS as a timer");
+    }
+    if (kept.answer != MessageAnswer{}) bug("the host passes `answer` to `" + name + "`: omit that argument");
     add_sized(running.effects, name + " " + canonical(kept, true, true));
 }
 

@@ -31,9 +31,9 @@ from coracle.testing import (
 
 # By the words of their errors.
 MISTAKES = {
-    "forged' cannot take an answer": lambda state: send("a", "b", then=state.forged),
-    "deaf' cannot take an answer": lambda state: send("a", "b", then=state.deaf),
-    "unmarked' cannot take an answer": lambda state: send("a", "b", then=state.unmarked),
+    "forged' cannot receive an answer": lambda state: send("a", "b", then=state.forged),
+    "deaf' cannot receive an answer": lambda state: send("a", "b", then=state.deaf),
+    "unmarked' cannot receive an answer": lambda state: send("a", "b", then=state.unmarked),
     "omit that argument": lambda state: send("a", "b", then=partial(state.note, answer=Answer("ok"))),
     "beside `answer`": lambda state: send("a", "b", then=(state.note, Answer("ok"))),
     "needs the argument `amount`": lambda state: send("a", "b", then=state.refund),

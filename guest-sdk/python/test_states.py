@@ -180,7 +180,7 @@ class Saving(unittest.TestCase):
             (Any, MARK + '{"~#novel":1}', "~#novel"),
             (Any, MARK + '{"~#class":["NeverDefined",{}]}', "no class NeverDefined"),
             (Job, MARK + '{"~#class":["NeverDefined",{}]}', "saved as a NeverDefined"),
-            (Any, MARK + '{"~#ref":0}', "no shared object 0"),
+            (Any, MARK + '{"~#ref":0}', "dangling reference to object 0"),
             (Any, '{"~#state":1,"shared":[{"~#ref":0}]}\n{"~#ref":0}', "contains itself"),
             (Any, '{"~#state":2}\n1', "version 2"),
             (Any, "1 2", "unexpected data after"),

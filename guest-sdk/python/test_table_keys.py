@@ -103,7 +103,7 @@ class TypedKeys(unittest.TestCase):
         users = with_index(date, [date(2026, 1, 9)]).state.users
         for text in "2026-1-5", "01/05/2026", "20260105", "today":
             for bound in "start", "end", "after":
-                self.assertRaisesRegex(TypeError, "want a date", users.by("value").scan, **{bound: text})
+                self.assertRaisesRegex(TypeError, "expected a date", users.by("value").scan, **{bound: text})
             self.assertFalse(users.by("value", text))
         for start, end in ("", "9999"), ("2026-01", "2026-01~"), ("2026-01-08 10:00", "2026-01-32"):
             self.assertEqual(keys_of(users.by("value").scan(start=start, end=end)), [0])
@@ -120,7 +120,7 @@ class TypedKeys(unittest.TestCase):
             self.assertRaisesRegex(TypeError, "not a valid key of users", with_keys(kind, []).state.users.get, wrong)
         for wrong in now.date(), 5, "soon":
             selection = with_index(datetime, []).state.users.by("value", wrong)
-            self.assertRaisesRegex(TypeError, "want datetime", selection.first)
+            self.assertRaisesRegex(TypeError, "expected datetime", selection.first)
         self.assertRaisesRegex(Trap, "'lost'", with_keys, Status, ["lost"])
         self.assertRaisesRegex(Refused, "time zone", with_keys, time, [now.timetz()])
         self.assertRaisesRegex(Refused, "years", with_keys, datetime, [datetime.fromisoformat("0001-01-01T00:00+01")])

@@ -37,8 +37,8 @@ class Restores(unittest.TestCase):
         for reason, new in {
             "not declared.*dropped_tables.*deletes its rows": machine_of(others=(Table[int, int], table())),
             "has rows.*dropped_tables.*deletes its rows": machine_of(),
-            r"keys are \(integer\)": build(key=str, version=2),
-            "version 2.*knows them": build(),
+            r"key type changed from \(integer\)": build(key=str, version=2),
+            "version 2.*supports the stored version": build(),
             "version 2.*`migrate`": build(version=3),
             "row.age is gone": build(record(("town", str)), version=2),
             "row.name is new": build(record(*User.__annotations__.items(), ("name", str)), version=2),

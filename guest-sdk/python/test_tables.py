@@ -284,12 +284,12 @@ class Commands(unittest.TestCase):
             ("size", True),
         ):
             self.assertRaisesRegex(
-                TypeError, f"users.{name} cannot have .* for {name}: want", loans.by(name, wrong).first
+                TypeError, f"users.{name} does not accept .* for {name}: expected", loans.by(name, wrong).first
             )
             for bound in "start", "end", "after":
-                self.assertRaisesRegex(TypeError, "cannot have", loans.by(name).scan, **{bound: wrong})
+                self.assertRaisesRegex(TypeError, "does not accept", loans.by(name).scan, **{bound: wrong})
         self.assertRaisesRegex(
-            TypeError, "cannot have 7 for due: want date", loans.by(("member", "due"), 1).scan, after=7
+            TypeError, "does not accept 7 for due: expected date", loans.by(("member", "due"), 1).scan, after=7
         )
         for name, value in ("due", "2020-01-02"), ("note", None), ("paid", True), ("size", "s"):
             self.assertEqual(keys_of(loans.by(name, value)), [7])
@@ -302,7 +302,7 @@ class Commands(unittest.TestCase):
             ("change", r"state keeps users\[1\]", lambda state: setattr(state, "other", {"a": [state.users[1]]})),
             ("change", "cannot be replaced", lambda state: setattr(state, "users", {})),
             ("change", "outlived", lambda _: next(scans[0])),
-            ("change", "want a User", lambda state: state.users.update({1: "ann"})),
+            ("change", "expected a User", lambda state: state.users.update({1: "ann"})),
             ("change", "part of another value", lambda state: state.users[1].notes.append(state.users)),
             ("look", "only a command", lambda state: state.users[1].notes.append("")),
             ("look", "only a command", lambda state: state.users.pop(1)),
@@ -386,7 +386,7 @@ class KeptParts(unittest.TestCase):
             upgraded(market, Market)
             self.assertRaisesRegex(
                 Trap,
-                r"kept of users\[.\].*fetch the row again",
+                r"read from users\[.\].*fetch the row again",
                 run,
                 market,
                 lambda state, change=change: change(state.other),
@@ -395,7 +395,7 @@ class KeptParts(unittest.TestCase):
 
     def test_a_row_deep_in_a_large_state_is_watched(self) -> None:
         club = keep(lambda state: [*range(20_000), state.users[0]], club_of(1))
-        self.assertRaisesRegex(Trap, r"kept of users\[0\]", run, club, lambda state: setattr(state.other[-1], "age", 1))
+        self.assertRaisesRegex(Trap, r"read from users\[0\]", run, club, lambda state: setattr(state.other[-1], "age", 1))
 
     def test_a_migrated_row_is_watched_and_a_refusal_does_not_hide_the_change(self) -> None:
         def change(it: Any) -> None:
@@ -404,14 +404,14 @@ class KeptParts(unittest.TestCase):
 
         new = machine_of(users=(Table[int, User], table(version=2, migrate=lambda row, _: row)), other=(Any, None))
         club = keep(lambda state: state.users[0].notes, upgraded(club_of(1), new))
-        self.assertRaisesRegex(Trap, r"kept of users\[0\]", run, club, change)
+        self.assertRaisesRegex(Trap, r"read from users\[0\]", run, club, change)
         self.assertEqual(run(club, lambda state: state.other), [])
 
     def test_a_part_that_its_row_has_twice_is_watched(self) -> None:
         club = Harness(machine_of(users=(Table[int, Any], table()), other=(Any, None)))
         run(club, lambda state: state.users.update({1: [notes := [], {"notes": notes}]}))
         self.assertRaisesRegex(
-            Trap, "kept of users", run, keep(lambda state: state.users[1][0], club), lambda state: state.other.append(1)
+            Trap, "read from users", run, keep(lambda state: state.users[1][0], club), lambda state: state.other.append(1)
         )
 
     def test_what_no_row_has_given_away_may_change(self) -> None:
@@ -440,7 +440,7 @@ class KeptParts(unittest.TestCase):
 
     def test_the_oldest_of_many_parts_is_watched(self) -> None:
         market = keep(lambda state: [row.lines for row in state.users.values()], market_of(500))
-        self.assertRaisesRegex(Trap, r"kept of users\[1\]", run, market, lambda state: state.other[0].clear())
+        self.assertRaisesRegex(Trap, r"read from users\[1\]", run, market, lambda state: state.other[0].clear())
 
     def test_the_first_kept_part_is_logged(self) -> None:
         with self.assertLogs() as logs:
@@ -458,7 +458,7 @@ class KeptParts(unittest.TestCase):
                 keep(lambda state: [row.lines for row in state.users.values()], market)
         self.assertEqual(len(logs.output), 1)
         self.assertLess(len(market._database.kept.parts), 100)
-        self.assertRaisesRegex(Trap, r"kept of users\[100\]", run, market, lambda state: state.other[-1].clear())
+        self.assertRaisesRegex(Trap, r"read from users\[100\]", run, market, lambda state: state.other[-1].clear())
 
 
 class Declarations(unittest.TestCase):

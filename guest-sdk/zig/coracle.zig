@@ -438,14 +438,14 @@ fn load(source: u32) !void {
     machine = json.readAll(Machine, .state, gpa, &tokens) catch |err| {
         _ = reader.discardRemaining() catch {};
         if (mark_seen == mark.len) {
-            return refuse("the snapshot is a marked state, with values that plain JSON does not have: Zig reads only plain states", .{});
+            return refuse("the snapshot has type tags or shared objects, but the Zig SDK reads only plain JSON", .{});
         }
         // The host sets this key to find out which field a rollback must drop.
         if (config("coracle.unknown_field") != null) {
             if (err != error.UnknownField) json.path = .{};
             return refuse("{{\"unknown_field\":[{f}]}}", .{std.fmt.alt(json.path, .formatSteps)});
         }
-        return refuse("the snapshot is another one: {t}{f}", .{ err, json.path });
+        return refuse("the snapshot is incompatible: {t}{f}", .{ err, json.path });
     };
 }
 

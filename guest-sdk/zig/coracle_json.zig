@@ -121,7 +121,7 @@ const Saver = struct {
             .float => if (std.math.isInf(value)) return saver.write(if (value > 0) "Infinity" else "-Infinity"),
             .optional => {
                 const some = value orelse return saver.writer.writeAll("null");
-                if (isNull(some)) try saver.refuse("an optional that holds null would come back as null");
+                if (isNull(some)) try saver.refuse("an optional that holds a null optional would be restored as null");
                 return saver.write(some);
             },
             .array => |info| if (info.child != u8) return saver.items(&value),
@@ -170,7 +170,7 @@ const Saver = struct {
     fn reach(saver: *Saver, address: usize, size: usize) Error!void {
         const allocator = saver.allocator orelse return;
         if (size > 0 and try saver.seen.fetchPut(allocator, .{ address, size }, {}) != null) {
-            try saver.refuse("it is reached in two ways, and would come back as two. Keep it in one place, and its key in the others");
+            try saver.refuse("the object is referenced twice, and would be restored as two copies. Store it once, and refer to it by key");
         }
     }
 
@@ -178,9 +178,9 @@ const Saver = struct {
         switch (value) {
             .array => |array| return saver.items(array.items),
             .object => |object| return saver.members(object),
-            .string => |text| if (!std.unicode.utf8ValidateSlice(text)) try saver.refuse("a std.json.Value keeps only UTF-8"),
+            .string => |text| if (!std.unicode.utf8ValidateSlice(text)) try saver.refuse("a string in a std.json.Value must be UTF-8"),
             .float => |number| if (!std.math.isFinite(number)) {
-                try saver.refuse("a std.json.Value keeps only finite numbers");
+                try saver.refuse("a number in a std.json.Value must be finite");
                 return saver.write(number);
             } else if (saver.allocator != null and @floor(number) == number) {
                 // Without a decimal point, the number would be restored as an integer.

@@ -179,9 +179,13 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
 
         /// Records a message. Unless `taken` is `.none`, call `addCallback` next.
         pub fn send(link: []const u8, method: []const u8, arguments: anytype, taken: AnswersTaken) void {
-            if (method.len == 0 or std.mem.findScalar(u8, method, ' ') != null) std.debug.panic("\"{s}\" is no name of a method", .{method});
+            if (method.len == 0 or std.mem.findScalar(u8, method, ' ') != null) {
+                std.debug.panic("\"{s}\" is not a valid method name", .{method});
+            }
             const text = argumentsToJson(arguments);
-            if (text[0] != '{') std.debug.panic("the message {s} needs its arguments by name: give a struct", .{method});
+            if (text[0] != '{') {
+                std.debug.panic("the message {s} needs its arguments by name: pass a struct", .{method});
+            }
             add(.send, null, &.{ link, encodeCall(method, text) });
             effects.?.bytes.writer.writeByte(@backingInt(taken)) catch @panic("out of memory");
         }
@@ -189,7 +193,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
         pub fn addCallback(comptime name: @EnumLiteral(), kept: anytype) void {
             const method = comptime for (all) |entry| {
                 if (entry.kind == .timer and std.mem.eql(u8, entry.function, @tagName(name))) break entry;
-            } else @compileError(@tagName(name) ++ " cannot take an answer: list it in `timers`");
+            } else @compileError(@tagName(name) ++ " cannot receive an answer: list it in `timers`");
             const Arguments = schema.Arguments(@field(Machine, method.function));
             if (!@hasField(Arguments, "answer") or @FieldType(Arguments, "answer") != Answer) {
                 @compileError(method.function ++ " needs an argument `answer: coracle.Answer`");
@@ -198,7 +202,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             const text = argumentsToJson(kept);
             const whole = std.mem.concat(arena, u8, &.{ "{\"answer\":{}", if (text.len > 2) "," else "", text[1..] }) catch @panic("out of memory");
             _ = json.readCommand(Arguments, arena, whole) catch |err| {
-                std.debug.panic("an answer cannot call {s}: {t}{f}", .{ method.name, err, json.path });
+                std.debug.panic("invalid arguments for the callback {s}: {t}{f}", .{ method.name, err, json.path });
             };
             writeBytes(&effects.?.bytes.writer, encodeCall(method.name, text)) catch @panic("out of memory");
         }
@@ -220,7 +224,9 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
         }
 
         fn add(effect: Effect, time: ?u64, parts: []const []const u8) void {
-            if (effects == null) @panic("only a command or a timer can have events and timers, or send. For the start, use onStart");
+            if (effects == null) {
+                @panic("only a command or a timer can use events, timers and messages. For initialization, use onStart");
+            }
             effects.?.count += 1;
             const writer = &effects.?.bytes.writer;
             writer.writeByte(@backingInt(effect)) catch @panic("out of memory");
@@ -241,5 +247,5 @@ fn checkTopic(topic: []const u8) void {
     } else false;
     if (topic.len > 0 and topic.len <= max_topic_bytes and !has_control and std.unicode.utf8ValidateSlice(topic)) return;
     const shown = std.zig.fmtString(topic[0..@min(topic.len, max_shown_bytes)]);
-    std.debug.panic("\"{f}\" is no topic: want 1 to {d} bytes of UTF-8 without control characters", .{ shown, max_topic_bytes });
+    std.debug.panic("\"{f}\" is not a valid topic: expected 1 to {d} bytes of UTF-8 without control characters", .{ shown, max_topic_bytes });
 }

@@ -217,7 +217,7 @@ func (a *arguments) appendGivenFor(use use, out []byte) []byte {
 		// NaN and infinities are encoded as strings, which a call cannot pass for a float.
 		if bytes.Contains(s.text, []byte(`Infinity"`)) || bytes.Contains(s.text, []byte(`"NaN"`)) {
 			if failure := readCommand(p.plan, p.plan.allocate(), s.text); failure != nil {
-				panic(fmt.Sprintf("a timer cannot have this argument `%s`: %v", p.wireName, failure))
+				panic(fmt.Sprintf("invalid timer argument `%s`: %v", p.wireName, failure))
 			}
 		}
 		out = appendCanonical(use, out[:begin], &s)

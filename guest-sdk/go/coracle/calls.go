@@ -170,7 +170,7 @@ func appendValue(list []byte, p *plan, at unsafe.Pointer) []byte {
 func appendFor(use use, list []byte, p *plan, at unsafe.Pointer) []byte {
 	w := writer{pass: plainPass, use: use, typed: true, out: list}
 	if w.value(p, at); w.err != nil {
-		panic(fmt.Sprintf("a %v cannot be written: %v", p.typ, w.err))
+		panic(fmt.Sprintf("a %v cannot be encoded: %v", p.typ, w.err))
 	}
 	return w.out
 }

@@ -69,7 +69,7 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 	case p.paired:
 		return
 	case p.kind == kindTable:
-		c.report(path, "a table cannot be here; make it a field of the struct passed to coracle.Serve")
+		c.report(path, "a table is not allowed here; make it a field of the struct passed to coracle.Serve")
 		return
 	case p.kind == kindNone:
 		c.report(path, "a %v cannot be encoded; %s", p.typ, excludeHint)

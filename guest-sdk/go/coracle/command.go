@@ -105,7 +105,7 @@ func write(answer any) {
 	}
 	w := writer{pass: plainPass, out: out.AvailableBuffer()}
 	if w.dynamic(reflect.ValueOf(&answer).Elem()); w.err != nil {
-		panic("the answer cannot be written: " + w.err.Error())
+		panic("the answer cannot be encoded: " + w.err.Error())
 	}
 	if w.out[0] == '"' {
 		w.out = (&scanner{text: w.out}).quoted()

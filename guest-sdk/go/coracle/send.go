@@ -133,7 +133,7 @@ func (c Callback) appendTo(list []byte) []byte {
 	whole := a.appendGivenFor(forMessage, head)
 	// Some values can be encoded but not decoded. Detect them now, or the answer could never be delivered.
 	if failure := a.read(whole[len(head):], false); failure != nil {
-		panic(fmt.Sprintf("an answer cannot call %s: %v", m.name, failure))
+		panic(fmt.Sprintf("invalid arguments for the callback %s: %v", m.name, failure))
 	}
 	return endMessage(whole, len(list))
 }

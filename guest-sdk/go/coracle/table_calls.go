@@ -40,7 +40,7 @@ type database struct {
 
 func (id tableID) forReading() *table {
 	if id == 0 {
-		panic("coracle.Serve does not know this table; it must be a field of the machine, and must not be reassigned")
+		panic("this table is not registered; it must be a field of the machine, and must not be reassigned")
 	}
 	if !served.hasTables() || databaseOf(served).access == noAccess {
 		panic("a table works only in the methods of its machine, not in main or a row's Migrate method; " +

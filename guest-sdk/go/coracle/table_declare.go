@@ -91,7 +91,7 @@ func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type,
 			owner.name)
 	}
 	if path, found := pointerTo(row, owner, map[*plan]bool{}); found && row.kind == kindStruct {
-		return fmt.Errorf("%s%s could keep a row, whose later changes would be lost; store the key, or a %s by value",
+		return fmt.Errorf("%s%s could point to a row, and changes through it would be lost; store the key, or a %s by value",
 			owner.name, path, row.name)
 	}
 	for _, word := range []string{"index", "unique"} {

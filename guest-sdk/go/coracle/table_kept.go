@@ -61,8 +61,8 @@ func (db *database) watchKeptParts() {
 	}
 	search.walk(reflect.ValueOf(state).Elem(), maxSearchedReferences)
 	if len(added) > 0 {
-		warnOnce("the state keeps a map, slice or pointer of a table row; changing it in a later command changes no " +
-			"row, and is not detected after an upgrade or a restore, so keep the key or a clone instead")
+		warnOnce("the state keeps a map, slice or pointer of a table row; later changes to it are not stored, " +
+			"and are not detected after an upgrade or a restore, so keep the key or a clone instead")
 	}
 	room := maxWatchedBytes
 	// Parts count all together or not at all, since the order of a map must not decide which are watched.
@@ -75,7 +75,7 @@ func (db *database) watchKeptParts() {
 			db.kept = append(db.kept, parts...)
 		} else {
 			warnOnce("the state keeps more maps, slices or pointers of table rows than the SDK can watch; " +
-				"changing them in a later command changes no row, so keep keys or clones instead")
+				"later changes to them are not stored in the table, so keep keys or clones instead")
 		}
 	}
 }
@@ -88,7 +88,7 @@ func (db *database) warnIfUnsearched(t reflect.Type) {
 	}
 	if mayKeep {
 		warnOnce("the state is too large to be searched for maps, slices or pointers of table rows; " +
-			"changing such a part in a later command changes no row, which a unit test detects")
+			"later changes through such references are not stored; use a unit test to detect them")
 	}
 }
 
@@ -117,8 +117,8 @@ func (db *database) checkKeptParts() (parts []keptPart) {
 				continue
 			}
 			if row := p.table.find(p.key); row == nil || !row.isWritten || !bytes.Contains(row.saved, now) {
-				panic(fmt.Sprintf("the machine has kept a %v that is part of the row %s of the table `%s`, and has "+
-					"changed it in a later command, which changes no row; Get the row again, or keep a clone",
+				panic(fmt.Sprintf("cannot change a %v that an earlier command read from the row %s of the table `%s`: "+
+					"the change would not be stored; Get the row again, or keep a clone",
 					p.plan.typ, showKey(p.key), p.table.name))
 			}
 			p.saved = now

@@ -52,7 +52,7 @@ func (s *selection) bound(t *table, values []any) string {
 		}
 		for _, field := range fields {
 			if !fits(field) {
-				panic(fmt.Sprintf("a range of the table `%s` cannot have a %T here; its keys have the type %v",
+				panic(fmt.Sprintf("invalid bound for the table `%s`: got a %T, but its keys have the type %v",
 					t.name, value, t.key))
 			}
 			list, parts = parts[0].append(list, field), parts[1:]
@@ -67,7 +67,7 @@ func (x *tableIndex) checkTextBound(f indexedField, text string) {
 	case f.order == byUnderlyingValue && f.underlyingPart(appendQuoted(nil, text)) != nil:
 		return
 	case f.order == byUnderlyingValue && isInteger(p):
-		panic(fmt.Sprintf("the index `%s` cannot have the bound %.80q for `%s`; give a %s",
+		panic(fmt.Sprintf("the index `%s` does not accept the bound %.80q for `%s`; pass a %s",
 			x.table, text, f.name, p.name))
 	case p.typ.Kind() != reflect.Struct || isStartOfTime(text):
 		return
@@ -78,7 +78,7 @@ func (x *tableIndex) checkTextBound(f indexedField, text string) {
 	case isStartOfTime(text[:min(len(text), len(time.DateOnly))]) || !readsOnlyDates(p):
 		return
 	}
-	panic(fmt.Sprintf("the index `%s` cannot have the bound %.80q for `%s`; give a %s, or a text such as 2026-01-31",
+	panic(fmt.Sprintf("the index `%s` does not accept the bound %.80q for `%s`; pass a %s, or a string such as 2026-01-31",
 		x.table, text, f.name, f.plan.name))
 }
 
@@ -130,7 +130,7 @@ func (x *tableIndex) partFor(at int, value any) []byte {
 	given.value.Set(reflect.ValueOf(value))
 	part := f.appendPart(nil, given.plan, given.at)
 	if read, _ := cutPart(view(part)); part == nil || read != nil && !f.accepts(partKind(reflect.TypeOf(read))) {
-		panic(fmt.Sprintf("the index `%s` has no %T for `%s`; give a %s", x.table, value, f.name, f.plan.name))
+		panic(fmt.Sprintf("the index `%s` does not accept a %T for `%s`; pass a %s", x.table, value, f.name, f.plan.name))
 	}
 	return part
 }

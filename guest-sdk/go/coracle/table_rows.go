@@ -191,8 +191,8 @@ func (t *table) detach(key string) {
 func (t *table) checkReplaced() {
 	for _, value := range t.replaced {
 		if !t.haveSameMemory(value.at, value.before) {
-			panic(fmt.Sprintf("the row %s of the table `%s` was changed through a pointer from before Set, which "+
-				"changes no row; use the pointer that Set returns, or a copy", showKey(value.key), t.name))
+			panic(fmt.Sprintf("the row %s of the table `%s` was changed through a pointer from before Set; "+
+				"the change would not be stored, so use the pointer that Set returns, or a copy", showKey(value.key), t.name))
 		}
 	}
 }

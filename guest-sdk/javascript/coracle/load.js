@@ -51,7 +51,9 @@ export function load(root, text) {
  */
 export function loadRow(text, type, table, classes, options) {
   const { state, mark, isExact } = parse([text]);
-  if (mark && mark["~#state"] !== 1) throw new StateError(`it has the form ${mark["~#state"]}, and this SDK reads 1`);
+  if (mark && mark["~#state"] !== 1) {
+    throw new StateError(`the row has format ${mark["~#state"]}, but this SDK supports only format 1`);
+  }
   return new Reader(/** @type {Root} */ ({ classes }), mark ?? {}, isExact).row(state, type, { key: table }, options);
 }
 
@@ -66,7 +68,7 @@ function named(bare) {
 /** @type {(bare: unknown) => number} */
 function toFloat(bare) {
   if (typeof bare === "string" && /^(NaN|-?Infinity|-?\d+(\.\d*)?(e[-+]?\d+)?)$/i.test(bare)) return Number(bare);
-  throw new Misfit("want a float as text", true);
+  throw new Misfit("expected a float encoded as a string", true);
 }
 
 /** Decodes UTF-8 that may contain lone surrogates. Other invalid text becomes a Foreign value. @param {string} bare */
@@ -215,7 +217,7 @@ class Reader {
       if (this.mark && isPlain(raw)) {
         for (const key in raw) {
           if (!key.startsWith("~#") || key.startsWith(ESCAPE)) break;
-          if (Object.keys(raw).length > 1) throw new Misfit(`the tag ${key} has other members beside it`);
+          if (Object.keys(raw).length > 1) throw new Misfit(`the tag ${key} must be the only member of its object`);
           return this.#tagged(key.slice(2), raw[key], type, place);
         }
       }
@@ -253,7 +255,7 @@ class Reader {
       if (type.kind === "map") return this.#map(raw, type, place);
       if (type.kind === "shape") return this.#record(raw, type, place);
     }
-    throw new Misfit(`want ${type.want}. \`static formerFields\` can convert it`);
+    throw new Misfit(`expected ${type.want}. \`static formerFields\` can convert it`);
   }
 
   /** @type {(word: string, bare: any, type: Type | undefined, place: Place) => any} */
@@ -274,7 +276,7 @@ class Reader {
       case "set":
       case "tuple":
       case "map": {
-        if (!Array.isArray(bare)) throw new Misfit("want a list");
+        if (!Array.isArray(bare)) throw new Misfit("expected a list");
         const kinds = word === "map" ? ["map"] : ["list", "set"];
         if (word === "tuple" && declared?.kind !== "set") keepTuple(bare);
         if (declared && kinds.includes(declared.kind)) return this.#typed(bare, declared, place);
@@ -307,7 +309,7 @@ class Reader {
       return value;
     }
     if (type.kind === "value" && typeof value !== "object") return valueOf(type, value);
-    throw new Misfit(`want ${type.want}. \`static formerFields\` can convert it`);
+    throw new Misfit(`expected ${type.want}. \`static formerFields\` can convert it`);
   }
 
   /** @type {(index: any, type: Type | undefined, place: Place) => unknown} */
@@ -315,7 +317,7 @@ class Reader {
     if (index === "root" || this.#shared.has(index)) this.#repeats++;
     if (index === "root") return this.root.machine;
     if (!Number.isInteger(index) || !(index in (this.mark.shared ?? []))) {
-      throw new Misfit(`there is no shared object ${index}`);
+      throw new Misfit(`dangling reference to object ${index} of the saved state`);
     }
     if (!this.#shared.has(index)) {
       this.#shared.set(index, UNFINISHED);
@@ -323,7 +325,9 @@ class Reader {
       this.#shared.set(index, this.#at(takeMember(this.mark.shared, index), type, place));
       this.#once(index, fills);
     } else if (this.#waiting.has(index)) this.#fills.push(...(this.#waiting.get(index) ?? []));
-    if (this.#shared.get(index) === UNFINISHED) throw new Misfit("what a hook has saved contains the object itself");
+    if (this.#shared.get(index) === UNFINISHED) {
+      throw new Misfit("the result of a `save` hook must not contain the object being saved");
+    }
     return this.#shared.get(index);
   }
 
@@ -410,8 +414,8 @@ class Reader {
     const hook = this.classes.hooks.get(Class.prototype);
     if (hook) return hook.load(this.#readEagerly(raw, place));
     const layout = this.classes.layout(Class);
-    if (!isPlain(raw)) throw new Misfit(`want the fields of a ${layout.name}`);
-    if (layout.obstacle) throw new Misfit(`a ${layout.name} cannot be made: ${layout.obstacle}`, true);
+    if (!isPlain(raw)) throw new Misfit(`expected the fields of a ${layout.name}`);
+    if (layout.obstacle) throw new Misfit(`a ${layout.name} cannot be restored: ${layout.obstacle}`, true);
     const object = layout.blank();
     return this.#defer(object, place, () => this.#fill(object, raw, layout, place));
   }
@@ -461,7 +465,7 @@ class Reader {
         this.#converted(raw[key], owner.typeOf(old), here, (value) => {
           for (const [field, item] of Object.entries(name(value, object) ?? {})) {
             if (!owner.takes(field) && !owner.isOpen) {
-              throw new Misfit(`\`formerFields\` gives ${field}, which is no field`);
+              throw new Misfit(`\`formerFields\` produces ${field}, which is not a field`);
             }
             assign(object, layout, field, item);
             given.add(field);
@@ -521,7 +525,7 @@ class Reader {
     /** @type {(at: number) => unknown} */
     const read = (at) => set.add(this.#read(takeMember(raw, at), type, place, at));
     return this.#bySlices(set, place, raw.length, read, () => {
-      if (set.size < raw.length) throw new Misfit("it has an item twice, which a Set cannot hold");
+      if (set.size < raw.length) throw new Misfit("the saved Set has a duplicate item");
     });
   }
 
@@ -554,7 +558,7 @@ class Reader {
   #entries(place, count, read) {
     const map = new Map();
     return this.#bySlices(map, place, count, read.bind(undefined, map), () => {
-      if (map.size < count) throw new Misfit("it has a key twice, which a Map cannot hold");
+      if (map.size < count) throw new Misfit("the saved Map has a duplicate key");
     });
   }
 
@@ -584,7 +588,7 @@ class Reader {
     return this.#bySlices(ordered, place, keys.length, read, () => {
       if (type && !this.#isLenient && !type.holds(object)) {
         throw new Misfit(
-          `want ${type.want}, not {${Object.keys(object).join(", ")}}. \`static formerFields\` can convert it`,
+          `expected ${type.want}, not {${Object.keys(object).join(", ")}}. \`static formerFields\` can convert it`,
         );
       }
     });

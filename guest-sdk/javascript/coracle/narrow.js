@@ -96,7 +96,7 @@ export const LOCKS = [
 
 function refuseChange() {
   const remedy = "fetch the row again, or keep a structuredClone";
-  throw new TypeError(`this is part of a row of an earlier call, so a change cannot reach the table: ${remedy}`);
+  throw new TypeError(`cannot change part of a row of an earlier call, as the change would not be stored: ${remedy}`);
 }
 
 /**

@@ -131,19 +131,22 @@ function encodeCallback(name, args = {}) {
   const callback = running.method(name)?.callback;
   if (!callback) {
     throw new TypeError(
-      `${shownName(name)} cannot take an answer: expected a name from \`static timers\` that takes { answer: Answer }`,
+      `${shownName(name)} cannot receive an answer: ` +
+        "expected a name from `static timers` that takes { answer: Answer }",
     );
   }
   const call = encodeCall(name, args);
   if (callback.surelyFits(args)) return call;
   const json = call.slice(name.length + 1);
   if (Object.hasOwn(JSON.parse(json), "answer")) {
-    throw new TypeError(`the host gives ${name} its \`answer\`: omit that argument`);
+    throw new TypeError(`the host passes \`answer\` to ${name}: omit that argument`);
   }
   try {
     callback.read(json);
   } catch (error) {
-    throw error instanceof Misfit ? new TypeError(`an answer cannot call ${name}: ${error.reason}`) : error;
+    throw error instanceof Misfit
+      ? new TypeError(`invalid arguments for the callback ${name}: ${error.reason}`)
+      : error;
   }
   return call;
 }

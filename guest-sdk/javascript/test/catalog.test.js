@@ -139,7 +139,7 @@ test("a random default or migration takes effect once for each row", () => {
     assert.equal(new Set(next.look(marks)).size, 3);
     const last = next.upgrade(of(marked(() => "other"), { unique, version }));
     assert.deepEqual(last.look(marks), next.look(marks));
-    assert.throws(() => last.change(({ t }) => delete t.get(1).mark), /would come back/);
+    assert.throws(() => last.change(({ t }) => delete t.get(1).mark), /would be read back as its default/);
   }
 });
 
@@ -158,7 +158,7 @@ test("a narrower key, set or check function is tried on all rows", () => {
   const keys = Array.from({ length: 201 }, (_, n) => n).filter((n) => n !== 100);
   assert.throws(() => filled(201).upgrade(of(N, {}, oneOf(...keys))), /has the key 100/);
   assert.throws(() => filled(201, of({ n: () => true })).upgrade(of({ n: (n) => n !== 100 })), /row 100/);
-  assert.throws(() => filled(201, of([Integer]), (n) => [n, 100]).upgrade(of(SetOf(Integer))), /row 100.*twice/);
+  assert.throws(() => filled(201, of([Integer]), (n) => [n, 100]).upgrade(of(SetOf(Integer))), /row 100.*duplicate item/);
 });
 
 test("a migration keeps the order of a map, however it passes the map on", () => {

@@ -148,8 +148,8 @@ test("refused answers stay", () => {
 test("mistakes are bugs at the send", () => {
   const bank = new Harness(Bank);
   const fails = (message, ...given) => assert.throws(() => bank.post({ given }), { name: "Trap", message });
-  for (const then of ["forged", "deaf", "none", null]) fails(/cannot take an answer/, "a", "b", {}, { then });
-  for (const args of [{}, { amount: "5" }, { amount: 5, more: 1 }]) fails(/cannot call refund/, "a", "b", {}, { then: ["refund", args] });
+  for (const then of ["forged", "deaf", "none", null]) fails(/cannot receive an answer/, "a", "b", {}, { then });
+  for (const args of [{}, { amount: "5" }, { amount: 5, more: 1 }]) fails(/the callback refund/, "a", "b", {}, { then: ["refund", args] });
   fails(/omit that argument/, "a", "b", {}, { then: ["note", { answer: { outcome: "ok" } }] });
   fails(/not both/, "a", "b", {}, { then: "note", bounced: "note" });
   fails(/not `bounce`/, "a", "b", {}, { bounce: "note" });

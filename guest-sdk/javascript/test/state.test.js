@@ -62,7 +62,7 @@ test("a reader neither rounds nor guesses", () => {
   assertRefused(() => loaded(Box, `${MARK}{"it":{"~#time":"2026-12-27T08:30:00.0001Z"}}`), "this.it", "finer");
   assertRefused(() => loaded(Box, `${MARK}{"it":{"~#new":1}}`), "~#new");
   assertRefused(() => loaded(Box, `${MARK}{"it":{"~#class":["Gone",{}]}}`), "no class Gone");
-  assertRefused(() => loaded(Box, `${MARK}{"it":{"~#ref":0}}`), "no shared object");
+  assertRefused(() => loaded(Box, `${MARK}{"it":{"~#ref":0}}`), "dangling reference");
   assertRefused(() => loaded(Box, '{"~#state":2}\n{}'), "format 2");
   assertRefused(() => loaded(Box, "[1"), "unrecognized format");
 });

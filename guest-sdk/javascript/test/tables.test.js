@@ -125,10 +125,10 @@ test("a value or bound of another type than its index is a bug", () => {
   it.change(({ t }) => void t.set(7, { n: 1, big: 2n, size: "s", paid: true, due: new Date(0), any: 3 }));
   const found = (index, values, range) => it.look(({ t }) => [...t.by(index, ...values).keys(range)]);
   for (const [index, wrong] of [["n,due", "1"], ["big", "2"], ["name", 1], ["size", 1], ["paid", 1], ["due", 0], ["due", "soon"], ["due", new Date(NaN)]]) {
-    assert.throws(() => found(index, [wrong]), /TypeError: the index t.* cannot have .*: want/);
-    for (const bound of ["start", "end", "after", "prefix"]) assert.throws(() => found(index, [], { [bound]: wrong }), /cannot have .*: want/);
+    assert.throws(() => found(index, [wrong]), /TypeError: the index t.* does not accept .*: expected/);
+    for (const bound of ["start", "end", "after", "prefix"]) assert.throws(() => found(index, [], { [bound]: wrong }), /does not accept .*: expected/);
   }
-  assert.throws(() => found("n,due", [1], { after: 7 }), /the index t.n,due cannot have 7 for due: want a Date/);
+  assert.throws(() => found("n,due", [1], { after: 7 }), /the index t.n,due does not accept 7 for due: expected a Date/);
   for (const [index, value] of [["n,due", 1n], ["big", 2], ["name", undefined], ["size", "s"], ["any", 3]]) assert.deepEqual(found(index, [value]), [7]);
   assert.deepEqual([found("size", [], { start: "n" }), found("any", ["3"])], [[7], []]);
 });
@@ -139,8 +139,8 @@ test("a text stands for its time in an index of dates", () => {
   assert.deepEqual(due({}, "2026-01-01T01:00:00.5+01:00"), [1]);
   assert.deepEqual(due({ start: "2026-01", end: "2026-01-31" }), [0, 1, 2]);
   assert.deepEqual(due({ end: "2026-01~" }), [0, 1, 2]);
-  assert.throws(() => due({}, "2026-02-01"), /want a Date/);
-  assert.throws(() => due({ end: "2026-01-01T01:00+01:00" }), /want a Date/);
+  assert.throws(() => due({}, "2026-02-01"), /expected a Date/);
+  assert.throws(() => due({ end: "2026-01-01T01:00+01:00" }), /expected a Date/);
 });
 
 test("any date is a bound, and all years sort chronologically", () => {
@@ -206,12 +206,12 @@ test("a change that cannot count is an error", () => {
   let scan;
   it.change((machine) => void (scan = machine.t.set(1, (machine.kept = { age: 1 })).scan()));
   assert.throws(() => it.change(({ kept }) => kept.age++), /read only/);
-  assert.throws(() => it.change(() => [...scan]), /ends with its call/);
+  assert.throws(() => it.change(() => [...scan]), /cannot continue in a later call/);
   assert.throws(() => it.change((machine) => (machine.t = new Map())), /cannot be replaced/);
-  assert.throws(() => it.change(() => new Table(String, String).size), /first value of a public field/);
+  assert.throws(() => it.change(() => new Table(String, String).size), /initial value of a public field/);
   assert.throws(() => tabled(() => ({ nested: [users().t] })).upgrade(), /nested\[0\]: a Table must be/);
-  assert.throws(() => it.change(({ t }) => (t.get(1).age = "2")), /row.age is "2": want Integer/);
-  assert.throws(() => it.look(({ t }) => t.get("1")), /has "1": want Integer/);
+  assert.throws(() => it.change(({ t }) => (t.get(1).age = "2")), /row.age is "2": expected Integer/);
+  assert.throws(() => it.look(({ t }) => t.get("1")), /has "1": expected Integer/);
   for (const write of [(t) => t.get(1).age++, (t) => t.set(2, { age: 1 }), (t) => t.delete(1), (t) => t.clear()]) {
     assert.throws(() => it.look(({ t }) => write(t)), /only a command can change the table t/);
   }

@@ -100,7 +100,7 @@ class Mapping(Compound):
     def in_runs(self, value: Any, out: Writer, depth: int) -> Any:
         def members(run: list[Any], _: int) -> Any:
             json = self.run(dict(run), out, depth)
-            assert len(json) == len(run), "the keys are distinct"
+            assert len(json) == len(run), "the keys must be distinct"
             return json
 
         if self.key.untyped and not all_text(value):

@@ -331,7 +331,7 @@ def plain(value: Any, around: set[int]) -> Any:
     if type(value) not in (Members, Elements):
         return value if type(value) in SCALARS else bare(value)
     if id(value) in around:
-        raise Unfit("it has a cycle")
+        raise Unfit("the state contains a reference cycle")
     around.add(id(value))
     json: Any = [plain(item, around) for item in value]
     if type(value) is Members:

@@ -61,7 +61,7 @@ class Packer:
         )
 
     def skip(self, part: Packed) -> str:
-        assert type(part) is Packed, "each form writes JSON"
+        assert type(part) is Packed, "every codec must write JSON"
         self.parts.append(part)
         return self.hole
 

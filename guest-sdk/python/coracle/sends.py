@@ -35,7 +35,7 @@ def send(
     if not isinstance(method, str) or not NAME.fullmatch(method):
         raise ValueError(f"a message cannot call {short(method)}: {WRONG_NAME}")
     if then is not None and bounced is not None:
-        raise TypeError("a message has one callback: leave out `bounced`, since `then` takes every answer")
+        raise TypeError("a message can have only one callback: omit `bounced`, since `then` receives every answer")
     json = {} if arguments is None else canonical(bare_message(arguments))
     if type(json) is not dict:
         raise TypeError(f"the arguments of {method} are {short(arguments)}: expected a dictionary or a dataclass")
@@ -67,8 +67,8 @@ def call_of(callback: Callback) -> bytes:
     if method is None or not method.takes_answers:
         name = getattr(function, "__qualname__", function)
         raise TypeError(
-            f"{name!r} cannot take an answer: "
-            "give a method of the machine with `@timer` and a parameter `answer: Answer`"
+            f"{name!r} cannot receive an answer: "
+            "pass a method of the machine with `@timer` and a parameter `answer: Answer`"
         )
     if "answer" in named:
         raise TypeError(f"the host passes `answer` to {method.name}: omit that argument")

@@ -55,7 +55,7 @@ class Long:
             yield from part.items()
 
     def __getitem__(self, place: int) -> Any:
-        assert len(self.runs) == self.length, "only shared objects are looked up, and each of those is a run"
+        assert len(self.runs) == self.length, "indexing requires each item to be stored as a separate chunk"
         return self.parsed(self.runs[place])[0]
 
     def whole(self) -> Any:

@@ -28,7 +28,7 @@ def load_time(saved: Any) -> time:
 def save_zone(zone: Any) -> str:
     key = key_of(zone)
     if key is None:
-        raise Unfit(f"{zone!r} has no key by which a restore could find it")
+        raise Unfit(f"cannot save {zone!r}: the time zone has no key, such as 'Europe/Paris'")
     return key
 
 
@@ -64,5 +64,5 @@ def standard_hooks() -> dict[type, Hook]:
 def narrow_class(name: str) -> type | None:
     found = next((cls for cls in standard_hooks() | CALLABLES if cls.__name__ == name), None)
     if found is None and name == "ZoneInfo":
-        raise Unfit("this build lacks time zones: import `zoneinfo`")
+        raise Unfit("cannot restore a time zone: add `import zoneinfo` at the top of a module, and rebuild")
     return found

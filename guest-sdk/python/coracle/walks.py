@@ -106,7 +106,7 @@ class Writer:
             self.packer.add(packed, write(run, done), brackets=False)
             done += len(run)
             count = min(max(count * BLOCK_BYTES // (packed.size - size), MIN_RUN), MAX_RUN)
-        assert done, "an empty container is short"
+        assert done, "an empty container must not be split into chunks"
         packed.add(brackets[1:])
         return packed
 
@@ -256,7 +256,7 @@ class Reader:
         if self.shared is None:
             raise Undecided
         if type(place) is not int or not 0 <= place < len(self.shared):
-            raise Unfit(f"there is no shared object {short(place)}")
+            raise Unfit(f"dangling reference to object {short(place)} of the saved state")
         return self.shared[place]
 
     def resolve(self, form: Form, place: Any) -> Any:

@@ -84,8 +84,8 @@ impl<'a, T: Deserialize<'a>> Decode<'a, T> for Postcard {
 
 impl<T: Serialize> Encode<T> for Postcard {
     fn encode(value: &T, out: &mut Vec<u8>) {
-        *out = postcard::to_extend(value, std::mem::take(out))
-            .expect("an answer's Serialize does not fail");
+        *out =
+            postcard::to_extend(value, std::mem::take(out)).expect("cannot serialize the answer");
     }
 }
 
@@ -116,7 +116,7 @@ impl<'a, T: Deserialize<'a>> Decode<'a, T> for Json {
 impl<T: Serialize> Encode<T> for Json {
     fn encode(value: &T, out: &mut Vec<u8>) {
         let start = out.len();
-        Writer::answer(value, out).expect("an answer's Serialize does not fail");
+        Writer::answer(value, out).expect("cannot serialize the answer");
         if out.get(start) == Some(&b'"')
             && let Ok(text) = serde_json::from_slice::<String>(&out[start..])
         {
@@ -142,7 +142,7 @@ impl<T: FromStr<Err: fmt::Display>> Decode<'_, T> for Text {
 impl<T: fmt::Display> Encode<T> for Text {
     fn encode(value: &T, out: &mut Vec<u8>) {
         use std::io::Write;
-        write!(out, "{value}").expect("an answer's Display does not fail");
+        write!(out, "{value}").expect("cannot format the answer");
     }
 }
 

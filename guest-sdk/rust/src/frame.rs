@@ -71,7 +71,7 @@ where
 }
 
 fn length(bytes: usize) -> u32 {
-    u32::try_from(bytes).expect("a reply is shorter than 4 GiB")
+    u32::try_from(bytes).expect("a reply must be shorter than 4 GiB")
 }
 
 /// Validates the whole frame, then returns its commands in order.

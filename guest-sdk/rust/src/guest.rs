@@ -120,7 +120,7 @@ fn save<M>(
         .map_err(text)
 }
 
-const NOT_STARTED: &str = "init or restore comes first";
+const NOT_STARTED: &str = "the host must call `init` or `restore` first";
 
 fn text(error: Error) -> Vec<u8> {
     error.to_string().into_bytes()

@@ -168,7 +168,7 @@ pub(crate) fn sized<T>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> T)
     out.extend_from_slice(&[0; 4]);
     let start = out.len();
     let written = write(out);
-    let length = u32::try_from(out.len() - start).expect("a field is shorter than 4 GiB");
+    let length = u32::try_from(out.len() - start).expect("a field must be shorter than 4 GiB");
     out[start - 4..start].copy_from_slice(&length.to_le_bytes());
     written
 }

@@ -126,7 +126,7 @@ macro_rules! machine {
                 _: &$crate::Environment,
                 sink: &mut impl ::std::io::Write,
             ) -> Result<(), $crate::Error> {
-                #[allow(unused_imports, reason = "the state has `Debug`, or it has not")]
+                #[allow(unused_imports, reason = "which trait is used depends on whether the state is `Debug`")]
                 use $crate::state::check::{Shown, WithDebug as _, WithoutDebug as _};
                 $crate::state::check::save(self, |state| (&Shown::new(state)).debug(), sink)
             }

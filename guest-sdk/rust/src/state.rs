@@ -161,7 +161,7 @@ fn reports_unknown_field() -> bool {
 }
 
 fn incompatible(error: impl std::fmt::Display) -> Error {
-    Error::new(format!("the snapshot is another one: {error}"))
+    Error::new(format!("the snapshot is incompatible: {error}"))
 }
 
 /// Writes a header: magic bytes that identify the kind of state, and a format version.
@@ -299,7 +299,7 @@ mod tests {
         let error = |bytes: &[u8]| load::<u64>(&mut &bytes[..]).unwrap_err().to_string();
         let extra = "snapshot has at least 1 bytes after its end";
         assert_eq!(error(&old(b"11")), extra);
-        assert!(error(&old(b"\x80")).starts_with("the snapshot is another one: "));
+        assert!(error(&old(b"\x80")).starts_with("the snapshot is incompatible: "));
         let newer = "snapshot format 9 is unknown to this version of the plugin";
         assert_eq!(error(b"postcard\x09\0\0\x001"), newer);
         assert_eq!(error(b"sdkstate\x09\0\0\x001"), newer);
@@ -344,7 +344,7 @@ mod tests {
         assert!(
             error
                 .to_string()
-                .starts_with("the snapshot is another one: ")
+                .starts_with("the snapshot is incompatible: ")
         );
         let header = read_header(&mut &b"something else"[..], b"KVSTATE\x01");
         assert_eq!(

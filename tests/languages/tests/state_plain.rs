@@ -71,13 +71,13 @@ fn check(language: &str, question: fn(&str) -> String, unsavable: &[(&str, &str)
     for (state, why) in [
         (
             "{\"~#state\":1}\n{\"ratio\":{\"~#float\":\"NaN\"}}",
-            "only plain states",
+            "only plain JSON",
         ),
         (
             "{\"ratio\":{\"~#float\":\"NaN\"}}\n{\"~#state\":1}",
-            "only plain states",
+            "only plain JSON",
         ),
-        ("{\"ratio\":1}\n{\"~#state\":1}\n", "only plain states"),
+        ("{\"ratio\":1}\n{\"~#state\":1}\n", "only plain JSON"),
         (r#"{"ratio":9007199254740993}"#, "`ratio`"),
         (r#"{"ratio":1e999}"#, "`ratio`"),
         (r#"{"gone":1}"#, "`gone`"),

@@ -192,7 +192,7 @@ func TestMistakesAreBugsAtTheSend(t *testing.T) {
 	shows(t, "deaf cannot receive an answer", post(bank, "a", "b", nil, coracle.Then(b.Deaf, payment{})))
 	shows(t, "leave that field empty", post(bank, "a", "b", nil,
 		coracle.Then(b.Note, told{Answer: coracle.Answer{ID: "x"}})))
-	shows(t, "cannot call note", post(bank, "a", "b", nil, coracle.Then(b.Note, told{Odd: new(unreadable)})))
+	shows(t, "the callback note", post(bank, "a", "b", nil, coracle.Then(b.Note, told{Odd: new(unreadable)})))
 	shows(t, "one callback", post(bank, "a", "b", nil, coracle.Then(b.Note, told{}), coracle.Bounced(b.Note, told{})))
 	shows(t, "not a valid link name", post(bank, "a b", "b", nil))
 	shows(t, "is not a valid name", post(bank, "a", "b {}", nil))

@@ -141,7 +141,7 @@ func TestATimeKeyCanHaveAnyYear(t *testing.T) {
 	}
 	h := withKeys(t, times, func(rows *coracle.Table[time.Time, int]) { same(t, keysOf(rows.Scan()), times) })
 	err := try(h, "do", func(s *plain[time.Time, int]) { s.Rows.Scan().From("2026").First() })
-	failsWith(t, err, "cannot have a string")
+	failsWith(t, err, "got a string")
 }
 
 func TestAMapWithTimeKeysBecomesATable(t *testing.T) {

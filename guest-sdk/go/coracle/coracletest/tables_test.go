@@ -211,22 +211,22 @@ func TestWhatCannotCountIsAnError(t *testing.T) {
 	failsWith(t, try(h, "ask", func(f *fleet) { f.Boats.Delete(0) }), "a query cannot change")
 	failsWith(t, try(h, "ask", func(f *fleet) { f.Boats.Get(0).Log = "x" }), "a query cannot change")
 	for words, run := range map[string]func(*fleet){
-		"replaced by an assignment": func(f *fleet) { *f = fleet{} },
-		"want at most 1048576":      func(f *fleet) { f.Boats.Get(0).Log = strings.Repeat("x", 1<<20) },
-		"want at most 1024":         func(f *fleet) { f.Boats.Get(0).Port = strings.Repeat("x", 1<<10) },
-		"has no string for `Sign`":  func(f *fleet) { f.Boats.By("Sign", "0").First() },
-		"cannot have a string":      func(f *fleet) { f.Boats.Scan().After("0").First() },
-		"has no index":              func(f *fleet) { f.Boats.By("Log") },
+		"replaced by an assignment":           func(f *fleet) { *f = fleet{} },
+		"want at most 1048576":                func(f *fleet) { f.Boats.Get(0).Log = strings.Repeat("x", 1<<20) },
+		"want at most 1024":                   func(f *fleet) { f.Boats.Get(0).Port = strings.Repeat("x", 1<<10) },
+		"does not accept a string for `Sign`": func(f *fleet) { f.Boats.By("Sign", "0").First() },
+		"got a string":                        func(f *fleet) { f.Boats.Scan().After("0").First() },
+		"has no index":                        func(f *fleet) { f.Boats.By("Log") },
 	} {
 		failsWith(t, try(h, "do", run), words)
 	}
 	for words, main := range map[string]func(){
-		"a table cannot be here":              serving[struct{ Inner []coracle.Table[int, int] }](),
-		"Inner.Boats: a table cannot be here": serving[struct{ Inner fleet }](),
-		"invalid key type":                    serving[plain[float64, int]](),
-		"must not be a pointer":               serving[plain[int, *boat]](),
-		"has no field":                        serving[indexed[boat]](),
-		"Best could keep a row": serving[struct {
+		"a table is not allowed here":              serving[struct{ Inner []coracle.Table[int, int] }](),
+		"Inner.Boats: a table is not allowed here": serving[struct{ Inner fleet }](),
+		"invalid key type":                         serving[plain[float64, int]](),
+		"must not be a pointer":                    serving[plain[int, *boat]](),
+		"has no field":                             serving[indexed[boat]](),
+		"Best could point to a row": serving[struct {
 			fleet
 			Best []*boat
 		}](),
@@ -310,7 +310,7 @@ func TestChangingAKeptPartOfARowIsABug(t *testing.T) {
 		h := newYard(t)
 		change(h, steps[0])
 		change(h, func(y *yard) { y.Crates.Get(1).Count += 10 })
-		failsWith(t, try(h, "do", steps[1]), "of the table `Crates`, and has changed it")
+		failsWith(t, try(h, "do", steps[1]), "of the table `Crates`: the change would not be stored")
 		change(h, func(*yard) {})
 	}
 }
@@ -340,7 +340,7 @@ func TestAKeptPartIsFoundInALargeCyclicState(t *testing.T) {
 			y.Lists[fmt.Sprint(number)] = nil
 		}
 	})
-	failsWith(t, try(h, "do", func(y *yard) { y.Lists["kept"][0] = "x" }), "and has changed it")
+	failsWith(t, try(h, "do", func(y *yard) { y.Lists["kept"][0] = "x" }), "that an earlier command read")
 }
 
 func TestSetLeavesTheOldValueIntact(t *testing.T) {

@@ -76,7 +76,7 @@ export class Index {
 
   /** @type {(at: number, what: string, want: string) => TypeError} */
   #misfit(at, what, want) {
-    return new TypeError(`the index ${this.fullName} cannot have ${what} for ${this.fields[at]}: want ${want}`);
+    return new TypeError(`the index ${this.fullName} does not accept ${what} for ${this.fields[at]}: expected ${want}`);
   }
 
   /**

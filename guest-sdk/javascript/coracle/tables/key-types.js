@@ -66,7 +66,7 @@ export class KeyType {
   encode(key) {
     if (!this.isTuple) return this.#part(key, 0);
     if (Array.isArray(key) && key.length === this.parts.length) return this.bound(key);
-    throw new TypeError(`a key of the table ${this.table} is a list of ${this.parts.length}, not ${shown(key)}`);
+    throw new TypeError(`a key of the table ${this.table} must be a list of ${this.parts.length}, not ${shown(key)}`);
   }
 
   /** @param {unknown} first A key, or its first parts. */
@@ -89,7 +89,7 @@ export class KeyType {
     if (type?.holds(part) && !isInvalid) return encodedPart(isDate ? instantText(part) : part);
     const given = isInvalid ? "an invalid Date" : shown(part);
     const wanted = this.kinds[at] === "instant" ? "a Date" : (type?.want ?? "fewer parts");
-    throw new TypeError(`a key of the table ${this.table} has ${given}: want ${wanted}`);
+    throw new TypeError(`a key of the table ${this.table} has ${given}: expected ${wanted}`);
   }
 
   /** @param {string} key */

@@ -38,7 +38,7 @@ export function encodedPart(part) {
   if (typeof part === "boolean") return part ? TRUE : FALSE;
   if (part instanceof Uint8Array) return BYTES + toLetters(part).replaceAll("\0", "\0\xff") + END;
   if (typeof part !== "bigint" && !Number.isSafeInteger(part)) {
-    throw new TypeError(`a key cannot hold ${shown(part)}: want a string, a whole number or a boolean`);
+    throw new TypeError(`a key cannot hold ${shown(part)}: expected a string, an integer or a boolean`);
   }
   const whole = BigInt(/** @type {number} */ (part));
   if (whole < -0x8000_0000_0000_0000n || whole > 0xffff_ffff_ffff_ffffn) {

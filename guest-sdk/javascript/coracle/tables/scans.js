@@ -18,7 +18,7 @@ export const [ROW_SEPARATOR, KEY_SEPARATOR] = [",\n", "\u0100"];
 
 /** @type {(rows: Rows) => TypeError} */
 const scanEndedError = ({ name }) =>
-  new TypeError(`a scan of the table ${name} ends with its call: keep the last key, and use \`after\``);
+  new TypeError(`a scan of the table ${name} cannot continue in a later call: keep the last key, and use \`after\``);
 
 /**
  * @param {Rows} rows

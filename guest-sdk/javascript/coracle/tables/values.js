@@ -211,7 +211,7 @@ export class RowType {
     }
     if (type.kind === "tuple" ? !Array.isArray(value) || value.length !== type.parts?.length : !type.holds(value)) {
       throw new TypeError(
-        `${path} is ${isPlain(value) ? `{${Object.keys(value).join(", ")}}` : shown(value)}: want ${type.want}`,
+        `${path} is ${isPlain(value) ? `{${Object.keys(value).join(", ")}}` : shown(value)}: expected ${type.want}`,
       );
     }
     if (type.kind === "value" || type.kind === "check" || seen.has(value)) return;
@@ -219,7 +219,7 @@ export class RowType {
     const fields = this.fieldsOf(type);
     for (const [name, field] of fields ?? []) {
       if (field.hasDefault && name[0] !== "#" && !(name in value)) {
-        throw new TypeError(`${path}.${name} is missing, and its default would come back: assign to it`);
+        throw new TypeError(`${path}.${name} is missing, and would be read back as its default: assign a value`);
       }
       const isAbsent = value[name] === undefined || (name in Object.prototype && !Object.hasOwn(value, name));
       const isLeftOut = isAbsent && (field.isOptional || name[0] === "#");

@@ -59,7 +59,7 @@ function lossOfFields(old, now, path) {
     if (loss) return loss;
   }
   if (!others) return undefined;
-  if (!now.additionalProperties) return `${path} takes no other fields any more`;
+  if (!now.additionalProperties) return `${path} no longer accepts undeclared fields`;
   const ofKeys = old.propertyNames && lossOf(old.propertyNames, now.propertyNames ?? {}, `a key of ${path}`);
   return ofKeys ?? lossOf(others, now.additionalProperties, `${path}[]`);
 }

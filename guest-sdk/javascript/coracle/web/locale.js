@@ -27,12 +27,14 @@ const REMEDY = "Do that in the client, or use a package that includes the locale
 function check(method, locales, known, options, allowed = {}) {
   const locale = Array.isArray(locales) ? locales[0] : locales;
   if (locale !== undefined && !known.test(locale)) {
-    throw new RangeError(`${method}() cannot honour the locale ${locale} in a state machine. ${REMEDY}`);
+    throw new RangeError(`${method}() does not support the locale ${locale} in a state machine. ${REMEDY}`);
   }
   for (const name in options) {
     const value = options[name];
     if (value === undefined || name === "localeMatcher" || allowed[name]?.includes(value)) continue;
-    throw new RangeError(`${method}() cannot honour ${name}: ${JSON.stringify(value)} in a state machine. ${REMEDY}`);
+    throw new RangeError(
+      `${method}() does not support ${name}: ${JSON.stringify(value)} in a state machine. ${REMEDY}`,
+    );
   }
 }
 

@@ -148,7 +148,7 @@ export class TextDecoder {
     this.#rest = all.slice(letters.length);
     this.#hasBegun = stream && (this.#hasBegun || letters !== "");
     const text = isPlain ? letters : (exact(letters) ?? (this.#fatal ? undefined : lenient(letters)));
-    if (text === undefined) throw new TypeError(`this is not ${name.toUpperCase()}`);
+    if (text === undefined) throw new TypeError(`the data is not valid ${name.toUpperCase()}`);
     return isFirst && !this.#ignoreBOM && text[0] === "\ufeff" ? text.slice(1) : text;
   }
 }

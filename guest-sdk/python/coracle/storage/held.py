@@ -251,7 +251,7 @@ class Kept:
         if self.parts and (now := [*map(call, self.copiers, self.parts)]) != self.copies:
             title = next(title for title, copy, before in zip(self.titles.values(), now, self.copies) if copy != before)
             raise RuntimeError(
-                f"the command changes what an earlier one has kept of {title}, which cannot reach the table: "
+                f"cannot change a value that an earlier command read from {title}, as the change would not be stored: "
                 "fetch the row again, or keep a `deepcopy`"
             )
 

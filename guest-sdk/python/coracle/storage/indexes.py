@@ -60,7 +60,9 @@ class Index:
         return None if value is None else TIME_TEXTS[cls](value)
 
     def mismatch(self, at: int, value: Any, wanted: str) -> TypeError:
-        return TypeError(f"the index {self.title} cannot have {short(value)} for {self.fields[at]}: want {wanted}")
+        return TypeError(
+            f"the index {self.title} does not accept {short(value)} for {self.fields[at]}: expected {wanted}"
+        )
 
     def simple_part(self, value: Any) -> bytes | None:
         """Encodes a value of the first field, unless the value needs a conversion or a check."""
@@ -112,12 +114,14 @@ class Index:
 
     def check_bound(self, at: int, value: Any) -> None:
         if isinstance(value, str) and self.words[at] - {"null"} == {"date"} and not DATE_BOUND.fullmatch(value):
-            raise self.mismatch(at, value, "a date, or a text such as '2026-01-31'")
+            raise self.mismatch(at, value, "a date, or a string such as '2026-01-31'")
 
     def span(self, values: tuple[Any, ...], start: Any, end: Any, after: Any, reverse: bool) -> Span:
         count = len(self.fields)
         if len(values) > count:
-            raise TypeError(f"the index {self.title} cannot have the values {short(values)}: want at most {count}")
+            raise TypeError(
+                f"the index {self.title} does not accept the values {short(values)}: expected at most {count}"
+            )
         simple = len(values) == 1 and self.simple_part(values[0])
         prefix = simple or keys.encode(map(self.sought, range(count), values))
 

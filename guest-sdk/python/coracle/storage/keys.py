@@ -34,7 +34,9 @@ def encode(parts: Iterable[object]) -> bytes:
         elif isinstance(part, bytes):
             key += b"\6" + part.replace(b"\0", b"\0\xff") + END
         else:
-            raise TypeError(f"{short(part)} cannot be part of a key or an index: want a str, an int, a bool or bytes")
+            raise TypeError(
+                f"{short(part)} cannot be part of a key or an index: expected a str, an int, a bool or bytes"
+            )
     return key
 
 

@@ -103,7 +103,7 @@ class Rows:
 
     def put(self, key: bytes, row: Any) -> None:
         if not isinstance(row, self.shape.classes):
-            raise TypeError(f"{self.title(key)} cannot be {short(row)}: want a {self.shape.form.name}")
+            raise TypeError(f"{self.title(key)} cannot be {short(row)}: expected a {self.shape.form.name}")
         held = self.outgoing(key)
         if not self.shape.defer_unique:
             self.check_unique(key, row)

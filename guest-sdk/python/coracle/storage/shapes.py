@@ -31,7 +31,7 @@ class Shape:
     """The key type, row type and indexes of a table. The constructor raises `Faults` for an invalid declaration."""
 
     def __init__(self, declared: Declaration) -> None:
-        assert declared.kind, "the definition has taken the annotation"
+        assert declared.kind, "the table's type annotation must already be resolved"
         annotation, self.owner = declared.kind
         self.name, self.version, self.migrate = declared.name, declared.version, declared.migrate
         self.table, self.defer_unique = self.name.encode(), declared.defer_unique

@@ -15,11 +15,14 @@ def check(shape: Shape, old: Json, used: list[str]) -> None:
             refuse(shape.name, f"the catalog lacks the layout {number} of its rows: drop it, and use another name")
         if old["key"] != shape.words:
             before, now = ", ".join(old["key"]), ", ".join(shape.words)
-            refuse(shape.name, f"its keys are ({before}), not ({now}): keep them, and copy the rows into a new table")
+            refuse(
+                shape.name,
+                f"the key type changed from ({before}) to ({now}): revert it, and copy the rows into a new table",
+            )
         version = layout["version"]
         versions = f"it has rows of version {version}, and this build has {shape.version}"
         if version > shape.version:
-            refuse(shape.name, f"{versions}: use a build that knows them")
+            refuse(shape.name, f"{versions}: use a build that supports the stored version")
         if version < shape.version and not shape.migrate:
             refuse(shape.name, f"{versions}: give the table a `migrate`")
         if version == shape.version and (lost := loss(layout["type"], type_of(shape.form))):

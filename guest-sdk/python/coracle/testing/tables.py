@@ -74,7 +74,7 @@ def convert_table(database: Database, rows: Rows, target: MemoryStore) -> None:
             remedy = f"fix the type or the migration, or {MIGRATE}"
             refuse(shape.name, f"{rows.title(key)} cannot be read ({error}): {remedy}")
         if len(value) > MAX_VALUE_BYTES:
-            refuse(shape.name, f"{rows.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
+            refuse(shape.name, f"{rows.title(key)} takes {len(value)} bytes: expected at most {MAX_VALUE_BYTES}")
         target.put(shape.table, key, rows.layout, value)
         for index, entry in zip(shape.indexes.values(), entries):
             target.put(index.table, entry, 0, b"")

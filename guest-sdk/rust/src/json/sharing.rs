@@ -76,7 +76,7 @@ impl Sharing {
 /// Returns the address that an `Rc` or `Arc` of a sized type points to. `T` may also be a reference to such a pointer.
 #[allow(
     unsafe_code,
-    reason = "serde hands over a `&T` with no trait that shows an address"
+    reason = "serde passes a generic `&T`, and no trait exposes the address that it points to"
 )]
 fn address<T: ?Sized>(value: &T) -> Option<usize> {
     let inner = pointee(name_of::<T>())?;

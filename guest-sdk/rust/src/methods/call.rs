@@ -113,7 +113,7 @@ impl<'a> Call<'a> {
         out: &mut Vec<u8>,
     ) -> Result<(), Failure> {
         let value = result.map_err(Failure::Refused)?;
-        Writer::answer(&value, out).expect("a result's Serialize does not fail");
+        Writer::answer(&value, out).expect("cannot serialize the result");
         Ok(())
     }
 

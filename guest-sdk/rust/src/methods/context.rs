@@ -106,9 +106,9 @@ impl Context {
     pub fn emit(&self, topic: impl Display, data: impl Serialize) {
         let out = &mut *self.effect(EMIT);
         let start = out.len() + 4;
-        sized(out, |out| write!(out, "{topic}")).expect("a topic's Display does not fail");
+        sized(out, |out| write!(out, "{topic}")).expect("cannot format the topic");
         check_topic(&out[start..]);
-        sized(out, |out| Writer::answer(&data, out)).expect("an event's Serialize does not fail");
+        sized(out, |out| Writer::answer(&data, out)).expect("cannot serialize the event");
     }
 
     /// Sets a timer that calls `method` after `delay`. An existing timer with the same method and arguments is
@@ -195,9 +195,7 @@ impl Context {
     #[track_caller]
     fn effects(&self) -> RefMut<'_, Effects> {
         let Some(effects) = &self.effects else {
-            panic!(
-                "a query has no events or timers, and sends no messages: make the method a command"
-            );
+            panic!("a query cannot use events, timers or messages: make the method a command");
         };
         effects.borrow_mut()
     }
@@ -255,7 +253,7 @@ impl Sent<'_> {
         let out = &mut self.context.effects().bytes;
         assert!(
             out.len() == self.end,
-            "name `{method}` straight after its `send`"
+            "the callback `{method}` must be set immediately after its `send`"
         );
         out[self.end - 1] = when;
         append_call(out, &command);
@@ -270,7 +268,7 @@ fn encode_call<T>(
     arguments: &impl Serialize,
 ) -> T {
     let mut json = Vec::new();
-    Writer::answer(arguments, &mut json).expect("an argument's Serialize does not fail");
+    Writer::answer(arguments, &mut json).expect("cannot serialize the arguments");
     match how(method, &json) {
         Ok(command) => command,
         Err(why) => panic!("{who} cannot make this call: {why}"),
@@ -297,7 +295,7 @@ fn append_call(out: &mut Vec<u8>, call: &[u8]) {
     let bytes = call.len();
     assert!(
         bytes <= MAX_MESSAGE_BYTES,
-        "a message has {bytes} bytes, and may have {MAX_MESSAGE_BYTES}: send it in parts"
+        "a message of {bytes} bytes exceeds the limit of {MAX_MESSAGE_BYTES}: send it in parts"
     );
     sized(out, |out| out.extend_from_slice(call));
 }
@@ -307,7 +305,7 @@ fn check_link(link: &str) {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     assert!(
         (1..=MAX_LINK_NAME_BYTES).contains(&link.len()) && link.bytes().all(is_allowed),
-        "{:?} is no name of a link: want 1 to {MAX_LINK_NAME_BYTES} of a-z A-Z 0-9 _ - .",
+        "{:?} is not a valid link name: expected 1 to {MAX_LINK_NAME_BYTES} characters from a-z A-Z 0-9 _ - .",
         super::truncate_name(link),
     );
 }
@@ -316,7 +314,7 @@ fn check_link(link: &str) {
 pub(super) fn check_topic(topic: &[u8]) {
     assert!(
         (1..=MAX_TOPIC_BYTES).contains(&topic.len()) && !topic.iter().any(u8::is_ascii_control),
-        "{:?} is no topic: want printable text of 1 to {MAX_TOPIC_BYTES} bytes",
+        "{:?} is not a valid topic: expected printable text of 1 to {MAX_TOPIC_BYTES} bytes",
         super::truncate_name(&String::from_utf8_lossy(topic)),
     );
 }
@@ -341,7 +339,10 @@ impl Delay for u64 {
 
 impl Delay for f64 {
     fn nanoseconds(self) -> u64 {
-        assert!(!self.is_nan(), "a delay is NaN: want a number of seconds");
+        assert!(
+            !self.is_nan(),
+            "a delay is NaN: expected a number of seconds"
+        );
         (self * 1e9).round() as u64
     }
 }

@@ -83,7 +83,7 @@ macro_rules! methods {
 
         impl $machine {
             const CORACLE_TABLES: Option<$crate::methods::Tables<Self>> = {
-                #[allow(unused_imports, reason = "the types of the fields decide")]
+                #[allow(unused_imports, reason = "which trait is used depends on the field types")]
                 use $crate::methods::NoTable as _;
 
                 match $($crate::methods::FieldOf::<$Field>::IS_TABLE)|+ {
@@ -131,7 +131,7 @@ macro_rules! methods {
         }
 
         const _: () = {
-            #[allow(unused_imports, reason = "the types of the machine decide")]
+            #[allow(unused_imports, reason = "which trait is used depends on the machine's types")]
             use $crate::methods::{Infallible as _, NoTable as _, Untyped as _};
 
             impl $crate::methods::Methods for $machine {
@@ -152,7 +152,7 @@ macro_rules! methods {
                 }
 
                 fn save(&self, sink: &mut impl ::std::io::Write) -> ::std::result::Result<(), $crate::Error> {
-                    #[allow(unused_imports, reason = "the state has `Debug`, or it has not")]
+                    #[allow(unused_imports, reason = "which trait is used depends on whether the state is `Debug`")]
                     use $crate::state::check::{Shown, WithDebug as _, WithoutDebug as _};
                     $crate::state::check::save(self, |state| (&Shown::new(state)).debug(), sink)
                 }

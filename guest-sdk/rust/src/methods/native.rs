@@ -66,7 +66,9 @@ impl Outcome {
                     data: text(take(&mut rest)),
                 },
                 SET => {
-                    let (due, after) = rest.split_first_chunk().expect("a timer has a time");
+                    let (due, after) = rest
+                        .split_first_chunk()
+                        .expect("an encoded timer must have a due time");
                     rest = after;
                     Effect::Set {
                         due: u64::from_le_bytes(*due),
@@ -79,7 +81,10 @@ impl Outcome {
                 SEND => Effect::Send {
                     link: text(take(&mut rest)),
                     command: text(take(&mut rest)),
-                    callback: match *rest.split_off_first().expect("a message is whole") {
+                    callback: match *rest
+                        .split_off_first()
+                        .expect("an encoded message is truncated")
+                    {
                         NO_ANSWER => None,
                         when => Some(Callback {
                             command: text(take(&mut rest)),
@@ -171,7 +176,7 @@ pub(crate) fn encode_call(
         .copied()
     else {
         let known = listed(candidates().map(|signature| signature.name));
-        let why = format!("there is no method {name:?} to be called so; there are {known}");
+        let why = format!("there is no method {name:?} of this kind; there are {known}");
         return Err(testing::Failure::BadCall(why));
     };
     let given = json(arguments);
@@ -189,6 +194,6 @@ pub(crate) fn encode_call(
 
 pub(crate) fn json(value: &impl Serialize) -> String {
     let mut json = Vec::new();
-    Writer::answer(value, &mut json).expect("an argument's Serialize does not fail");
+    Writer::answer(value, &mut json).expect("cannot serialize the arguments");
     text(json)
 }

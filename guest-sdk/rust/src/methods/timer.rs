@@ -60,7 +60,9 @@ pub(super) fn callback<M: Methods>(name: &str, arguments: &[u8]) -> Result<Vec<u
     }
     let named = named(name, params.filter(|param| *param != ANSWER), arguments)?;
     if named.get(ANSWER).is_some() {
-        return Err(format!("the host gives {name} its `answer`: leave it out"));
+        return Err(format!(
+            "the host passes `answer` to {name}: omit that argument"
+        ));
     }
     let command = encode_command(name, named)?;
     let arguments = String::from_utf8_lossy(&command[name.len() + 1..]);
@@ -71,11 +73,14 @@ pub(super) fn callback<M: Methods>(name: &str, arguments: &[u8]) -> Result<Vec<u
 /// Encodes a call to another machine. The receiver's parameters are unknown, so the arguments must be named.
 pub(super) fn message(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(format!("{:?} is no name of a method", truncate_name(name)));
+        return Err(format!(
+            "{:?} is not a valid method name",
+            truncate_name(name)
+        ));
     }
     if !arguments.starts_with(b"{") && arguments != b"null" {
         return Err(format!(
-            "{name} needs its arguments by name: give a struct, a map or `json!({{..}})`"
+            "{name} needs its arguments by name: pass a struct, a map or `json!({{..}})`"
         ));
     }
     encode_command(name, named(name, std::iter::empty(), arguments)?)
@@ -104,8 +109,8 @@ fn named(
             }
             _ => {
                 return Err(format!(
-                    "{name} has {count} parameters and gets {arguments:.80}: give a tuple or an array with one \
-                     item for each"
+                    "{name} has {count} parameters but received {arguments:.80}: pass a tuple or an array with \
+                     one item per parameter"
                 ));
             }
         },

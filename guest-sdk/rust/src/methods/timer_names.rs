@@ -19,7 +19,11 @@ pub(super) fn with_sorted_sets(arguments: &str, spans: &Spans) -> String {
         }
         items.sort_by_key(|item| (item.parse::<i128>().ok(), item.trim_matches('"'), *item));
         let sorted = format!("[{}]", items.join(","));
-        assert_eq!(sorted.len(), span.len(), "a timer's name has no spaces");
+        assert_eq!(
+            sorted.len(),
+            span.len(),
+            "sorting a set must not change the length of its JSON"
+        );
         text.replace_range(span.clone(), &sorted);
     }
     text

@@ -86,7 +86,7 @@ fn is_set<T>() -> bool {
 
 impl fmt::Display for Requested {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the end of a path into a type")
+        f.write_str("type tracing stopped at this value")
     }
 }
 

@@ -70,7 +70,7 @@ impl Memory {
 }
 
 fn check(what: &str, count: usize, limit: usize) {
-    assert!(count <= limit, "{count} {what} are more than {limit}");
+    assert!(count <= limit, "{count} {what} exceed the limit of {limit}");
 }
 
 impl Store {
@@ -128,7 +128,7 @@ impl Store {
     pub(super) fn put(&self, table: &str, key: &[u8], version: u32, value: &[u8]) {
         assert!(
             (1..=MAX_NAME_BYTES).contains(&table.len()) && !table.contains(char::is_control),
-            "{table:?} is no name of a table: want printable text of 1 to {MAX_NAME_BYTES} bytes"
+            "{table:?} is not a valid table name: expected printable text of 1 to {MAX_NAME_BYTES} bytes"
         );
         check("bytes in a key", key.len(), MAX_KEY_BYTES);
         check("bytes in a value", value.len(), MAX_VALUE_BYTES);

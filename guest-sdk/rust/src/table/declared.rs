@@ -37,7 +37,7 @@ impl Declared {
 
     fn check(name: &'static str, attributes: &Attributes<'_>) -> Result<Self, String> {
         if name.contains('.') {
-            return Err("a dot marks an index, so give it another name".into());
+            return Err("a table name must not contain a dot: rename the table".into());
         }
         let keys = Keys::of(&attributes.key).ok_or(
             "its key must be a string, an integer, a bool, a `Vec<u8>`, a UUID, a date, a time, \

@@ -232,7 +232,7 @@ pub(super) fn check_length(key: Vec<u8>) -> Result<Vec<u8>, String> {
 
 pub(super) fn json(value: &impl Serialize) -> String {
     let mut json = Vec::with_capacity(USUAL_KEY_BYTES);
-    Writer::answer(value, &mut json).expect("a key's Serialize does not fail");
+    Writer::answer(value, &mut json).expect("cannot serialize the key");
     String::from_utf8(json).expect("the SDK writes UTF-8")
 }
 

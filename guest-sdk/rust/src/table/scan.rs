@@ -75,7 +75,7 @@ impl<T> Scan<T> {
     fn with(mut self, change: impl FnOnce(&mut Range)) -> Self {
         assert!(
             self.cursor.pages.is_none(),
-            "the scan has begun: set its range before its first row"
+            "the scan has begun: set its range before reading any row"
         );
         change(&mut self.cursor.range);
         self
@@ -243,7 +243,7 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: PartType, part
     let stored = last_part(open, table, position);
     assert!(
         stored.is_none_or(|stored| stored == Value::Null || wanted.is_malformed(&stored)),
-        "`{table}` cannot have the bound {:.80}: give a date or time up to the year 9999, such as 2026-01-31",
+        "`{table}` does not accept the bound {:.80}: pass a date or time up to the year 9999, such as 2026-01-31",
         key::json(part)
     );
 }

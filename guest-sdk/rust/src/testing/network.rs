@@ -38,7 +38,10 @@ impl<'a> Network<'a> {
     /// Panics if the name is already in use, or the machine has no methods.
     #[track_caller]
     pub fn join<M: Machine>(mut self, name: &'a str, machine: &'a mut Harness<M>) -> Self {
-        assert!(self.find(name).is_none(), "{name:?} has joined already");
+        assert!(
+            self.find(name).is_none(),
+            "{name:?} has already joined the network"
+        );
         assert!(
             !(M::EXPORTS.signatures)().is_empty(),
             "{name:?} needs methods to receive messages"
@@ -54,7 +57,10 @@ impl<'a> Network<'a> {
     #[track_caller]
     pub fn link(mut self, sender: &'a str, link: &'a str, receiver: &'a str) -> Self {
         for name in [sender, receiver] {
-            assert!(self.find(name).is_some(), "join {name:?} first");
+            assert!(
+                self.find(name).is_some(),
+                "the network has no machine {name:?}: call `join` first"
+            );
         }
         self.links.insert((sender, link), receiver);
         self
@@ -75,7 +81,7 @@ impl<'a> Network<'a> {
             count += 1;
             assert!(
                 count <= MAX_DELIVERIES,
-                "`{}` is still sent after {MAX_DELIVERIES} messages",
+                "possible message loop: `{}` is still sent after {MAX_DELIVERIES} messages",
                 message.method
             );
             let caller = format!("fsm:{}", self.machines[sender].0);

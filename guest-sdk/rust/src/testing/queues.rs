@@ -101,7 +101,7 @@ impl Queues {
                 .any(|method| method.name == name && method.kind == Kind::Timer)
             {
                 return Err(Error::new(format!(
-                    "an answer still needs the timer method `{name}`: keep it"
+                    "a pending answer still needs the timer method `{name}`: keep that method"
                 )));
             }
         }
@@ -110,7 +110,8 @@ impl Queues {
 }
 
 fn split(call: &str) -> (&str, &str) {
-    call.split_once(' ').expect("the SDK writes arguments")
+    call.split_once(' ')
+        .expect("an encoded call must include arguments")
 }
 
 impl<M: Machine> Harness<M> {

@@ -154,7 +154,7 @@ fn upgrade_table(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<
         store::put(CATALOG, declared.name.as_bytes(), 0, view.as_bytes());
         convert_rows(table, declared, old, current)?;
     }
-    let json = serde_json::to_vec(&new).expect("an entry is plain JSON");
+    let json = serde_json::to_vec(&new).expect("cannot serialize the catalog entry");
     store::put(CATALOG, declared.name.as_bytes(), 0, &json);
     Ok(())
 }
@@ -168,11 +168,11 @@ fn check_layout(
     let (old, new, kinds) = (stored.version, declared.version, &declared.keys.kinds);
     if key != kinds && key != declared.keys.former_kinds {
         Err(format!(
-            "its keys were {key:?}, and are {kinds:?}: keep them, and copy the rows into a new table"
+            "the key type changed from {key:?} to {kinds:?}: revert it, and copy the rows into a new table"
         ))
     } else if old > new {
         Err(format!(
-            "rows have version {old}, and this plugin has {new}: take a plugin that knows them"
+            "rows have version {old}, and this plugin has {new}: use a plugin that supports the stored version"
         ))
     } else if old == new {
         let next = new.saturating_add(1);
@@ -213,7 +213,7 @@ fn convert_rows(
     for row in rows {
         if store::get(name, &row.key).is_some() {
             return Err(format!(
-                "two rows get the key {}: remove one first",
+                "two rows would have the key {}: remove one of them first",
                 key::display(&row.key)
             ));
         }

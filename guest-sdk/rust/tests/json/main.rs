@@ -22,7 +22,7 @@ fn saved(state: &impl Serialize) -> String {
 fn loaded<T: DeserializeOwned>(json: &str) -> Result<T, String> {
     state::load(&mut json.as_bytes()).map_err(|error| {
         let error = error.to_string();
-        error.replacen("the snapshot is another one: ", "", 1)
+        error.replacen("the snapshot is incompatible: ", "", 1)
     })
 }
 

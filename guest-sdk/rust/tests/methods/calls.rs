@@ -198,19 +198,19 @@ fn a_timer_with_a_wrong_argument_is_a_bug() {
 }
 
 #[test]
-#[should_panic(expected = "give a tuple or an array")]
+#[should_panic(expected = "pass a tuple or an array")]
 fn a_timer_with_a_bare_argument_is_a_bug() {
     shop().apply(r#"set {"method":"ring","arguments":1}"#);
 }
 
 #[test]
-#[should_panic(expected = "is no topic")]
+#[should_panic(expected = "is not a valid topic")]
 fn a_topic_with_a_line_break_is_a_bug() {
     shop().apply(r#"shout {"topic":"a\nb"}"#);
 }
 
 #[test]
-#[should_panic(expected = "a query has no events or timers")]
+#[should_panic(expected = "a query cannot use events, timers")]
 fn an_event_in_a_query_is_a_bug() {
     let _ = shop().query("noisy");
 }

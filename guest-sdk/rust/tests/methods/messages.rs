@@ -265,21 +265,21 @@ fn a_mistake_is_a_bug_at_the_send_and_a_refusal_sends_nothing() {
         (
             "ask",
             json!(["who", "note", {"answer": {}}]),
-            "leave it out",
+            "omit that argument",
         ),
         ("ask", json!(["who", "note", []]), "needs the argument `n`"),
         ("ask", json!(["who", "note", [256]]), "256"),
         ("ask", json!(["who", "note", [1, 2]]), "has 1 parameters"),
-        ("ask", json!(["who {}"]), "no name of a method"),
-        ("regret", json!(["a b", {}]), "no name of a link"),
+        ("ask", json!(["who {}"]), "not a valid method name"),
+        ("regret", json!(["a b", {}]), "not a valid link name"),
         ("regret", json!(["out", [1]]), "by name"),
         (
             "regret",
             json!(["out", {"a": "a".repeat(256 << 10)}]),
             "in parts",
         ),
-        ("late", json!([]), "straight after"),
-        ("peek", json!([]), "sends no messages"),
+        ("late", json!([]), "immediately after"),
+        ("peek", json!([]), "cannot use events, timers or messages"),
     ] {
         let called = probe.call(method, arguments);
         assert!(

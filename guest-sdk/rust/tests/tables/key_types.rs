@@ -400,5 +400,5 @@ fn an_upgrade_converts_the_time_keys_of_release_0_3_0() {
 fn two_text_keys_for_the_same_instant_stop_an_upgrade() {
     let names = with_keys::<Names>([SENT[1], "2026-01-01T07:00:00Z"]);
     let error = names.upgrade::<UtcTimes>().unwrap_err().to_string();
-    assert!(error.contains("two rows get the key"), "{error}");
+    assert!(error.contains("two rows would have the key"), "{error}");
 }

@@ -149,7 +149,10 @@ fn restore_refuses_what_would_lose_rows() {
     stops(upgrade!(shop, other: u32), "has no tables");
     stops(upgrade!(shop, other: Table<u32, Item>), "deletes its rows");
     stops(upgrade!(shop, other: u32), "deletes its rows");
-    stops(upgrade!(shop, items: Table<String, Item>), "its keys were");
+    stops(
+        upgrade!(shop, items: Table<String, Item>),
+        "the key type changed",
+    );
     stops(upgrade!(shop, items: Table<f32, Item>), "its key must be");
     stops(
         upgrade!(shop, #[version(2)] items: Table<u32, Item>),

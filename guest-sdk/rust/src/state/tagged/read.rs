@@ -18,7 +18,7 @@ struct Reader<'de>(&'de [u8]);
 impl<'de> Reader<'de> {
     fn take(&mut self, count: usize) -> Result<&'de [u8], Error> {
         let taken = self.0.split_off(..count);
-        taken.ok_or_else(|| Error::custom("it ends too soon"))
+        taken.ok_or_else(|| Error::custom("unexpected end of data"))
     }
 
     fn is_at(&self, tag: u8) -> bool {
@@ -55,7 +55,9 @@ impl<'de> Reader<'de> {
     fn close<T>(&mut self, value: T) -> Result<T, Error> {
         match self.take(1)? {
             [END] => Ok(value),
-            _ => Err(Error::custom("a list or map has more than its type takes")),
+            _ => Err(Error::custom(
+                "a list or map has more items than its type accepts",
+            )),
         }
     }
 
@@ -100,7 +102,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
             MAP => visitor
                 .visit_map(&mut *self)
                 .and_then(|value| self.close(value)),
-            tag => Err(Error::custom(format!("no value begins with {tag}"))),
+            tag => Err(Error::custom(format!("unknown type tag {tag}"))),
         }
     }
 
@@ -132,7 +134,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
                 let value = visitor.visit_enum(&mut *self)?;
                 self.close(value)
             }
-            _ => Err(Error::custom("a variant is expected")),
+            _ => Err(Error::custom("expected an enum variant")),
         }
     }
 
