@@ -10,6 +10,10 @@
 //!
 //! The other way round, a log without payloads would count as a full one. So witnesses are born only at every
 //! sixteenth index, and other replicas never there. The leader fills the gap with no-ops.
+//!
+//! A replica is *born* at the index of the configuration entry that added it, which distinguishes it from other
+//! replicas of the group on that node. A *witness* is a replica that votes, but stores no commands and runs no state
+//! machine.
 
 use crate::{Change, ChangeRefusal, Configuration, Index};
 

@@ -1,4 +1,6 @@
 //! Deadlines, and everything else that depends on time.
+//!
+//! A *promise* is a follower's commitment not to vote for a while, on which the leader's read lease depends.
 
 use std::hash::{Hash, Hasher};
 use std::time::Duration;

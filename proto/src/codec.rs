@@ -4,6 +4,10 @@
 //! witnesses), then voters, outgoing, learners, learners-next and, if there are any, witnesses,
 //! each as `u16` count and ascending (`u64` node, `u64` born) pairs. One configuration has exactly
 //! one encoded form.
+//!
+//! A replica is *born* at the index of the configuration entry that added it, which distinguishes it from other
+//! replicas of the group on that node. A *witness* is a replica that votes, but stores no commands and runs no state
+//! machine.
 
 use std::collections::BTreeSet;
 use std::fmt;

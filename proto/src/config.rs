@@ -1,4 +1,7 @@
 //! The settings and initial state of a replica.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A *witness* is a replica that votes,
+//! but stores no commands and runs no state machine.
 
 use std::time::Duration;
 

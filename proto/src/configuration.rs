@@ -1,4 +1,6 @@
 //! The configuration of a group: its voters, learners and witnesses.
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine.
 
 mod change;
 

@@ -1,4 +1,7 @@
 //! State shared by all roles: hard state, log, commit index, pending writes and outbox.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. The *core* is this crate's Raft state
+//! machine, and the *driver* is the caller that performs its I/O.
 
 use std::collections::BTreeSet;
 
@@ -156,7 +159,7 @@ impl Core {
         for write in self.writes.complete(id)? {
             self.log.persisted(write.durable);
             for envelope in write.sends {
-                // Messages from an earlier term are stale.
+                // Drop messages from an earlier term, which are stale.
                 if envelope.term >= self.hard_state.term {
                     self.out.events.push(Effect::Send(envelope));
                 }
@@ -172,7 +175,7 @@ impl Core {
         snapshot: &SnapshotMeta,
     ) -> Result<(), Violation> {
         self.log.snapshot_taken(snapshot.last);
-        // A snapshot installed in the meantime may have put the floor higher.
+        // Ignore the request if a snapshot installed in the meantime has already raised the floor.
         if floor.index <= self.log.floor().index {
             return Ok(());
         }

@@ -1,4 +1,6 @@
 //! The effects that the core asks its driver to perform.
+//!
+//! The *core* is this crate's Raft state machine, and the *driver* is the caller that performs its I/O.
 
 use bytes::Bytes;
 

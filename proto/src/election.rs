@@ -1,4 +1,6 @@
 //! Elections: pre-vote, votes, stickiness (thesis §3.4, §4.2.3, §9.6).
+//!
+//! A *promise* is a follower's commitment not to vote for a while, on which the leader's read lease depends.
 
 use crate::leader::Leader;
 use crate::quorum::{VoteResult, vote_result};

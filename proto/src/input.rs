@@ -1,4 +1,7 @@
 //! The inputs of the core.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. The *core* is this crate's Raft state
+//! machine, and the *driver* is the caller that performs its I/O.
 
 use bytes::Bytes;
 

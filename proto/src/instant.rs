@@ -1,4 +1,6 @@
 //! Monotonic timestamps, supplied by the caller.
+//!
+//! The *core* is this crate's Raft state machine, and the *driver* is the caller that performs its I/O.
 
 use std::ops::Add;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The leader of a term.
+//!
+//! A *quiescent* group is idle and has stopped its heartbeats and election timers.
 
 use std::collections::{BTreeMap, VecDeque};
 

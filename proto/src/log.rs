@@ -1,4 +1,6 @@
 //! The in-memory view of the log: all terms, the configurations, and a cache of recent entries.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away.
 
 mod cache;
 mod terms;

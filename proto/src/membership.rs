@@ -121,7 +121,8 @@ impl Leader {
         }
         let next = now.change(index, &change.changes, change.transition);
         let next = next.map_err(RefuseReason::Change)?;
-        // It would be in force at once, and neither it nor anything after it could be committed.
+        // Refuse a configuration that spans too few zones. It would take effect at once, and neither it nor any later
+        // entry could be committed.
         if !core.zones.are_spanned(&next, |_| true) {
             let needed = core.zones.needed();
             return Err(RefuseReason::Change(ChangeRefusal::Zones { needed }));
@@ -136,7 +137,7 @@ impl Leader {
         next: &Configuration,
     ) -> Result<(), Violation> {
         if self.peers.is_empty() {
-            // No timer ran for a leader without peers.
+            // Start the heartbeat timer, which does not run while a leader has no peers.
             core.clock.restart_heartbeat(&core.config);
             core.clock.restart_quorum_check(&core.config);
         }
@@ -151,7 +152,8 @@ impl Leader {
         }
         self.departing = !self.peers.keys().all(|id| next.is_member(*id));
         self.append(core, EntryKind::Configuration, next.encode())?;
-        // With fewer voters, a pending round may already have a quorum and receive no further replies.
+        // Check the pending read rounds: with fewer voters, a round may already have a quorum and get no further
+        // replies.
         self.finish_rounds(core);
         Ok(())
     }

@@ -1,4 +1,6 @@
 //! Messages between replicas of one group.
+//!
+//! A *promise* is a follower's commitment not to vote for a while, on which the leader's read lease depends.
 
 use std::time::Duration;
 

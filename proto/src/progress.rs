@@ -133,8 +133,8 @@ impl Progress {
     /// Treats the appends in flight as lost. A snapshot uses its own connection, and its result is reported separately.
     pub(crate) fn on_connection_lost(&mut self) {
         match &mut self.mode {
-            // `next` stays. If it is too high, that costs one rejection. If it began at 1 again, a
-            // peer that has never answered would be offered a snapshot that it may not need.
+            // Keep `next`: a value that is too high costs only one rejection. Resetting it to 1 would offer a peer that
+            // has never answered a snapshot that it may not need.
             ReplicationMode::Probe { paused } => *paused = true,
             ReplicationMode::Replicate(_) => self.probe(true),
             ReplicationMode::Snapshot { .. } => {}

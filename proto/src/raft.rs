@@ -1,4 +1,8 @@
 //! The core of one group: dispatch of inputs to the role that handles them.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A *promise* is a follower's
+//! commitment not to vote for a while, on which the leader's read lease depends. The *core* is this crate's Raft state
+//! machine, and the *driver* is the caller that performs its I/O.
 
 use std::collections::BTreeSet;
 

@@ -15,6 +15,8 @@
 //!
 //! A new leader does not know yet how much of its log is committed, and no round begins before it
 //! has committed an entry of its own term.
+//!
+//! A *promise* is a follower's commitment not to vote for a while, on which the leader's read lease depends.
 
 use std::collections::VecDeque;
 

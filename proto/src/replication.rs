@@ -1,4 +1,6 @@
 //! Log replication on the leader: probing, pipelining, rejections and reads of uncached entries.
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine.
 
 use bytes::Bytes;
 

@@ -1,4 +1,7 @@
 //! Read-only views of the core's state.
+//!
+//! A *promise* is a follower's commitment not to vote for a while, on which the leader's read lease depends. The *core*
+//! is this crate's Raft state machine, and the *driver* is the caller that performs its I/O.
 
 use std::time::Duration;
 

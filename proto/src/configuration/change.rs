@@ -4,6 +4,8 @@
 //! configuration, in which both the old and the new voters have to agree. A voter that becomes a
 //! learner in a joint configuration goes on voting among the outgoing ones, and is a learner only
 //! when the joint configuration is left.
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine.
 
 use std::collections::BTreeSet;
 

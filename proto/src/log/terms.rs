@@ -1,4 +1,6 @@
 //! A run-length encoding of the terms of all log entries, cached or not.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away.
 
 use crate::{Index, LogId, Term};
 

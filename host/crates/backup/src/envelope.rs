@@ -1,5 +1,8 @@
 //! The container format of manifests and findings: a checksum line, followed by JSON that is encrypted if there is a
 //! key.
+//!
+//! *Findings* are the stored results of chunk checks and test restores. A backup is a *manifest* file that lists
+//! content-addressed *chunks* of data, which backups share.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,7 +28,7 @@ impl Envelope<'_> {
     }
 
     pub(crate) fn encode_as(self, format: u32, value: &impl Serialize) -> Result<Vec<u8>, Error> {
-        let json = serde_json::to_vec(value).expect("invariant: plain data encodes");
+        let json = serde_json::to_vec(value).expect("invariant: serializing to memory cannot fail");
         let body = match self.key {
             Some(key) => key.seal(self.name.as_bytes(), json)?,
             None => json,

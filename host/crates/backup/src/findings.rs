@@ -1,6 +1,8 @@
 //! The results of chunk checks and test restores, stored in the repository for later backups and prunes.
 //!
 //! The file is written without the lock, so an update may be lost. All its contents can be recomputed.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;

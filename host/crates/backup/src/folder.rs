@@ -67,7 +67,7 @@ impl Folder {
         for name in [BACKUPS, CHUNKS, LOCKS] {
             self.make_folder(&self.root.join(name))?;
         }
-        // The parent directory may not be readable.
+        // Skip the sync of the parent directory if it cannot be opened, since it may not be readable.
         File::open(self.root.join("..")).map_or(Ok(()), |above| sync_folder(&above))
     }
 
@@ -149,7 +149,7 @@ impl Folder {
     pub(crate) fn entries(&self, folder: &str) -> io::Result<Entries> {
         let mut entries = Entries::default();
         let whole = self.root.join(folder);
-        // Without this, a folder that may be listed but not entered would seem empty.
+        // Check that the directory can be entered. A directory that can only be listed would otherwise seem empty.
         let entered = fs::metadata(whole.join("."));
         // List the path without a trailing dot. With one, Linux does not revalidate its NFS cache, and the listing may
         // be a minute old.

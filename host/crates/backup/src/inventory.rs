@@ -1,4 +1,6 @@
 //! The metadata in a backup: everything except states and plugin files.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

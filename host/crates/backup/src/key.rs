@@ -48,7 +48,7 @@ impl Key {
         let nonce = Nonce::assume_unique_for_key(drawn);
         self.seal
             .seal_in_place_append_tag(nonce, Aad::from(name), &mut bytes)
-            .expect("invariant: files are far below the limit of GCM");
+            .expect("invariant: files are smaller than the GCM message size limit");
         bytes.extend(drawn);
         Ok(bytes)
     }

@@ -5,6 +5,8 @@
 //!
 //! The file is empty, so that it can be created on a full disk. A process without delete permission releases the lock
 //! by writing a marker into the file.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};

@@ -2,6 +2,8 @@
 //!
 //! If the marker is corrupt or missing, the key is checked against the manifests, and the next backup rewrites the
 //! marker.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -68,7 +70,7 @@ pub(crate) async fn check(repository: &Repository) -> Result<MarkerStatus, Error
         (false, _, Error::Missing { .. }) => {
             Err(Error::NoRepository(repository.location().clone()))
         }
-        // Without chunks or manifests, the file may belong to another program.
+        // Without chunks or manifests, the file may belong to another program, so do not treat it as a damaged marker.
         (false, _, Error::Damaged { .. } | Error::TooLarge { .. })
             if has_chunks || !ids.is_empty() =>
         {
@@ -83,7 +85,7 @@ pub(crate) async fn write(repository: &Repository) -> Result<(), Error> {
         format: FORMAT,
         key_check: repository.key().map(|key| key.check().to_string()),
     };
-    let json = serde_json::to_vec(&marker).expect("invariant: plain data encodes");
+    let json = serde_json::to_vec(&marker).expect("invariant: serializing to memory cannot fail");
     repository.store.put(MARKER, json).await
 }
 
@@ -115,7 +117,8 @@ async fn read(repository: &Repository) -> Result<(), Error> {
         (its, given) if its == given => Ok(()),
         (Some(_), Some(_)) => Err(Error::WrongKey(location)),
         (Some(_), None) => Err(Error::KeyNeeded(location)),
-        // Accepting this would let anyone with write access replace an encrypted backup with a forged plaintext one.
+        // Reject an unencrypted repository when a key is given. Otherwise anyone with write access could replace an
+        // encrypted backup with a forged plaintext backup.
         (None, _) => Err(Error::NotEncrypted(location)),
     }
 }

@@ -1,4 +1,7 @@
 //! Removes backups, their unshared chunks, and the leftovers of interrupted runs.
+//!
+//! *Findings* are the stored results of chunk checks and test restores. A backup is a *manifest* file that lists
+//! content-addressed *chunks* of data, which backups share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -174,9 +177,9 @@ impl Repository {
         let plan = self.plan((how, choose), earlier, now).await?;
         self.remove_manifests(&plan).await?;
         self.store.delete(plan.files).await?;
-        // The disk may still be full. The next backup or prune finds the same changes.
+        // Ignore a failure, since the disk may still be full. The next backup or prune makes the same changes.
         let _postponed = self.update_records(&plan.records).await;
-        // Stale findings about deleted files are harmless.
+        // Ignore a failure: stale findings about deleted files are harmless.
         let _unsaved = self.update_findings(plan.notes).await;
         Ok(plan.pruned)
     }
@@ -250,7 +253,8 @@ impl Repository {
         plan.notes.trials = stale.into_keys().map(|id| (id, None)).collect();
         let mut hurt = survey.findings.hurt.clone();
         for (id, metadata) in &survey.listed {
-            // An apparent orphan may be referenced by the unreadable part of a manifest.
+            // Treat a chunk as an orphan only if all references are known. The unreadable part of a manifest may refer
+            // to it.
             let is_orphan = is_all_known && is_left(metadata.written);
             if !needed.contains(id) && (plan.released.contains(id) || is_orphan) {
                 plan.files.push(chunk_path(*id));

@@ -1,6 +1,8 @@
 //! The records of published backups, which tell a missing manifest from a pruned one.
 //!
 //! A record is written after its manifest and removed before it, so an interrupted run makes no backup look missing.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::collections::BTreeSet;
 

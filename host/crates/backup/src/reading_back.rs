@@ -1,4 +1,6 @@
 //! Verifies stored chunks, so that new backups do not reuse damaged ones.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +83,7 @@ impl Repository {
         turn.extend(oldest_of_each_size(survey));
         let rest = &all - &turn;
         let mut chunks = self.read_each(turn, &drop).await?;
-        // Corruption and lifecycle rules rarely affect only one file.
+        // Corruption and lifecycle rules rarely affect only one file, so new damage triggers a check of all chunks.
         let has_news = chunks
             .iter()
             .any(|(id, is_hurt)| *is_hurt && !known.contains(id));

@@ -1,4 +1,6 @@
 //! Opening and reading a repository.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -127,7 +129,8 @@ impl Repository {
         let mut files = self.store.list_with(BACKUPS, is_needed);
         while let Some(file) = files.try_next().await? {
             let name = file.path.get(BACKUPS.len() + 1..);
-            // macOS leaves `._NAME` beside files that it copies, and file servers have `.snapshot`.
+            // Ignore hidden files: macOS leaves `._NAME` beside files that it copies, and file servers have
+            // `.snapshot`.
             let shown = name.filter(|_| !file.path.contains("/."));
             match shown.map(|name| name.strip_suffix(EXTENSION).map(str::to_owned)) {
                 Some(Some(id)) => ids.push(id),

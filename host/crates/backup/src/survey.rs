@@ -1,4 +1,6 @@
 //! Surveys a repository's backups and their health without reading any chunks.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::collections::BTreeMap;
 

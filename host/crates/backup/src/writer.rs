@@ -1,4 +1,6 @@
 //! Writing one backup.
+//!
+//! A backup is a *manifest* file that lists content-addressed *chunks* of data, which backups share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -121,7 +123,7 @@ impl Writer {
         if !matches!(error, Error::Full(_)) || self.added.is_empty() {
             return error;
         }
-        // A write in flight could recreate a deleted chunk.
+        // Wait for the writes in flight, which could otherwise recreate a deleted chunk.
         while self.writing.join_next().await.is_some() {}
         let (repository, added) = (&self.repository, &self.added);
         // Ignore cleanup errors, because the original error is more useful.

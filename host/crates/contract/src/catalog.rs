@@ -1,4 +1,7 @@
 //! The catalog of an fsm's tables, and how it compares with what a plugin declares (docs/reference/contract-tables.md).
+//!
+//! A *layout* is a table's version together with its row type. The *catalog* is a stored table that describes the keys,
+//! row types and indexes of the other tables.
 
 mod declaration;
 pub mod key;
@@ -124,7 +127,7 @@ impl Entry {
     pub(crate) fn to_row(&self) -> Row {
         Row::new(
             0,
-            &serde_json::to_vec(self).expect("invariant: plain data encodes"),
+            &serde_json::to_vec(self).expect("invariant: serializing to memory cannot fail"),
         )
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A gated feature is one that older nodes could not read or would compute differently. Use these gates instead of
 //! comparing epoch numbers.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. An engine *epoch* is a numbered,
+//! immutable set of rules for running plugins, under which old logs replay identically.
 
 /// A feature that is available from a certain engine epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,7 @@
 //! Images: complete memory snapshots of an instance between two calls, taken without the guest's help.
+//!
+//! To *freeze* an instance is to take a memory image of it. A *fork* is a copy-on-write instance created from a memory
+//! image.
 
 use std::any::Any;
 use std::fmt;

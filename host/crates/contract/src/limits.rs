@@ -1,4 +1,6 @@
 //! The resource limits of a state machine.
+//!
+//! *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! State machines as the host calls them, sandboxed or native.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
+//! image of it. A *fork* is a copy-on-write instance created from a memory image. A *portable snapshot* is the state as
+//! serialized by the plugin itself.
 
 use std::fmt;
 use std::sync::Arc;

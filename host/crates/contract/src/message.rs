@@ -1,4 +1,7 @@
 //! The messages that a machine sends on links, and their answers (docs/reference/contract-messages.md).
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -9,6 +9,9 @@
 //!           3 u8 | link bytes | command bytes | when u8 | unless that is 0: callback bytes      a message
 //! bytes:    len u32 | so many bytes              little-endian, unpadded
 //! ```
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases.
 
 use bytes::Bytes;
 

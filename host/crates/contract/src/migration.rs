@@ -3,6 +3,10 @@
 //! [`Target::step`] converts a batch while the old plugin serves, and [`Target::finish`] converts the rest and switches.
 //! [`start()`] does both if nobody has, so no plugin ever starts on rows of another schema. All functions are
 //! deterministic. After an error the caller must discard the rows, which are cheap to copy beforehand.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic
+//! *switch*. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 mod backfill;
 mod converter;

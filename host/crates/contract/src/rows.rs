@@ -2,6 +2,9 @@
 //!
 //! Recent writes are in a persistent map, above a [`Tree`] that never changes. A copy is therefore all that an image, an
 //! undo or a query needs. No answer depends on which rows are in the tree.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. An *image* is a memory snapshot of a plugin instance between two calls.
 
 mod error;
 mod format;
@@ -114,7 +117,7 @@ impl Rows {
 
     pub fn get(&mut self, table: &str, key: &[u8]) -> Result<Option<Row>, StoreError> {
         match self.table(table).filter(|_| key.len() <= MAX_KEY_BYTES) {
-            Some(table) => Ok(self.find(&table.place(key).into())?.row),
+            Some(table) => Ok(self.find(&table.storage_key(key).into())?.row),
             None => Ok(None),
         }
     }
@@ -146,10 +149,10 @@ impl Rows {
         row: Row,
         limit: u64,
     ) -> Result<(), RowsError> {
-        let place = table.place(key).into();
+        let storage_key = table.storage_key(key).into();
         table::check_sizes(key.len(), row.value().len())?;
-        let old = self.find(&place)?;
-        self.replace((name, table), place, old, row, limit)
+        let old = self.find(&storage_key)?;
+        self.replace((name, table), storage_key, old, row, limit)
     }
 
     /// Deletes a row, and returns true if it existed.
@@ -158,8 +161,8 @@ impl Rows {
         let Some(mut table) = table.cloned() else {
             return Ok(false);
         };
-        let place = table.place(key).into();
-        let mut change = self.find(&place)?;
+        let storage_key = table.storage_key(key).into();
+        let mut change = self.find(&storage_key)?;
         let Some(old) = change.row.take() else {
             return Ok(false);
         };
@@ -168,7 +171,7 @@ impl Rows {
             self.look_for_gaps(name, key)?;
         }
         change.is_new &= !self.spill_if_due()?;
-        self.recent.set(place, change);
+        self.recent.set(storage_key, change);
         self.set_table(name, Some(table).filter(|table| table.rows() > 0));
         self.track_write(name, key, false)?;
         Ok(true)
@@ -197,9 +200,13 @@ impl Rows {
             (None, None) => return Ok(()),
         };
         let live = self.live();
-        let changes = self.recent.iter().filter(|(place, _)| live.has(place));
-        let changes =
-            changes.map(|(place, change)| (&place[..], change.row.as_ref().map(Row::as_bytes)));
+        let changes = self
+            .recent
+            .iter()
+            .filter(|(storage_key, _)| live.has(storage_key));
+        let changes = changes.map(|(storage_key, change)| {
+            (&storage_key[..], change.row.as_ref().map(Row::as_bytes))
+        });
         self.tree = Some(tree.with(&mut { changes }, &live)?);
         (self.recent, self.freed_bytes) = (RecentWrites::default(), 0);
         Ok(())
@@ -245,15 +252,15 @@ impl Rows {
         }
     }
 
-    fn find(&mut self, place: &TableKey) -> Result<Change, StoreError> {
-        if let Some(change) = self.recent.get(place) {
+    fn find(&mut self, storage_key: &TableKey) -> Result<Change, StoreError> {
+        if let Some(change) = self.recent.get(storage_key) {
             return Ok(change.clone());
         }
         self.accesses += u64::from(self.tree.is_some());
         let found = self
             .tree
             .as_ref()
-            .map_or(Ok(None), |tree| tree.get(place))?;
+            .map_or(Ok(None), |tree| tree.get(storage_key))?;
         Ok(Change {
             is_new: found.is_none(),
             row: found.map(Row::stored).transpose()?,
@@ -272,12 +279,12 @@ impl Rows {
     fn replace(
         &mut self,
         (name, mut table): (&str, Table),
-        place: TableKey,
+        storage_key: TableKey,
         old: Change,
         row: Row,
         limit: u64,
     ) -> Result<(), RowsError> {
-        let (key, before) = (table::key_of(&place), table.bytes);
+        let (key, before) = (table::key_of(&storage_key), table.bytes);
         if let Some(old) = &old.row {
             table.subtract(name, key, old)?;
         }
@@ -287,9 +294,9 @@ impl Rows {
             return Err(RowsError::Full { needed, limit });
         }
         let is_new = !self.spill_if_due()? && old.is_new;
-        self.gaps.fill(&place);
+        self.gaps.fill(&storage_key);
         let row = Some(row);
-        self.recent.set(place, Change { row, is_new });
+        self.recent.set(storage_key, Change { row, is_new });
         self.set_table(name, Some(table));
         Ok(())
     }

@@ -4,6 +4,8 @@
 //! moved. The configuration is as old as its last edit, and a node that was down has missed announcements. A node
 //! therefore dials the addresses from all sources. A wrong address is harmless, since only the right node has the
 //! certificate.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

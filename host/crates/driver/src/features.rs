@@ -3,6 +3,9 @@
 //! Each node advertises its features in its hello. Before a feature's first use, [`FeatureSupport::first_use`] finds
 //! the nodes that lack it. If there are none, the directory permanently records the feature as in use, and nodes that
 //! lack it can no longer connect. Until then nothing new is written, so every node can be downgraded.
+//!
+//! A *rewind* is an operator's request to set the replicated time back after a clock error. The *directory* is the
+//! cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -2,6 +2,9 @@
 //!
 //! Every byte of the log and of snapshots is hashed, so this uses `ring`: without SHA instructions, `sha2` takes nearly
 //! twice as long.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence.
 
 use std::fmt;
 

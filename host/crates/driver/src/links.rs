@@ -3,6 +3,8 @@
 //! The directory holds the desired [`Routes`]. Each fsm's log determines its [`Links`]: the outgoing queues and the
 //! incoming positions. The [`OutboxRelay`] on the fsm's leader reconciles the links with the routes, and delivers the
 //! messages.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 mod entry;
 mod fences;

@@ -1,4 +1,7 @@
 //! The interface to the durable log.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A replica is *born* at the index of
+//! the configuration entry that added it, which distinguishes it from other replicas of the group on that node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -91,7 +94,7 @@ pub enum WriteKind {
     /// Removes the replica permanently. Its files are deleted afterwards.
     Remove,
     /// See [`Raft::known_in_to_store`](coracle_proto::Raft::known_in_to_store). The next write of a hard state or a
-    /// floor invalidates the value. Only with the feature `progress`.
+    /// floor invalidates the value. Requires the feature `progress`.
     KnownIn {
         /// The term of the latest log that names the replica.
         term: Term,

@@ -2,6 +2,8 @@
 //! `schema-changes`.
 //!
 //! The switch has no entry of its own: an ordinary upgrade or code rollback converts what remains.
+//!
+//! A *code rollback* returns to the old plugin and keeps the current state.
 
 mod pacer;
 

@@ -1,8 +1,10 @@
 //! Operations that change several logs and either finish or change nothing (docs/internals/design-operations.md).
 //!
 //! This is two-phase commit with presumed abort. The directory keeps an [`Operation`] and decides its outcome. The log
-//! of each member receives [`OperationEntry`]s, which lead to a [`Mark`]. Stewards compare the two with
+//! of each member receives [`OperationEntry`]s, which lead to a [`Mark`]. Reconcilers compare the two with
 //! [`member_step`].
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 mod entry;
 mod error;

@@ -24,6 +24,10 @@
 //! ```
 //!
 //! The frame is built once, here, and goes unchanged to the wire, the log and the guest.
+//!
+//! The *image* of a restore is an uploaded snapshot file. A *portable snapshot* is the state as serialized by the
+//! plugin itself. To *retire* an fsm is to record its removal in its own log, before its replicas are deleted. An
+//! engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay identically.
 
 mod reader;
 
@@ -139,7 +143,7 @@ pub enum Body {
         image: Digest,
         /// Whether to restore only if nothing has been applied yet.
         fresh: bool,
-        /// A plugin of release 0.3.0 builds its indexes within this entry. Only with the feature `schema-changes`.
+        /// A plugin of release 0.3.0 builds its indexes within this entry. Requires the feature `schema-changes`.
         fills_indexes: bool,
     },
     /// Skip an earlier entry, so that it has no effect.
@@ -149,16 +153,16 @@ pub enum Body {
     },
     /// Take a checkpoint with a portable snapshot, even if the fsm is imaged. See [`Body::export`].
     Export,
-    /// Set the group's time to this entry's time, even if that is earlier. Only with the feature `clocks`.
+    /// Set the group's time to this entry's time, even if that is earlier. Requires the feature `clocks`.
     Rewind,
     /// Fire the first of the timers that are due at the time of this entry. Each replica finds them in its own table,
-    /// so a leader that is behind or deposed can fire none twice. Only with the feature `methods`.
+    /// so a leader that is behind or deposed can fire none twice. Requires the feature `methods`.
     Timers {
         /// The group's initial members, unless its log has changed them. No other entry lists them, and a replica that
         /// joins later must report the same members to the machine.
         founders: Vec<NodeId>,
     },
-    /// Roll back to an earlier plugin. Only with the feature `history`.
+    /// Roll back to an earlier plugin. Requires the feature `history`.
     Rollback(Rollback),
     /// Like [`Timers`](Self::Timers), but an overdue timer set by another timer fires in order of its due time. Only
     /// with the feature `timer-order`.
@@ -167,10 +171,10 @@ pub enum Body {
         /// A timer due less than this many nanoseconds after the timer that set it is queued after all due timers.
         least_step: u64,
     },
-    /// Like [`Rewind`](Self::Rewind), and the timers that were to fire at once still do. Only with the feature
+    /// Like [`Rewind`](Self::Rewind), and the timers that were to fire at once still do. Requires the feature
     /// `timer-order`.
     RewindWithHooks,
-    /// Start the state machine with the state of an image, or not at all. Only with the feature `restores`.
+    /// Start the state machine with the state of an image, or not at all. Requires the feature `restores`.
     CreateFrom {
         /// Digest of the image's file.
         image: Digest,
@@ -178,15 +182,15 @@ pub enum Body {
         /// As for [`Restore`](Self::Restore).
         fills_indexes: bool,
     },
-    /// Set the timer of `on_start`, for a state that was restored without an entry. Only with the feature `restores`.
+    /// Set the timer of `on_start`, for a state that was restored without an entry. Requires the feature `restores`.
     Start,
-    /// Change a link, or settle its messages. Only with the feature `messages`.
+    /// Change a link, or settle its messages. Requires the feature `messages`.
     Link(LinkEntry),
-    /// Prepare the tables for another plugin. Only with the feature `schema-changes`.
+    /// Prepare the tables for another plugin. Requires the feature `schema-changes`.
     Migration(MigrationEntry),
-    /// Prepare, commit or abort an operation. Only with the feature `operations`.
+    /// Prepare, commit or abort an operation. Requires the feature `operations`.
     Operation(OperationEntry),
-    /// A step of a recovery. Only with the feature `operations`.
+    /// A step of a recovery. Requires the feature `operations`.
     Recovery(RecoveryEntry),
 }
 
@@ -248,7 +252,7 @@ pub struct Batch {
     tentative: Vec<usize>,
     bodies: Vec<Range<usize>>,
     frame: Bytes,
-    /// The header of a message delivery. Only with the feature `messages`.
+    /// The header of a message delivery. Requires the feature `messages`.
     delivery: Option<Box<DeliveryHeader>>,
 }
 
@@ -610,7 +614,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
 }
 
 fn put_record(out: &mut Vec<u8>, record: &impl serde::Serialize) {
-    out.extend(postcard::to_stdvec(record).expect("invariant: plain data encodes"));
+    out.extend(postcard::to_stdvec(record).expect("invariant: serializing to memory cannot fail"));
 }
 
 fn put_founders(out: &mut Vec<u8>, founders: &[NodeId]) {

@@ -3,12 +3,14 @@
 //! The leader of group 0 polls a [`Placer`]. A move only changes what the directory wants. The
 //! [reconciler](crate::steward) of the fsm's leader carries it out safely, so a move that is late or wrong costs a
 //! transfer and nothing else.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 mod capacity;
+mod hosts;
 mod load_tracker;
 mod progress;
 mod round;
-mod sites;
 #[cfg(test)]
 mod tests;
 
@@ -20,12 +22,12 @@ use serde::{Deserialize, Serialize};
 
 use self::capacity::Capacities;
 pub use self::capacity::{Capacity, Space};
+use self::hosts::{HostNodes, Observations};
 use self::load_tracker::LoadTracker;
 use self::progress::Progress;
 pub use self::progress::disk_time;
 pub use self::round::obstacles::{Obstacle, PendingMove};
 use self::round::{Decisions, Round};
-use self::sites::{Observations, Sites};
 use crate::directory::{DirectoryCommand, DirectoryState};
 
 /// The amount of memory that counts as the load of one additional replica.
@@ -87,8 +89,8 @@ impl Placer {
                 .flat_map(|report| report.sizes.iter().copied()),
         );
         self.capacities.observe(now, reports);
-        let sites = self.sites(now, directory);
-        self.pending = Round::new(now, directory, self, sites).pending();
+        let hosts = self.hosts(now, directory);
+        self.pending = Round::new(now, directory, self, hosts).pending();
         let tracked = self.pending.iter().filter(|pending| {
             // Between two attempts, a move is queued for a moment.
             let is_retry =
@@ -105,7 +107,7 @@ impl Placer {
             .iter()
             .filter(|pending| pending.obstacle == Obstacle::NoMajority)
         {
-            // The destination is not at fault.
+            // Restart the timeout, because the destination did not cause the delay.
             self.progress.restart_attempt(now, pending.group);
         }
     }
@@ -143,13 +145,13 @@ impl Placer {
         names: &[String],
         count: u8,
     ) -> Vec<Vec<NodeId>> {
-        let mut sites = self.sites(now, directory);
+        let mut hosts = self.hosts(now, directory);
         let choose = |name: &String| {
             let mut nodes = Vec::new();
             while nodes.len() < count.into()
-                && let Some(node) = sites.best_initial_node(&nodes, &self.capacities)
+                && let Some(node) = hosts.best_initial_node(&nodes, &self.capacities)
             {
-                sites.move_load(None, Some(node), 1);
+                hosts.move_load(None, Some(node), 1);
                 nodes.push(node);
             }
             nodes.sort_unstable();
@@ -162,12 +164,12 @@ impl Placer {
     /// Returns the moves to start now. Call again once the directory has them, and after each
     /// [`observe`](Self::observe).
     pub fn turn(&mut self, now: Instant, directory: &DirectoryState) -> Vec<DirectoryCommand> {
-        let sites = self.sites(now, directory);
+        let hosts = self.hosts(now, directory);
         let Decisions {
             commands,
             moved,
             failures,
-        } = Round::new(now, directory, self, sites).decide();
+        } = Round::new(now, directory, self, hosts).decide();
         for group in moved {
             self.progress.restart_attempt(now, group);
         }
@@ -177,7 +179,7 @@ impl Placer {
         commands
     }
 
-    fn sites(&mut self, now: Instant, directory: &DirectoryState) -> Sites {
+    fn hosts(&mut self, now: Instant, directory: &DirectoryState) -> HostNodes {
         self.load_tracker.follow(now, directory);
         for (_, fsm) in self
             .load_tracker
@@ -190,12 +192,12 @@ impl Placer {
         self.reserved.retain(|name, (since, _)| {
             now.since(*since) < RESERVATION_TIME && !directory.fsms.contains_key(name)
         });
-        let mut sites = self
+        let mut hosts = self
             .observations
-            .sites(directory, |node| self.load_tracker.load(node));
+            .hosts(directory, |node| self.load_tracker.load(node));
         for node in self.reserved.values().flat_map(|(_, nodes)| nodes) {
-            sites.move_load(None, Some(*node), 1);
+            hosts.move_load(None, Some(*node), 1);
         }
-        sites
+        hosts
     }
 }

@@ -53,7 +53,7 @@ pub fn encode(entries: &[Entry]) -> Vec<u8> {
         out.put_u64_le(entry.index);
         out.put_u64_le(entry.term);
         out.put_u8(entry.kind as u8);
-        // No entry has more than a few MiB.
+        // The cast cannot truncate, because an entry has at most a few MiB.
         out.put_u32_le(entry.payload.len() as u32);
         out.put_slice(&entry.payload);
     }

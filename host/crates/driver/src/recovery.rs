@@ -7,7 +7,10 @@
 //!    That snapshot replaces the log, so no command is applied at an index that a lost replica may have used.
 //! 4. The source reports the end of the recovery, and its reconciler resumes changing the members.
 //!
-//! `coracle recover` writes the first two steps into the directorys of stopped nodes, for every fsm.
+//! `coracle recover` writes the first two steps into the data directories of stopped nodes, for every fsm.
+//!
+//! A *held* link is paused until an operator resumes it. The *directory* is the cluster's replicated metadata, kept by
+//! Raft group 0.
 
 mod first_state;
 mod forced;

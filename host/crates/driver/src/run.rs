@@ -42,7 +42,7 @@ pub enum Proposal {
     /// Commands of a session.
     Run(Run),
     /// An attempt at a waiting client's command. The outcome [`NotYet`](crate::task::Outcome::NotYet) does not consume
-    /// its idempotency key. Only with the feature `methods`.
+    /// its idempotency key. Requires the feature `methods`.
     Tentative(Command),
 }
 

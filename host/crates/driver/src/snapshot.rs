@@ -1,4 +1,7 @@
 //! The interface to snapshot files.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *layer* is a snapshot file that may hold
+//! only the changes since the file below it.
 
 use std::fmt;
 

@@ -1,5 +1,10 @@
 //! The messages between a node (consensus, one thread) and its workers (state machines, a thread pool). The host or the
 //! simulator delivers them.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. A plugin or fsm is *imaged* if the host can take memory images of it, and *logical*
+//! otherwise. A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade. A
+//! *guest* is a running instance of a plugin.
 
 use std::fmt;
 

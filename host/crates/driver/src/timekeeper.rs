@@ -3,6 +3,8 @@
 //! Every clock is stored as an *offset* from this node's monotonic clock. A jump of the local wall clock therefore
 //! shows in the first reading after it, and the peers' samples stay valid. No entry is stamped before the jump is
 //! evaluated.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

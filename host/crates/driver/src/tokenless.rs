@@ -5,6 +5,8 @@
 //!
 //! A single node's claim of a migration is not trusted: a majority of the voters must report migrated data directories.
 //! Once [`Feature::Tokenless`] is in use, the directory records the migration for the nodes that replace them.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb.
 
 use std::collections::BTreeSet;
 

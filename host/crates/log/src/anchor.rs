@@ -17,6 +17,9 @@
 //! alternate, so the last two commits are always in different slots. A slot with two unreadable records may have been
 //! the newest. The log must then contain a later commit than the other slots name, because a commit is durable before
 //! it is anchored.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table.
 
 use std::path::Path;
 
@@ -163,7 +166,7 @@ impl Anchor {
         }
         let (slot, record) =
             newest.ok_or_else(|| damaged("no slot of the anchor file has a valid checksum"))?;
-        // A killed process may have left unsynced writes in the page cache.
+        // Sync first, because a killed process may have left unsynced writes in the page cache.
         file.sync().map_err(io_error(context))?;
         Ok(Self {
             file,

@@ -1,4 +1,7 @@
 //! Validates the writes of one commit against the index, and encodes them as records.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A *commit* here is one atomic write
+//! to the node's log file, not a Raft commit. It is stored as *rows* of a redb table.
 
 use std::collections::BTreeMap;
 
@@ -241,7 +244,7 @@ impl<'a> Batch<'a> {
 
     /// Records the applied index of a state machine. Ignored if the group was removed.
     pub(crate) fn applied(&mut self, group: GroupId, index: Index) -> Result<(), LogError> {
-        // A worker may report once more after its replica was removed.
+        // Ignore a late report from the worker of a removed replica.
         if let Staged::Hosted(mut hosted) = self.staged(group)
             && index > hosted.applied
         {

@@ -5,6 +5,9 @@
 //!
 //! Deletion blocks all groups, and one snapshot can turn gigabytes into garbage. Rows are therefore deleted in slices,
 //! with other commits in between.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table.
 
 use std::collections::{BTreeSet, VecDeque};
 

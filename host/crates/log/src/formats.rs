@@ -2,6 +2,9 @@
 //!
 //! All formats, including future ones, store their number in the same places: at the start of the log's identity, at
 //! byte 8 of each anchor record, and after the magic of a snapshot file.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. The *anchor* is a separate small
+//! file that records the last durable write, to detect lost data.
 
 use std::fmt;
 use std::io;
@@ -43,7 +46,7 @@ pub struct LogFormats {
 impl LogFormats {
     /// Reads the format numbers of the log in a data directory.
     pub fn of(disk: &Arc<dyn Disk>) -> io::Result<Self> {
-        // redb writes to a file that it opens.
+        // Use an in-memory overlay, because redb writes to any file that it opens.
         let overlay = Overlay::new(Arc::clone(disk));
         let table = Table::open(&overlay, Path::new(LOG), 0, false);
         let table = match table.and_then(|table| table.identity_bytes()) {

@@ -1,4 +1,7 @@
 //! The in-memory index of live records and their locations, rebuilt from the rows at every startup.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A *commit* here is one atomic write
+//! to the node's log file, not a Raft commit. It is stored as *rows* of a redb table.
 
 use std::collections::{BTreeMap, VecDeque};
 

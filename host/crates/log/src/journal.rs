@@ -10,6 +10,9 @@
 //!
 //! Frames never share a block, so a torn write cannot corrupt acknowledged data. The stale bytes after the last frame
 //! include client commands. A client cannot forge a frame there, because it does not know the store's random id.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table.
 
 use std::path::Path;
 

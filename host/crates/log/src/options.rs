@@ -1,4 +1,7 @@
 //! Settings of a store.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table.
 
 use coracle_proto::NodeId;
 

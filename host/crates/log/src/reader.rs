@@ -2,6 +2,9 @@
 //!
 //! The index maps entries to rows. The table view is taken while the index is locked, so it contains every row that the
 //! index refers to.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A *commit* here is one atomic write
+//! to the node's log file, not a Raft commit. It is stored as *rows* of a redb table.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};

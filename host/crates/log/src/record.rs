@@ -3,6 +3,10 @@
 //! The little-endian layout is: `u32` CRC-32C of the rest, `u32` length of the body, `u8` kind, `u8` detail, `u64`
 //! group, `u64` index, `u64` term, body. The meaning of index, term, detail and body depends on the kind; see
 //! [`Record::encode`].
+//!
+//! A replica is *born* at the index of the configuration entry that added it, which distinguishes it from other
+//! replicas of the group on that node. A *commit* here is one atomic write to the node's log file, not a Raft commit.
+//! It is stored as *rows* of a redb table.
 
 use bytes::Bytes;
 use coracle_driver::Floor;

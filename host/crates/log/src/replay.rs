@@ -1,4 +1,7 @@
 //! The replay at start: reads every row, builds the index, and checks that nothing is missing.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table. The *anchor* is a separate small file that records the last durable write, to detect lost data.
 
 use coracle_driver::LogError;
 

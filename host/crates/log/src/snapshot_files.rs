@@ -1,4 +1,6 @@
 //! The folder of snapshot files.
+//!
+//! A *layer* is a snapshot file that may hold only the changes since the file below it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

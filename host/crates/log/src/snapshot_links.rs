@@ -63,7 +63,8 @@ impl Links {
         {
             for folder in fs::read_dir(parent.join(FOLDER))? {
                 let folder = folder?;
-                // Snapshot names have an extension, unlike `lost+found` or `.zfs` in a mount point.
+                // Skip names without an extension, such as `lost+found` or `.zfs` in a mount point. They are not
+                // snapshots.
                 if folder.path().extension().is_some()
                     && folder.file_type()?.is_dir()
                     && !parent.join(folder.file_name()).try_exists()?
@@ -185,7 +186,7 @@ impl Draft {
                 continue;
             }
             let source = fs::File::open(&file.path)?;
-            // An existing file may be a link to a table file, which must not be overwritten.
+            // Fail if the target exists. It may be a hard link to a table file, which must not be overwritten.
             fs::File::create_new(&target)?;
             let copy = disk.open(&std::path::absolute(target)?, false)?;
             for (offset, mut piece) in pieces(file.bytes) {

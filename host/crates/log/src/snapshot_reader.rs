@@ -1,4 +1,6 @@
 //! Reading one layer of a snapshot file.
+//!
+//! A *layer* is a snapshot file that may hold only the changes since the file below it.
 
 use std::io;
 use std::ops::Range;

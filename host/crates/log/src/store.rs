@@ -25,6 +25,8 @@
 //!
 //! The anchor detects lost writes: if the log lacks the anchored commit, the node refuses to start. No step is retried
 //! after an error ([`Store::guarded`]), because a failed write or sync leaves the file in an unknown state.
+//!
+//! The *anchor* is a separate small file that records the last durable write, to detect lost data.
 
 mod reclaim;
 mod rewrite;

@@ -1,4 +1,7 @@
 //! The table of rows in redb. Only this file and [`crate::backend`] know redb.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
@@ -105,8 +108,8 @@ impl Table {
             return Err(damaged("the log file is empty"));
         }
         let table = Self::start(file.clone(), cache_bytes.max(MIN_CACHE_BYTES), two_phase)?;
-        // A process killed between write and sync leaves rows in the page cache only. The vote
-        // in them must not be acted on before it is on the disk.
+        // Sync first. A process killed between write and sync leaves rows only in the page cache, and a vote in those
+        // rows must be durable before the node acts on it.
         file.sync().map_err(io_error(context))?;
         Ok(table)
     }

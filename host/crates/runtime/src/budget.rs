@@ -2,6 +2,9 @@
 //!
 //! An fsm's own limit is the same on every replica, and exceeding it is a replicated outcome. This budget is local, and
 //! guests never observe it: when it is exhausted, the fsm pauses on this node and is retried.
+//!
+//! A *query instance* is a copy of the live instance that answers queries and replays the log to stay current. A
+//! *guest* is a running instance of a plugin.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

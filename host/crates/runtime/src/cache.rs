@@ -1,4 +1,7 @@
 //! The disk cache of compiled code. It is never replicated, and is trusted only with this node's MAC.
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -134,7 +137,8 @@ impl Cache {
         {
             eviction::touch(&file);
         }
-        // A file of an earlier release ends before the schema, or before the two fields of the libraries.
+        // Pad with zeros to decode a file of an earlier release, which ends before the schema or the two library
+        // fields.
         let padded = |_| postcard::from_bytes(&[code, &[0; 3]].concat());
         Ok(postcard::from_bytes(code).or_else(padded).ok())
     }
@@ -201,7 +205,7 @@ impl Cache {
             );
             return Ok(());
         }
-        // Another node may be writing the same file.
+        // Put the process id in the name, because another node may be writing the same file.
         let temporary = path.with_extension(format!("tmp-{}", std::process::id()));
         let write = || {
             let mut options = fs::File::options();
@@ -259,7 +263,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-    // The file may have grown since its size was checked.
+    // Limit the read, because the file may have grown since its size was checked.
     file.take(length).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
 }

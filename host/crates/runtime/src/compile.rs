@@ -1,6 +1,8 @@
 //! Parses, validates, instruments and compiles a component, and calls its `describe`.
 //!
 //! The input is untrusted, so a node runs this in a separate process (see [`crate::process`]).
+//!
+//! A plugin or fsm is *imaged* if the host can take memory images of it, and *logical* otherwise.
 
 use std::sync::Arc;
 use std::thread;

@@ -6,6 +6,9 @@
 //!
 //! Cache misses cannot be priced: a load that misses all caches is a hundred times slower, and is unpredictable. Such a
 //! guest runs slower than its fuel suggests. It still gets only its share of the CPU, so it delays only itself.
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 use wasmtime::OperatorCost;
 

@@ -1,4 +1,8 @@
 //! The process-wide engine and its deterministic configuration.
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically. To *stage* a plugin is to validate and compile it. The *depth counter* is code added to a plugin that
+//! makes stack overflows deterministic. A *guest* is a running instance of a plugin.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -414,7 +418,8 @@ pub(crate) fn deterministic_config(epoch: &Epoch) -> Config {
         .max_wasm_stack(WASM_STACK_BYTES)
         // Unused, but checked against the line above.
         .async_stack_size(STACK_BYTES)
-        // A copy-on-write image spends no fuel on data segments, and not every system has it.
+        // Disable copy-on-write initialisation. It spends no fuel on data segments and is not available on every
+        // system, so replicas would use different amounts of fuel.
         .memory_init_cow(false)
         .memory_reservation(MEMORY_RESERVATION)
         .memory_may_move(false)

@@ -6,6 +6,9 @@
 //!
 //! Everything without a field in `Epoch` is the same in all epochs: the engine's settings
 //! ([`crate::engine::deterministic_config`]), the cost of random bytes, and the contract.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. *Fuel* is a deterministic measure of the
+//! instructions that a plugin executes. A *guest* is a running instance of a plugin.
 
 use serde::{Deserialize, Serialize};
 

@@ -17,7 +17,7 @@ pub(crate) struct Capacity {
 
 /// Notes that a file was used.
 pub(crate) fn touch(file: &File) {
-    // A failure only makes the file's eviction earlier.
+    // Ignore a failure, which only causes an earlier eviction.
     let _ = file.set_modified(SystemTime::now());
 }
 

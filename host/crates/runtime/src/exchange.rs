@@ -2,6 +2,8 @@
 //!
 //! Imports can use only data that the store owns, but sinks and sources are borrowed from the caller. Such a call
 //! therefore runs on its own thread, with a guest-sized stack, while the caller's thread serves it.
+//!
+//! A *guest* is a running instance of a plugin.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};

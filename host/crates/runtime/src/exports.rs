@@ -1,4 +1,8 @@
 //! Links a guest, finds its exports, and instantiates it.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. An *image* is a memory snapshot of a plugin instance between two calls. A plugin or fsm is *imaged* if the
+//! host can take memory images of it, and *logical* otherwise.
 
 use std::sync::Arc;
 

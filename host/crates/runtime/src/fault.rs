@@ -1,4 +1,7 @@
 //! Classifies the engine's errors as guest failures or host faults.
+//!
+//! The *depth counter* is code added to a plugin that makes stack overflows deterministic. A *guest* is a running
+//! instance of a plugin.
 
 use std::io;
 
@@ -63,7 +66,7 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     let class = class(error, data.limiter.refused());
     let mut lines = vec![cause(error)];
     lines.extend(data.output.iter().flat_map(Output::last_lines));
-    // A guest has no environment variables, and its stack trace follows anyway.
+    // Remove Rust's hint about backtraces: a guest has no environment variables, and its stack trace follows anyway.
     lines.retain(|line| !line.starts_with("note: run with `RUST_BACKTRACE"));
     let silent = lines.len() == 1;
     lines.extend(stack(error, &data.lines, silent));
@@ -73,7 +76,7 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
 
 /// Returns the limit that caused a call's failure, if any.
 fn hit(error: &wasmtime::Error, class: FailureClass, data: &Data) -> Option<HitLimit> {
-    // The engine does not export this type.
+    // Match the error by its debug text, because the engine does not export its type.
     let too_long = format!("{:?}", error.root_cause()) == "HostcallFuelExhausted";
     // A guest with little memory gets a sink smaller than `snapshot_bytes`, in which case that limit is not the cause.
     let sink = data

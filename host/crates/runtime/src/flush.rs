@@ -2,6 +2,8 @@
 //!
 //! The fsm must keep running, because its next checkpoint frees log space. Flushes within writes still bound its
 //! memory.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};

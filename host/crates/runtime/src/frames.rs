@@ -7,6 +7,8 @@
 //! estimate, and thus the replicated behaviour, does not change.
 //!
 //! Only x86-64 and aarch64 code can be measured. Other processors always run unoptimised code.
+//!
+//! The *depth counter* is code added to a plugin that makes stack overflows deterministic.
 
 mod aarch64;
 mod x86_64;

@@ -1,4 +1,6 @@
 //! Validates a component's size, imports and exports before compilation, and collects facts for the depth counter.
+//!
+//! The *depth counter* is code added to a plugin that makes stack overflows deterministic.
 
 use wasmparser::{
     ComponentExternalKind, ElementItems, ElementKind, Encoding, FuncValidatorAllocations,

@@ -1,4 +1,9 @@
 //! A running instance and the calls into it.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. An *image* is a memory snapshot of a plugin instance between two calls. A *query instance* is a copy of
+//! the live instance that answers queries and replays the log to stay current. A *guest* is a running instance of a
+//! plugin.
 
 use std::fmt;
 use std::sync::Arc;

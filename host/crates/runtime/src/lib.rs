@@ -3,6 +3,8 @@
 //! An [`Engine`] (one per process) stages bytes into a [`Plugin`], which starts [`Instance`]s. Every call into an
 //! instance has a budget, and ends in a result or a [`Fault`]. The crate is independent of Raft, and exposes no
 //! wasmtime types.
+//!
+//! To *stage* a plugin is to validate and compile it.
 
 mod allowance;
 mod budget;

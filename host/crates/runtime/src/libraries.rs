@@ -5,6 +5,8 @@
 //!
 //! The component imports each library at its original position, so indexes, instance order, images and fuel are
 //! unchanged. Without a cache, the component is not split.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls.
 
 use serde::{Deserialize, Serialize};
 use wasm_encoder::{

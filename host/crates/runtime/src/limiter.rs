@@ -1,4 +1,6 @@
 //! Limits the memories and tables of one instance, across all its modules.
+//!
+//! To *freeze* an instance is to take a memory image of it.
 
 use coracle_contract::Limits;
 use wasmtime::{Error, ResourceLimiter, Result};

@@ -1,10 +1,11 @@
-//! The process that compiles plugins for a node. Reading and compiling foreign code can take any amount of
-//! memory and time, or end the process that does it. So the node starts its own program once more for each
-//! plugin, with hard limits, and gets the machine code or a reason.
+//! Compiles plugins in a child process.
+//!
+//! Parsing and compiling untrusted code can take unbounded memory and time, or crash the process. The node therefore
+//! runs its own executable for each plugin, with hard limits, and receives the machine code or an error.
 //!
 //! ```text
-//! to the process:    u32 length | request | component     then the functions that it asks for
-//! from the process:  requests for functions, then the compiled component, or why there is none
+//! to the process:    u32 length | request | component     then the cached functions that it requests
+//! from the process:  requests for cached functions, then the compiled component or an error
 //! ```
 
 use std::io::{self, BufReader, Read, Write};
@@ -87,7 +88,7 @@ impl Compiler {
             .spawn()
             .map_err(failed)?;
         let answer = communicate(&mut child, order, bytes, store);
-        // The process may still be running if its answer was too long.
+        // Kill the process, which may still be running if its answer was too long.
         let _ended = child.kill();
         let status = child.wait().map_err(failed)?;
         match answer.ok().and_then(|answer| read_answer(&answer)) {
@@ -160,7 +161,7 @@ fn communicate(
     let sent = [&length, &order[..], bytes]
         .into_iter()
         .try_for_each(|part| to.write_all(part));
-    // A compiler that exits before reading all input may still have written an error.
+    // Ignore a failed write: a compiler that exits before reading all input may still have written an error.
     let _ignored = sent;
     let mut answer = Vec::new();
     let mut from = BufReader::new(child.stdout.take().ok_or_else(gone)?);
@@ -230,7 +231,7 @@ fn restrict(memory_bytes: u64) -> io::Result<()> {
     };
     // Only the thread that started this process reads the answer, so the process need not outlive it.
     coracle_os::become_expendable()?;
-    // Not needed for safety.
+    // Lower the priority. A failure is harmless.
     let _ = rustix::process::nice(10);
     // macOS counts address space against this limit, and rejects a value below the process's initial use.
     if let Err(error) = limit(Resource::Data, memory_bytes)

@@ -1,4 +1,7 @@
 //! An instance factory for a single plugin, for running it without a node.
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically. To *stage* a plugin is to validate and compile it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

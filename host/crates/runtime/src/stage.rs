@@ -1,4 +1,6 @@
 //! Staged plugins, and the limits and errors of staging.
+//!
+//! To *stage* a plugin is to validate and compile it.
 
 use std::path::PathBuf;
 use std::sync::Arc;

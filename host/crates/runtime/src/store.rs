@@ -1,4 +1,7 @@
 //! The host's per-instance state, which imports access through the wasmtime store.
+//!
+//! *Fuel* is a deterministic measure of the instructions that a plugin executes. A *guest* is a running instance of a
+//! plugin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

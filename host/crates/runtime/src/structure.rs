@@ -75,7 +75,7 @@ impl Structure {
                 for import in section.clone() {
                     match import?.ty {
                         ComponentTypeRef::Module(_) => scope.modules.push(None),
-                        // The instances of an imported component cannot be counted.
+                        // Reject an imported component, because its instances cannot be counted.
                         ComponentTypeRef::Component(_) => return Err(StageError::Composed),
                         _ => {}
                     }

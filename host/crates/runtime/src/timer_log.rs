@@ -36,7 +36,7 @@ impl TimerLog {
         let is_new = |at| self.is_new(group, (environment.index, origin.stream as usize + at));
         let timer = origin.due.and_then(|_| read_commands(frame).ok());
         let timer = timer.and_then(|mut all| frame.get(all.pop()?));
-        // A conversion is not a timer, and its command holds a row.
+        // Do not log row conversions. They are called like timers, but their command contains a row's data.
         if timer.is_some_and(|command| command.starts_with(CONVERT.as_bytes())) {
             return;
         }

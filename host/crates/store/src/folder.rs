@@ -1,4 +1,6 @@
 //! One `lsm-tree` directory, holding a sequence of trees in which each flush produces the next tree.
+//!
+//! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -349,7 +351,7 @@ impl Folder {
             return Ok(Compaction::Done);
         }
         for table in &tables {
-            // No flush may add a file to the range between the check and the deletion.
+            // Block flushes, so that none adds a file to the range between the check and the deletion.
             let _writing = locked(&self.writing);
             let Some(slot) = locked(&self.newest).upgrade() else {
                 break;

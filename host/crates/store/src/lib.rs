@@ -1,6 +1,8 @@
 //! On-disk storage of table rows, using `lsm-tree` (docs/internals/design-tables.md).
 //!
 //! All directories are temporary and are never reopened after a crash. Snapshots keep hard links to the files.
+//!
+//! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
 mod filter;
 mod folder;

@@ -63,7 +63,8 @@ impl Tree for DiskTree {
             .tables()
             .map(|table| self.folder.file(table))
             .collect::<Result<Vec<_>, _>>()?;
-        // A snapshot of these files lets the log be compacted, and the log may be the last intact copy.
+        // Verify the files first. A snapshot of them lets the log be compacted, and the log may be the last intact
+        // copy.
         files.iter().try_for_each(check_trailer)?;
         Ok(TreeFiles {
             manifest: version.manifest(),

@@ -2,6 +2,8 @@
 //!
 //! The snapshots of `lsm-tree` also retain all later files, so this module reads the files directly. It uses
 //! undocumented APIs, which is why the dependency's version is pinned.
+//!
+//! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -112,8 +114,8 @@ impl Version {
             files: self.tables().map(Table::id).collect(),
             live: Live::clone(&self.live),
         };
-        let mut bytes =
-            postcard::to_extend(&manifest, vec![FORMAT]).expect("invariant: plain data encodes");
+        let mut bytes = postcard::to_extend(&manifest, vec![FORMAT])
+            .expect("invariant: serializing to memory cannot fail");
         bytes.extend(xxh3_128(&bytes).to_le_bytes());
         bytes
     }
@@ -142,7 +144,7 @@ pub(crate) fn file_of(table: &Table) -> Result<TreeFile, StoreError> {
     let lost = |error| StoreError::Damaged(format!("{}: {error}", table.path.display()));
     Ok(TreeFile {
         path: table.path.to_path_buf(),
-        // The size reported by `lsm-tree` excludes the end of the file.
+        // Ask the file system, because the size that `lsm-tree` reports excludes the end of the file.
         bytes: fs::metadata(&*table.path).map_err(lost)?.len(),
         checksum: table.checksum().into_u128(),
     })

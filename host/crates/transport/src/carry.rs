@@ -2,6 +2,8 @@
 //!
 //! A message passes through two tasks: the lane's writer and the QUIC connection driver. Waking their thread costs more
 //! than polling them, so [`carry`] polls the tasks that it woke on the calling thread.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,4 +1,8 @@
 //! Transport configuration and startup errors.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer. The *hello* is the handshake message that starts a
+//! connection between nodes. An engine *epoch* is a numbered, immutable set of rules for running plugins, under which
+//! old logs replay identically.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -72,7 +76,7 @@ pub struct TransportOptions {
     pub dial_timeout: Duration,
     /// The maximum backoff between connection attempts.
     pub max_backoff: Duration,
-    /// Bytes per second at which bulk data may leave this node, over all transfers; 0 is no limit.
+    /// Bytes per second at which bulk data may leave this node, over all transfers; 0 means no limit.
     /// See [`Transport::set_bulk_rate`](crate::Transport::set_bulk_rate).
     pub bulk_rate: u64,
     /// The time without progress after which a bulk transfer fails.

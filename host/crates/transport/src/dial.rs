@@ -1,4 +1,6 @@
 //! Connects to a node by racing its addresses.
+//!
+//! The *hello* is the handshake message that starts a connection between nodes.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The callbacks from a transport to its node.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. A *lane* is one ordered QUIC
+//! stream of Raft messages to a peer.
 
 use std::future::Future;
 use std::pin::Pin;

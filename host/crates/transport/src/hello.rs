@@ -1,5 +1,5 @@
-//! The hello: the first exchange on every connection. Each side says who it is and which wire
-//! versions it speaks, and both take the newest that they have in common.
+//! The *hello*: the handshake message that starts every connection between nodes. Each side sends its identity and its
+//! supported wire versions, and both use the newest common version.
 
 use std::collections::BTreeSet;
 
@@ -106,7 +106,7 @@ impl Hello {
         })
     }
 
-    /// Waits for the dialer's hello, checks it and answers. It must name the `required` features.
+    /// Receives the dialer's hello, validates it and replies. The dialer must advertise all `required` features.
     pub(crate) async fn answer(
         &self,
         connection: &Connection,
@@ -163,13 +163,15 @@ impl Hello {
         Ok(common.ok_or(mismatch)?)
     }
 
-    /// Returns whether the hello is from 461fb13, which claims wire versions 1 to 2 and names no release. 944e5cb
-    /// claims only version 1, and any node with a real version 2 names its release.
+    /// Returns whether the hello is from the first release (461fb13), whose wire format is incompatible.
+    ///
+    /// That release advertises wire versions 1 to 2 and sends no release information. No other release does both: the
+    /// second release (944e5cb) advertises only version 1, and later releases send their release information.
     fn is_outdated(&self) -> bool {
         self.introduction.is_none() && (self.versions.oldest, self.versions.newest) == (1, 2)
     }
 
-    /// Refuses a node that does not name all of these features.
+    /// Refuses a node that does not advertise all of these features.
     pub(crate) fn check_features(
         &self,
         required: &BTreeSet<String>,

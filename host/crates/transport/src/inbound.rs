@@ -1,4 +1,6 @@
 //! Admits incoming connections and reads their lanes.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::sync::Arc;
 
@@ -79,7 +81,7 @@ impl<'a> Registration<'a> {
     fn new(shared: &'a Shared, peer: &PeerConnection) -> Option<Self> {
         let id = peer.connection.stable_id();
         let entry = (peer.node, peer.connection.clone());
-        shared.arrived().insert(id, entry);
+        shared.all_inbound().insert(id, entry);
         let registered = Self { shared, id };
         match shared.handler.accepts(peer.node) {
             Ok(()) => Some(registered),
@@ -93,7 +95,7 @@ impl<'a> Registration<'a> {
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.shared.arrived().remove(&self.id);
+        self.shared.all_inbound().remove(&self.id);
     }
 }
 
@@ -204,7 +206,7 @@ async fn serve(shared: &Arc<Shared>, peer: &PeerConnection) {
         ..
     } = peer;
     let node = *node;
-    let older = shared.inbound().insert(node, connection.clone());
+    let older = shared.raft_inbound().insert(node, connection.clone());
     if let Some(older) = older {
         quic::close_connection(&older, close::SUPERSEDED, "connected again");
     }
@@ -215,7 +217,7 @@ async fn serve(shared: &Arc<Shared>, peer: &PeerConnection) {
         read_lanes(shared, node, connection),
         request::serve_all(shared, node, connection),
     );
-    let mut inbound = shared.inbound();
+    let mut inbound = shared.raft_inbound();
     let current = inbound.get(&node).map(Connection::stable_id);
     if current == Some(connection.stable_id()) {
         inbound.remove(&node);

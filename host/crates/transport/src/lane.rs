@@ -1,4 +1,6 @@
 //! Lanes: the ordered streams to a peer, each behind a queue bounded by bytes.
+//!
+//! An *envelope* is a Raft message with its group, sender and recipient.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -4,6 +4,8 @@
 //! per forwarded request. Snapshots and plugins use separate connections. Nodes are identified by their certificates,
 //! and every envelope must come from the authenticated peer. Sending never blocks and all queues are bounded: a full
 //! lane drops messages and reports the loss, which Raft tolerates.
+//!
+//! An *envelope* is a Raft message with its group, sender and recipient.
 
 mod address;
 mod bulk;

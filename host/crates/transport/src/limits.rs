@@ -1,4 +1,8 @@
 //! The fixed limits and timeouts of the transport.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb. A *lane* is one ordered QUIC
+//! stream of Raft messages to a peer. An *envelope* is a Raft message with its group, sender and recipient. The *hello*
+//! is the handshake message that starts a connection between nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! The outgoing side of one peer: its lanes, and the task that keeps it connected.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -132,7 +134,7 @@ impl Peer {
     /// Waits until `address` is removed from the peer's addresses.
     async fn wait_for_address_removal(&self, address: &Address) {
         let mut addresses = self.addresses.subscribe();
-        // The sender lives as long as `self`.
+        // This cannot fail, because the channel's sender lives as long as `self`.
         let _ = addresses.wait_for(|all| !all.contains(address)).await;
     }
 

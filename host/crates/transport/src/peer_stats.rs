@@ -1,4 +1,6 @@
 //! Counters of one peer, for metrics.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,4 +1,6 @@
 //! The release information that nodes exchange, and release incompatibilities.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb.
 
 use std::collections::BTreeSet;
 

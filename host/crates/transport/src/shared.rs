@@ -39,8 +39,8 @@ pub(crate) struct Shared {
     /// The endpoint, cleared at shutdown because this handle would keep the socket open.
     endpoint: Mutex<Option<Endpoint>>,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
-    inbound: Mutex<BTreeMap<NodeId, Connection>>,
-    arrived: Mutex<BTreeMap<usize, (NodeId, Connection)>>,
+    raft_inbound: Mutex<BTreeMap<NodeId, Connection>>,
+    all_inbound: Mutex<BTreeMap<usize, (NodeId, Connection)>>,
     /// The latest release mismatch of each authenticated node.
     mismatches: Mutex<BTreeMap<NodeId, ReleaseMismatch>>,
 }
@@ -68,8 +68,8 @@ impl Shared {
             outbound_bulk_slots: Arc::new(Semaphore::new(MAX_OUTBOUND_BULK)),
             endpoint: Mutex::new(Some(endpoint)),
             peers: Mutex::default(),
-            inbound: Mutex::default(),
-            arrived: Mutex::default(),
+            raft_inbound: Mutex::default(),
+            all_inbound: Mutex::default(),
             mismatches: Mutex::default(),
         }
     }
@@ -115,8 +115,8 @@ impl Shared {
     }
 
     /// Locks the map of all incoming peer connections, keyed by local connection id.
-    pub(crate) fn arrived(&self) -> MutexGuard<'_, BTreeMap<usize, (NodeId, Connection)>> {
-        self.arrived.lock().expect("the mutex is not poisoned")
+    pub(crate) fn all_inbound(&self) -> MutexGuard<'_, BTreeMap<usize, (NodeId, Connection)>> {
+        self.all_inbound.lock().expect("the mutex is not poisoned")
     }
 
     /// Waits until a feature that `hello` lacks becomes required, then closes the connection.
@@ -132,7 +132,7 @@ impl Shared {
                 quic::close_connection(connection, quic::close::REFUSED, &mismatch.to_string());
                 return mismatch;
             }
-            // The sender lives as long as `self`.
+            // This cannot fail, because the channel's sender lives as long as `self`.
             let _ = required.changed().await;
         }
     }
@@ -143,7 +143,7 @@ impl Shared {
 
     /// Closes all connections that a node made to us.
     pub(crate) fn close_inbound(&self, node: NodeId, refusal: Refusal) {
-        for (from, connection) in self.arrived().values() {
+        for (from, connection) in self.all_inbound().values() {
             if *from == node {
                 quic::reject_connection(connection, node, refusal);
             }
@@ -154,7 +154,7 @@ impl Shared {
     /// immediately.
     pub(crate) fn close_untrusted(&self) {
         let tls = self.tls();
-        for (node, connection) in self.arrived().values() {
+        for (node, connection) in self.all_inbound().values() {
             let certificate = certificate_of(connection);
             if certificate.is_some_and(|certificate| !tls.trusts(&certificate)) {
                 tracing::info!(peer = %node, "closing the connection: the peer's certificate was signed by a \
@@ -165,7 +165,7 @@ impl Shared {
     }
 
     /// The connections over which peers send to us, at most one per node.
-    pub(crate) fn inbound(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
-        self.inbound.lock().expect("the mutex is not poisoned")
+    pub(crate) fn raft_inbound(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
+        self.raft_inbound.lock().expect("the mutex is not poisoned")
     }
 }

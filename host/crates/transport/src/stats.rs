@@ -1,4 +1,6 @@
 //! Counters of a transport.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

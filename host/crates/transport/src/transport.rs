@@ -9,6 +9,8 @@
 //! ```
 //!
 //! A snapshot or plugin has a connection of its own, as long as it takes.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -225,7 +227,7 @@ impl Transport {
     }
 
     /// Sets the rate at which bulk data may leave this node, in bytes per second over all
-    /// transfers, from now on; 0 is no limit, and the lowest is
+    /// transfers, from now on; 0 means no limit, and the lowest is
     /// [`MIN_BULK_RATE`](crate::MIN_BULK_RATE).
     pub fn set_bulk_rate(&self, bytes_per_second: u64) {
         self.shared.throttle.set(bytes_per_second);
@@ -239,7 +241,7 @@ impl Transport {
     /// Returns the statistics for a peer, or `None` if the peer is unknown.
     pub fn peer_stats(&self, node: NodeId) -> Option<PeerStats> {
         let peer = self.shared.peer(node)?;
-        let inbound = self.shared.inbound().get(&node).cloned();
+        let inbound = self.shared.raft_inbound().get(&node).cloned();
         Some(
             peer.counters
                 .read(peer.connection().as_ref(), inbound.as_ref()),
@@ -253,10 +255,10 @@ impl Transport {
 
     /// Returns the nodes that have an incoming connection, known peers or not, with their remote addresses.
     pub fn callers(&self) -> Vec<(NodeId, SocketAddr)> {
-        let inbound = self.shared.inbound();
+        let inbound = self.shared.raft_inbound();
         let callers = inbound.iter().map(|(node, connection)| {
             let mut from = connection.remote_address();
-            // A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6.
+            // Normalise the address, because a dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6.
             from.set_ip(from.ip().to_canonical());
             (*node, from)
         });
@@ -290,7 +292,7 @@ impl Transport {
         if let Some(accept) = accept {
             let _ = accept.await;
         }
-        // A peer that is gone does not acknowledge the close.
+        // Limit the wait, because an unreachable peer never acknowledges the close.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await;
         drop(endpoint);
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.wait_for_socket_close()).await;

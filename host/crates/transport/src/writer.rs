@@ -1,4 +1,7 @@
 //! The tasks that write a peer's queued envelopes to its connection.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer. An *envelope* is a Raft message with its group,
+//! sender and recipient.
 
 use std::sync::Arc;
 

@@ -20,12 +20,12 @@ macro_rules! mutants_with_placement {
                 "known >= raft.configuration.index" => "true"
         ReplacedAtOnce "replaced-at-once"
             "The replicas of a node that is down are replaced before the time for that is over."
-            "host/crates/driver/src/placement/sites.rs":
+            "host/crates/driver/src/placement/hosts.rs":
                 "lasts(observation.down_since, time)" => "observation.down_since.is_some()"
         ShrinksNeedlessly "shrinks-needlessly"
             "The replica of a leaving node goes without a successor, though there is a node for one."
             "host/crates/driver/src/placement/round.rs":
-                "self.sites.others(nodes).next().is_none()" => "true"
+                "self.hosts.others(nodes).next().is_none()" => "true"
         BalanceOvershoots "balance-overshoots"
             "A large replica moves back and forth between two nodes."
             "host/crates/driver/src/placement/round.rs":
@@ -36,7 +36,7 @@ macro_rules! mutants_with_placement {
                 "self.redirect(*group);" => ""
         ZoneStaysLost "zone-stays-lost"
             "A move keeps a goal within one zone after another zone has come back."
-            "host/crates/driver/src/placement/sites.rs":
+            "host/crates/driver/src/placement/hosts.rs":
                 "self.zone_peers(node, others) == 0" => "false"
         LateMoveCounts "late-move-counts"
             "A move that was decided on older nodes undoes those since."

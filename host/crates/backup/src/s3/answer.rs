@@ -73,7 +73,7 @@ pub(super) fn classify(request: &HttpRequest, answer: &mut BufferedResponse) -> 
         return by_code.unwrap_or_else(|| by_status(answer.status()));
     }
     let wants_xml = request.uri().query() == Some("delete") || is_listing(request);
-    // A downloaded file may contain anything, including text that looks like an error.
+    // Do not search a downloaded file for errors: it may contain any text.
     if !wants_xml && request.method() == Method::GET && answer.headers().contains_key(LAST_MODIFIED)
     {
         return RetryClass::Final;

@@ -25,7 +25,7 @@ pub(super) enum ListingError {
 /// ignored.
 pub(super) fn prepare(answer: &mut BufferedResponse) -> Result<(), ListingError> {
     let text = xml(answer);
-    // The exact name of the root element varies between servers.
+    // Match only part of the root element's name, which varies between servers.
     let is_page = |root: &str| root.contains("ListBucket") || root.contains("ListObjects");
     if !root(text).is_some_and(is_page) || !is_complete_xml(text) {
         return Err(ListingError::NoListing);

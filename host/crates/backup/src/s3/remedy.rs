@@ -45,7 +45,7 @@ pub(crate) fn is_already_deleted(error: &object_store::Error) -> bool {
 
 /// Returns whether a bulk delete may have deleted only some of its files.
 pub(crate) fn is_partial_delete(error: &object_store::Error) -> bool {
-    // `judge` maps per-file failures to `Precondition`.
+    // `classify` in the `answer` module maps per-file failures to `Precondition`.
     matches!(error, object_store::Error::Precondition { .. }) || is_already_deleted(error)
 }
 

@@ -62,7 +62,7 @@ impl Transport {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
-            .expect("invariant: ring has TLS 1.2 and 1.3")
+            .expect("invariant: `ring` supports TLS 1.2 and 1.3")
             .with_root_certificates(roots)
             .with_no_client_auth();
         let tls = Arc::new(tls);

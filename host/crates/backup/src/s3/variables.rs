@@ -15,7 +15,7 @@ impl Variables {
     }
 
     pub(super) fn new(all: impl Iterator<Item = (String, String)>) -> Self {
-        // An environment file saved on Windows leaves a carriage return in each value.
+        // Trim the values, because an environment file saved on Windows leaves a carriage return in each.
         let all = all.map(|(name, value)| (name, value.trim().to_owned()));
         let mut all: BTreeMap<_, _> = all.collect();
         all.retain(|_, value| !value.is_empty());

@@ -1,4 +1,6 @@
 //! The tables that a plugin declares in its schema.
+//!
+//! The *catalog* is a stored table that describes the keys, row types and indexes of the other tables.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +74,7 @@ impl Declaration {
                     "table {name:?} is declared twice, or both declared and dropped"
                 ));
             }
-            // The catalog is a table too.
+            // The catalog is stored as a table, so it counts toward the limit.
             if seen.len() >= MAX_TABLES {
                 return Err(format!(
                     "a machine may have at most {} tables and indexes",

@@ -1,4 +1,7 @@
 //! Predicts whether a code rollback will work after the new plugin has written rows.
+//!
+//! A *layout* is a table's version together with its row type. A *code rollback* returns to the old plugin and keeps
+//! the current state.
 
 use super::{Catalog, Entry, Layout, row_type};
 

@@ -1,4 +1,8 @@
 //! Decides whether a plugin can take over the stored tables, and what must be converted first.
+//!
+//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
+//! *layout* is a table's version together with its row type. The *catalog* is a stored table that describes the keys,
+//! row types and indexes of the other tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,10 @@
 //!
 //! Invariant: the shadows hold exactly the conversion of every scanned row that is not dirty. They may also hold an
 //! outdated conversion of a dirty row. A unique shadow index never has a duplicate.
+//!
+//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
+//! row is *dirty* if it was written after the conversion's scan had passed it. The *catalog* is a stored table that
+//! describes the keys, row types and indexes of the other tables.
 
 use std::collections::BTreeSet;
 
@@ -141,7 +145,7 @@ pub(super) struct Batch<'a, 'b> {
 impl<'a> Batch<'a, '_> {
     /// Converts rows until the shadows are complete or a limit is reached. At least one row is converted.
     pub(super) fn run(mut self, max_rows: u64, max_fuel: u64) -> Result<(), MigrationError> {
-        // Deleted rows never reach the converter, but cost time too.
+        // Also limit the number of rows: deleted rows use no fuel in the converter, but still take time.
         let max_rows = max_rows.min(max_fuel / HOST_ROW_FUEL);
         let (max_fuel, mut done) = (max_fuel.saturating_add(self.converter.fuel_used()), 0);
         while let Some((job, cursor)) = self.next_work() {

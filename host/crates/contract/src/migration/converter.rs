@@ -1,4 +1,7 @@
 //! A temporary instance of the new plugin, which converts one row in each call.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
@@ -161,7 +164,7 @@ impl Sink for HashingSink {
     }
 }
 
-/// Makes a call that no client can make, and returns its result. Its effects are dropped.
+/// Calls a timer method, which clients cannot call, and returns its result. Discards the call's effects.
 pub(super) fn call_as_timer(
     machine: &mut dyn Machine,
     environment: &Environment,

@@ -1,4 +1,7 @@
 //! Why a schema change fails.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases.
 
 use std::fmt::Display;
 

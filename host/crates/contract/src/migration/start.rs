@@ -14,7 +14,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub enum Conversion {
     /// Converts all rows.
     Complete,
-    /// For a rehearsal on a copy: converts as many rows as the fuel allows. If some remain, the instance gets the
+    /// For a dry run on a copy: converts as many rows as the fuel allows. If some remain, the instance gets the
     /// unconverted rows, whose [`MigrationStatus`](super::MigrationStatus) tells how many remain.
     Sample { fuel: u64, is_rollback: bool },
     /// Passes the rows on as they are, to the instance that converts them.

@@ -1,4 +1,8 @@
 //! Replaces tables and catalog entries. Nothing here depends on the number of rows.
+//!
+//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
+//! *layout* is a table's version together with its row type. The *catalog* is a stored table that describes the keys,
+//! row types and indexes of the other tables.
 
 use std::collections::BTreeSet;
 
@@ -125,7 +129,7 @@ pub(super) fn converter_view(
             .new
             .entries
             .get_mut(table)
-            .expect("invariant: a job's table is declared");
+            .expect("invariant: the plugin declares every table that is converted");
         after.layouts.extend(before.layouts.clone());
         for (name, index) in job.built_indexes() {
             after

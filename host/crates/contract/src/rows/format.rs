@@ -4,12 +4,15 @@
 //! plain:   for each table by name:  u8 1 | name: bytes
 //!            for each row by key:   u8 2 | key: bytes | u32 version | value: bytes
 //! linked:  u8 3 | the listing in postcard: bytes    or    u8 5 | the listing and the migration state: bytes
-//!            for each recent write: u8 2 | place: bytes | u32 version | value: bytes    or    u8 4 | place: bytes
+//!            for each recent write: u8 2 | storage key: bytes | u32 version | value: bytes
+//!                               or   u8 4 | storage key: bytes
 //! bytes:   u32 length | so many bytes                                                   little-endian
 //! ```
 //!
 //! Plain rows depend on nothing but the rows. Linked ones need the files of a tree, and never leave the cluster. Only
 //! linked rows include the internal tables of a schema change.
+//!
+//! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -84,10 +87,13 @@ impl Rows {
         };
         let listing = self.listing(&files);
         let live = self.live();
-        let changes = self.recent.iter().filter(move |(place, _)| live.has(place));
-        let changes = changes.map(|(place, change)| match &change.row {
-            Some(row) => record(ROW, place, Some(row)),
-            None => record(DELETION, place, None),
+        let changes = self
+            .recent
+            .iter()
+            .filter(move |(storage_key, _)| live.has(storage_key));
+        let changes = changes.map(|(storage_key, change)| match &change.row {
+            Some(row) => record(ROW, storage_key, Some(row)),
+            None => record(DELETION, storage_key, None),
         });
         Ok((
             Box::new([listing].into_iter().chain(changes).map(Ok)),
@@ -117,7 +123,11 @@ impl Rows {
             ),
             false => (LISTING, postcard::to_stdvec(&listing)),
         };
-        record(tag, &encoded.expect("invariant: plain data encodes"), None)
+        record(
+            tag,
+            &encoded.expect("invariant: serializing to memory cannot fail"),
+            None,
+        )
     }
 
     /// Reads plain rows of at most `limit` bytes. The input may be an upload, so it is fully validated.
@@ -144,10 +154,10 @@ impl Rows {
                 }
                 Some(ROW) => {
                     let table = rows.table_for(&name)?;
-                    let place = table.place(&input.bytes(MAX_KEY_BYTES)?);
+                    let storage_key = table.storage_key(&input.bytes(MAX_KEY_BYTES)?);
                     if last
-                        .replace(place.clone())
-                        .is_some_and(|last| last >= place)
+                        .replace(storage_key.clone())
+                        .is_some_and(|last| last >= storage_key)
                     {
                         return Err(RowsError::Malformed("its keys are out of order"));
                     }
@@ -155,7 +165,7 @@ impl Rows {
                         row: None,
                         is_new: true,
                     };
-                    rows.replace((&name, table), place.into(), old, input.row()?, limit)?;
+                    rows.replace((&name, table), storage_key.into(), old, input.row()?, limit)?;
                     rows.accesses += u64::from(rows.tree.is_some());
                 }
                 _ => return Err(RowsError::Malformed("they are not plain rows")),
@@ -204,13 +214,14 @@ impl Rows {
             .fold(0, u64::saturating_add);
         rows.freed_bytes = on_disk.saturating_sub(rows.stored_bytes());
         while let Some(tag) = input.tag()? {
-            let place = Bytes::from(input.bytes(ID_BYTES + MAX_KEY_BYTES)?);
+            let storage_key = Bytes::from(input.bytes(ID_BYTES + MAX_KEY_BYTES)?);
             let row = match tag {
                 ROW => Some(input.row()?),
                 DELETION => None,
                 _ => return Err(RowsError::Malformed("a record is of an unknown kind")),
             };
-            rows.recent.set(place.into(), Change { row, is_new: false });
+            rows.recent
+                .set(storage_key.into(), Change { row, is_new: false });
         }
         Ok(rows)
     }

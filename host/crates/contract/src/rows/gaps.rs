@@ -29,15 +29,15 @@ pub(super) struct Gap {
 
 impl Gap {
     /// Returns the gap of one deleted row.
-    pub(super) fn at(place: Bytes) -> Self {
+    pub(super) fn at(storage_key: Bytes) -> Self {
         Self {
-            end: after(&place),
-            start: place,
+            end: after(&storage_key),
+            start: storage_key,
             deleted: 1,
         }
     }
 
-    /// Returns the gap that covers both gaps and all places between them.
+    /// Returns the gap that covers both gaps and all storage keys between them.
     pub(super) fn join(self, other: Self) -> Self {
         Self {
             start: self.start.min(other.start),
@@ -52,8 +52,9 @@ impl Gaps {
         self.0.size() as u64 * GAP_BYTES
     }
 
-    pub(super) fn containing(&self, place: &[u8]) -> Option<&Gap> {
-        self.last_from(place).filter(|gap| place < &gap.end[..])
+    pub(super) fn containing(&self, storage_key: &[u8]) -> Option<&Gap> {
+        self.last_from(storage_key)
+            .filter(|gap| storage_key < &gap.end[..])
     }
 
     pub(super) fn add(&mut self, mut gap: Gap) {
@@ -72,16 +73,19 @@ impl Gaps {
         self.0.insert_mut(gap.start.clone(), gap);
     }
 
-    /// Splits the gap that contains `place`, where a row has been inserted.
-    pub(super) fn fill(&mut self, place: &Bytes) {
-        let Some(gap) = self.containing(place).cloned() else {
+    /// Splits the gap that contains `storage_key`, where a row has been inserted.
+    pub(super) fn fill(&mut self, storage_key: &Bytes) {
+        let Some(gap) = self.containing(storage_key).cloned() else {
             return;
         };
         self.0.remove_mut(&gap.start);
         self.evict();
         // Both parts stay, because either may have nearly all the deleted rows.
         let deleted = gap.deleted.div_ceil(2);
-        for (start, end) in [(gap.start, place.clone()), (after(place), gap.end)] {
+        for (start, end) in [
+            (gap.start, storage_key.clone()),
+            (after(storage_key), gap.end),
+        ] {
             if start < end {
                 self.0.insert_mut(
                     start.clone(),
@@ -105,14 +109,14 @@ impl Gaps {
         }
     }
 
-    /// Returns the last gap that starts at this place or before it.
-    fn last_from(&self, place: &[u8]) -> Option<&Gap> {
-        let mut before = self.0.range::<[u8], _>((Unbounded, Included(place)));
+    /// Returns the last gap that starts at this storage key or before it.
+    fn last_from(&self, storage_key: &[u8]) -> Option<&Gap> {
+        let mut before = self.0.range::<[u8], _>((Unbounded, Included(storage_key)));
         before.next_back().map(|(_, gap)| gap)
     }
 }
 
-/// Returns the immediate successor of `place` in byte order.
-pub(super) fn after(place: &[u8]) -> Bytes {
-    [place, &[0]].concat().into()
+/// Returns the immediate successor of `storage_key` in byte order.
+pub(super) fn after(storage_key: &[u8]) -> Bytes {
+    [storage_key, &[0]].concat().into()
 }

@@ -1,4 +1,6 @@
 //! The writes that are not in the tree yet, in a persistent map.
+//!
+//! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
 use std::ops::Deref;
 
@@ -10,7 +12,7 @@ use super::table::Row;
 /// The memory overhead of a recent write, in addition to its key and value.
 const CHANGE_OVERHEAD: u64 = 192;
 
-/// The number of leading words of a place that are stored inline: the table's id and 16 bytes of the key.
+/// The number of leading words of a storage key that are stored inline: the table's id and 16 bytes of the key.
 const PREFIX_WORDS: usize = 3;
 
 #[derive(Clone, Default)]
@@ -42,28 +44,28 @@ impl RecentWrites {
         self.bytes
     }
 
-    pub(super) fn get(&self, place: &TableKey) -> Option<&Change> {
-        self.changes.get(place)
+    pub(super) fn get(&self, storage_key: &TableKey) -> Option<&Change> {
+        self.changes.get(storage_key)
     }
 
-    pub(super) fn set(&mut self, place: TableKey, change: Change) {
+    pub(super) fn set(&mut self, storage_key: TableKey, change: Change) {
         let size = |change: &Change| {
             let row = change.row.as_ref().map_or(0, |row| row.as_bytes().len());
-            CHANGE_OVERHEAD + (place.len() + row) as u64
+            CHANGE_OVERHEAD + (storage_key.len() + row) as u64
         };
-        self.bytes -= self.changes.get(&place).map_or(0, size);
+        self.bytes -= self.changes.get(&storage_key).map_or(0, size);
         if change.is_new && change.row.is_none() {
-            self.changes.remove_mut(&place);
+            self.changes.remove_mut(&storage_key);
         } else {
             self.bytes += size(&change);
-            self.changes.insert_mut(place, change);
+            self.changes.insert_mut(storage_key, change);
         }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Change)> {
         self.changes
             .iter()
-            .map(|(place, change)| (&place.bytes, change))
+            .map(|(storage_key, change)| (&storage_key.bytes, change))
     }
 
     pub(super) fn range(
@@ -74,7 +76,7 @@ impl RecentWrites {
         let range = TableKey::from(start.clone())..TableKey::from(end.clone());
         self.changes
             .range(range)
-            .map(|(place, change)| (&place.bytes, change))
+            .map(|(storage_key, change)| (&storage_key.bytes, change))
     }
 }
 

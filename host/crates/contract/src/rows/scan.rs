@@ -1,4 +1,6 @@
 //! Reads rows in order, from the recent writes and the tree together.
+//!
+//! A *tree* is an immutable, ordered map on disk that holds the rows of all of a state machine's tables.
 
 use std::cmp::Ordering;
 use std::iter;
@@ -37,10 +39,10 @@ impl Rows {
             return Ok(());
         };
         // Truncating a longer bound does not change how it compares with any key.
-        let place = |key: &[u8]| table.place(&key[..key.len().min(MAX_KEY_BYTES + 1)]);
+        let storage_key = |key: &[u8]| table.storage_key(&key[..key.len().min(MAX_KEY_BYTES + 1)]);
         let (start, end) = (
-            place(range.start),
-            range.end.map_or_else(|| table.end(), place),
+            storage_key(range.start),
+            range.end.map_or_else(|| table.end(), storage_key),
         );
         self.accesses += u64::from(self.tree.is_some());
         let is_reverse = range.is_reverse;
@@ -48,11 +50,11 @@ impl Rows {
         let mut entries = self.entries(&start, &end, is_reverse);
         loop {
             let next = match entries.next().transpose()? {
-                Some((place, Some(row))) => Some((place, row)),
+                Some((storage_key, Some(row))) => Some((storage_key, row)),
                 None => None,
-                Some((place, None)) => {
-                    let gap = gaps.containing(&place);
-                    let here = gap.cloned().unwrap_or_else(|| Gap::at(place));
+                Some((storage_key, None)) => {
+                    let gap = gaps.containing(&storage_key);
+                    let here = gap.cloned().unwrap_or_else(|| Gap::at(storage_key));
                     passed = Some(passed.into_iter().fold(here, Gap::join));
                     match gap {
                         Some(gap) if is_reverse => entries = self.entries(&start, &gap.start, true),
@@ -68,7 +70,7 @@ impl Rows {
             {
                 gaps.add(gap);
             }
-            if !next.is_some_and(|(place, row)| take(key_of(&place), &row)) {
+            if !next.is_some_and(|(storage_key, row)| take(key_of(&storage_key), &row)) {
                 break;
             }
         }
@@ -125,7 +127,7 @@ impl Rows {
         self.scan(table, above, &mut |_, _| false)
     }
 
-    /// Returns the newest row or deletion at each place of a range.
+    /// Returns the newest row or deletion at each storage key of a range.
     fn entries(
         &self,
         start: &Bytes,
@@ -157,9 +159,11 @@ impl Rows {
             if order.is_le() {
                 return recent
                     .next()
-                    .map(|(place, change)| Ok((place.clone(), change.row.clone())));
+                    .map(|(storage_key, change)| Ok((storage_key.clone(), change.row.clone())));
             }
-            Some(old?.and_then(|(place, bytes)| Ok((place, bytes.map(Row::stored).transpose()?))))
+            Some(old?.and_then(|(storage_key, bytes)| {
+                Ok((storage_key, bytes.map(Row::stored).transpose()?))
+            }))
         }))
     }
 }

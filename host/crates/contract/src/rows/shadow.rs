@@ -2,6 +2,11 @@
 //!
 //! Internal tables share the tree with the visible ones, so undo, images and linked snapshots cover them. They are not
 //! part of the sums, of `store_bytes` or of plain rows. Their names start with a control character, which no guest can use.
+//!
+//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
+//! row is *dirty* if it was written after the conversion's scan had passed it. A *tree* is an immutable, ordered map on
+//! disk that holds the rows of all of a state machine's tables. A *code rollback* returns to the old plugin and keeps
+//! the current state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

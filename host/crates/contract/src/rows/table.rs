@@ -1,4 +1,7 @@
-//! Rows, and the totals of their tables.
+//! The encoding of a row, and the running totals (size, row count and checksum) of each table.
+//!
+//! All tables of a state machine share one ordered map, the *tree*. A row's *storage key* in that map is the table's id
+//! followed by the row's key. A row's *version* identifies the layout of its value, and does not count writes.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,9 @@ pub(super) struct Table {
     /// The key prefix of the table's rows in the tree. It differs between replicas.
     pub(super) id: u64,
     pub(super) bytes: u64,
+    /// The checksum: the wrapping sum of the hashes of the rows.
     pub(super) sum: u64,
+    /// The number of rows of each version.
     versions: BTreeMap<u32, u64>,
 }
 
@@ -60,7 +65,7 @@ impl Row {
             *self
                 .0
                 .first_chunk()
-                .expect("invariant: a row has a version"),
+                .expect("invariant: a stored row starts with its version"),
         )
     }
 
@@ -78,7 +83,8 @@ impl Row {
     }
 
     fn hash(&self, table: &str, key: &[u8]) -> u64 {
-        // A shadow has the sums of the table that it will replace, so that the switch reads no row.
+        // A schema change builds a replacement for a table under the same name, prefixed with a control character.
+        // Strip that prefix, so that the replacement keeps its checksum when it is renamed and no row is rehashed.
         let table = table.trim_start_matches(char::is_control);
         xxh3_64_with_seed(&self.0, xxh3_64_with_seed(key, xxh3_64(table.as_bytes())))
     }
@@ -98,13 +104,13 @@ impl Table {
         self.versions.values().sum()
     }
 
-    pub(super) fn place(&self, key: &[u8]) -> Bytes {
+    pub(super) fn storage_key(&self, key: &[u8]) -> Bytes {
         [&self.id.to_be_bytes(), key].concat().into()
     }
 
-    /// Returns the exclusive upper bound of this table's places.
+    /// Returns the exclusive upper bound of this table's storage keys.
     pub(super) fn end(&self) -> Bytes {
-        Self::new(self.id.saturating_add(1)).place(&[])
+        Self::new(self.id.saturating_add(1)).storage_key(&[])
     }
 
     pub(super) fn add(&mut self, name: &str, key: &[u8], row: &Row) -> Result<(), RowsError> {
@@ -160,8 +166,8 @@ impl TableSummary {
     }
 }
 
-pub(super) fn key_of(place: &[u8]) -> &[u8] {
-    place.get(ID_BYTES..).unwrap_or_default()
+pub(super) fn key_of(storage_key: &[u8]) -> &[u8] {
+    storage_key.get(ID_BYTES..).unwrap_or_default()
 }
 
 pub(super) fn totals_mismatch(name: &str) -> StoreError {

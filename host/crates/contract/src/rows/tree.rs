@@ -1,4 +1,4 @@
-//! The storage interface for rows. A *place* is a storage key: the big-endian table id, followed by the row's key.
+//! The storage interface for rows. A *storage key* is the big-endian table id, followed by the row's key.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -15,10 +15,10 @@ use super::error::StoreError;
 /// The buffer size for verifying a file.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// An ordered iterator over places and values. `None` is a tombstone, which still takes time to scan.
+/// An ordered iterator over storage keys and values. `None` is a tombstone, which still takes time to scan.
 pub type Entries = Box<dyn Iterator<Item = Result<(Bytes, Option<Bytes>), StoreError>>>;
 
-/// An ascending iterator over places and their new values. `None` deletes a place.
+/// An ascending iterator over storage keys and their new values. `None` deletes a storage key.
 pub type Changes<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], Option<&'b [u8]>)>;
 
 /// A factory for the trees of one process.
@@ -35,12 +35,12 @@ pub trait Store: Send + Sync + fmt::Debug {
 
 /// An ordered map on disk. Its contents are immutable, although its files may change.
 pub trait Tree: Send + Sync + fmt::Debug {
-    fn get(&self, place: &[u8]) -> Result<Option<Bytes>, StoreError>;
+    fn get(&self, storage_key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
     /// Returns the entries in `start..end`, which must not be an empty range.
     fn range(&self, start: &[u8], end: &[u8], is_reverse: bool) -> Entries;
 
-    /// Returns a new tree with `changes` applied. It may drop the places that are not `live`.
+    /// Returns a new tree with `changes` applied. It may drop the storage keys that are not `live`.
     fn with(&self, changes: Changes<'_, '_>, live: &Live) -> Result<Arc<dyn Tree>, StoreError>;
 
     /// Returns the tree's current files.
@@ -68,7 +68,7 @@ pub enum Compaction {
     Incomplete,
 }
 
-/// Describes which of a tree's places belong to existing tables.
+/// Describes which of a tree's storage keys belong to existing tables.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct Live {
     pub(super) ids: BTreeSet<u64>,
@@ -124,9 +124,9 @@ impl TreeFile {
 }
 
 impl Live {
-    /// Returns false for a place in a cleared table. That result also holds for all trees derived from this one.
-    pub fn has(&self, place: &[u8]) -> bool {
-        let id = place.first_chunk().map(|id| u64::from_be_bytes(*id));
+    /// Returns false for a storage key in a cleared table. That result also holds for all trees derived from this one.
+    pub fn has(&self, storage_key: &[u8]) -> bool {
+        let id = storage_key.first_chunk().map(|id| u64::from_be_bytes(*id));
         id.is_none_or(|id| id >= self.next_id || self.ids.contains(&id))
     }
 }

@@ -25,7 +25,7 @@ impl Type {
     /// The names of a record's fields in the order of their declaration, as far as the schema shows it.
     pub fn declared_order(&self) -> Vec<&str> {
         let mut names = Vec::from_iter(listed(&self.properties).map(|(name, _)| name.as_str()));
-        // Older nodes and SDKs sort `properties`, but they keep `required` in the declared order.
+        // Older nodes and SDKs sort `properties`, so fall back to `required`, which they keep in the declared order.
         if names.is_sorted() && !self.required.is_sorted() {
             let ranks: BTreeMap<_, _> = self.required.iter().map(String::as_str).zip(0..).collect();
             names.sort_by_key(|name| ranks.get(name).copied().unwrap_or(usize::MAX));

@@ -237,7 +237,7 @@ impl Primitive {
         match self {
             Self::Null => value.is_null(),
             Self::Boolean => value.is_boolean(),
-            // An integer beyond 64 bits is parsed as a float.
+            // Accept whole floats, because an integer beyond 64 bits is parsed as a float.
             Self::Integer => value.as_f64().is_some_and(|number| number.fract() == 0.0),
             Self::Number => value.is_number(),
             Self::String => value.is_string(),

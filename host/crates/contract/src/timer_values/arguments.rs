@@ -37,7 +37,7 @@ impl Arguments {
             let param = params.iter().find(|param| param.name == name);
             param.map(|param| &param.shape)
         })?;
-        // The last value may have used up the steps without failing.
+        // Check the work limit once more, because the last value may have exhausted it without failing.
         reader.spend(1)?;
         Some(Self {
             normal,

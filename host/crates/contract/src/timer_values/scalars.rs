@@ -96,7 +96,8 @@ pub(super) fn from_parts(seconds: &str, nanos: &str) -> Option<i128> {
     Some(i128::from(seconds.parse::<u64>().ok()?) * SECOND + nanos)
 }
 
-/// The nanoseconds since 1970 of an RFC 3339 time, which may end in `[ZONE]`. A time without an offset is no instant.
+/// Returns the nanoseconds since 1970 of an RFC 3339 time, which may end in `[ZONE]`. Returns `None` if the time has no
+/// UTC offset.
 pub(super) fn instant(text: &str) -> Option<i128> {
     let (date, time) = text.split('[').next()?.split_once(['T', 't', ' '])?;
     let (clock, offset) = time.split_at(time.find(['Z', 'z', '+', '-'])?);

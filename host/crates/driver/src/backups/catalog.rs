@@ -1,4 +1,7 @@
 //! The backups of one repository, grouped by cluster and ordered.
+//!
+//! A cluster's *lineage* identifies it in backups, and lists the clusters that it was restored from. The *directory* is
+//! the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

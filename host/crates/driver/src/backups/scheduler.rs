@@ -2,6 +2,8 @@
 //!
 //! A run takes a backup, verifies one if that is due, prunes, and records how it went. If the repository is full, it
 //! prunes first and takes the backup again.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_proto::{Index, NodeId};
 

@@ -1,6 +1,8 @@
 //! The access tokens of the cluster's clients, with their roles and scopes.
 //!
 //! The directory stores only the SHA-256 of each secret, so reading the directory reveals no usable token.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -33,7 +35,7 @@ pub enum Role {
     Deploy,
     /// Perform any operation.
     Admin,
-    /// The lowest role: metrics, health and status, but no fsm data. Only with the feature `monitor`.
+    /// The lowest role: metrics, health and status, but no fsm data. Requires the feature `monitor`.
     Monitor,
 }
 

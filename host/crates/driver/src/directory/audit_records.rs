@@ -1,4 +1,6 @@
 //! The bounded list of records in the audit trail.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The cluster's backup schedule and recent runs. Only with the feature `backups`.
+//! The cluster's backup schedule and recent runs. Requires the feature `backups`.
 //!
 //! Times are seconds since the Unix epoch.
 
@@ -83,9 +83,9 @@ pub enum BackupStep {
     Begin(NodeId),
     /// The run that began at this index has ended. Without effect if it was replaced.
     End(Index, BackupOutcome),
-    /// Like `Set`, with the seconds between two verifications. Only with the feature `verified-backups`.
+    /// Like `Set`, with the seconds between two verifications. Requires the feature `verified-backups`.
     SetVerified(BackupSchedule, u64),
-    /// Records the verification result of the run that began at this index. Only with the feature `verified-backups`.
+    /// Records the verification result of the run that began at this index. Requires the feature `verified-backups`.
     Verified(Index, Verified),
 }
 

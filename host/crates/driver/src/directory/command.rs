@@ -1,4 +1,6 @@
 //! The commands that change the directory.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeSet;
 
@@ -161,19 +163,19 @@ pub enum DirectoryCommand {
     /// Permanently records that a [feature](crate::features) is in use. All nodes as of the membership index `members`
     /// have advertised it. Idempotent.
     UseFeature { name: String, members: Index },
-    /// Like `CreateFsm`, for an fsm whose log begins right above `base`. Only with the feature `index-above`.
+    /// Like `CreateFsm`, for an fsm whose log begins right above `base`. Requires the feature `index-above`.
     CreateFsmAbove { fsm: NewFsm, base: Index },
     /// Shifts token expiry before the cluster's time is rewound from its maximum `from`, so that no token lives longer.
-    /// Repeating the command only makes tokens expire sooner. Only with the feature `clocks`.
+    /// Repeating the command only makes tokens expire sooner. Requires the feature `clocks`.
     RewindTokens { from: u64, to: u64 },
-    /// Changes the history of an fsm. Only with the feature `history`.
+    /// Changes the history of an fsm. Requires the feature `history`.
     Revise { group: GroupId, step: HistoryStep },
-    /// Changes the backup schedule, or records a run. Only with the feature `backups`.
+    /// Changes the backup schedule, or records a run. Requires the feature `backups`.
     Backups(BackupStep),
-    /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Only with the feature
+    /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Requires the feature
     /// `restores`.
     CreateFsmForRestore { fsm: NewFsm, base: Index },
-    /// Like `CreateFsmAbove` or `CreateFsmForRestore`, for an fsm with a number of replicas. Only with the feature
+    /// Like `CreateFsmAbove` or `CreateFsmForRestore`, for an fsm placed by replica count. Requires the feature
     /// `placement`.
     CreatePlacedFsm {
         fsm: NewFsm,
@@ -181,15 +183,15 @@ pub enum DirectoryCommand {
         base: Index,
         for_restore: bool,
     },
-    /// Changes replica placement. Only with the feature `placement`.
+    /// Changes replica placement. Requires the feature `placement`.
     Placement(PlacementStep),
-    /// Changes a link. Only with the feature `messages`.
+    /// Changes a link. Requires the feature `messages`.
     Links(LinkStep),
-    /// Advances an operation. Only with the feature `operations`.
+    /// Advances an operation. Requires the feature `operations`.
     Operation(OperationStep),
-    /// Changes tenant ids or measured storage. Only with the feature `operations`.
+    /// Changes tenant ids or measured storage. Requires the feature `operations`.
     Ownership(OwnershipStep),
-    /// Advances a recovery. Only with the feature `operations`.
+    /// Advances a recovery. Requires the feature `operations`.
     Recovery(RecoveryStep),
 }
 

@@ -1,4 +1,7 @@
 //! The directory's record of an fsm: its settings, placement and members.
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine. The *directory* is the
+//! cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeSet;
 
@@ -124,7 +127,7 @@ pub enum Placement {
     All,
     /// On these nodes, ascending.
     Nodes(Vec<NodeId>),
-    /// On nodes that the cluster chooses. Only with the feature `placement`.
+    /// On nodes that the cluster chooses. Requires the feature `placement`.
     Replicas(ReplicaSet),
 }
 

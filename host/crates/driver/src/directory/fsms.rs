@@ -1,4 +1,6 @@
 //! All fsms of the directory, by name and by group.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -119,7 +121,7 @@ impl Fsms {
     ) -> CommandResult {
         let unknown = Refusal::UnknownGroup { group: group.0 };
         let fsm = self.of_mut(group).ok_or(unknown)?;
-        // A deposed leader may be late with its report.
+        // Ignore an outdated report, which a deposed leader may send late.
         if fsm
             .members
             .as_ref()

@@ -2,6 +2,10 @@
 //!
 //! Each change is an entry in the fsm's own log, so the directory records it both before it is proposed and afterwards.
 //! The group's next leader resolves a change that was left pending.
+//!
+//! *Probation* is the period after an upgrade in which failures trigger an automatic rollback. A *revision* is an
+//! upgrade, restore or rollback in an fsm's history. The *directory* is the cluster's replicated metadata, kept by Raft
+//! group 0.
 
 use std::fmt;
 
@@ -44,7 +48,7 @@ pub enum Author {
 pub enum RevisionKind {
     Upgrade,
     Restore,
-    /// The old code with the present state.
+    /// The old code with the current state.
     RollbackCode,
     /// The old code, with the later commands replayed on the old state.
     RollbackReplay,

@@ -2,6 +2,9 @@
 //!
 //! The node that receives the request parses these values. The directory stores them unchecked, so a later release may
 //! change the parsing rules.
+//!
+//! A *hook* is a webhook: an HTTP endpoint to which an fsm sends messages. The *directory* is the cluster's replicated
+//! metadata, kept by Raft group 0.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::collections::BTreeSet;

@@ -1,4 +1,6 @@
 //! Creates, retires and deletes fsms.
+//!
+//! To *retire* an fsm is to record its removal in its own log, before its replicas are deleted.
 
 use coracle_proto::{GroupId, Index};
 

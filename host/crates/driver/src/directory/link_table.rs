@@ -1,4 +1,8 @@
 //! All links of the directory, by either of their ends, and the hosts that hooks may reach.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
+//! increases each time it is set up again, so that stale traffic can be ignored. The *directory* is the cluster's
+//! replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,8 @@
 //! Linking and unlinking: which fsm may send to which, or to which hook (docs/internals/design-messages.md).
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
+//! increases each time it is set up again, so that stale traffic can be ignored. A *route* is the cluster directory's
+//! record of a link. A *held* link is paused until an operator resumes it.
 
 use coracle_contract::{MAX_LINK_NAME_BYTES, is_link_name};
 use coracle_proto::{GroupId, Index};

@@ -1,4 +1,6 @@
 //! The list of nodes and how it changes.
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +96,7 @@ impl ClusterMembers {
         if let Some((id, _)) = known {
             return Ok(id.0.to_le_bytes().to_vec());
         }
-        // Before the founders are registered, the new id would collide with one of theirs.
+        // Refuse until the initial nodes are registered, because the new id would collide with one of theirs.
         if self.nodes.is_empty() {
             return Err(Refusal::NotFounded);
         }

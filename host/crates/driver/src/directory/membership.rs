@@ -91,7 +91,7 @@ impl<'a> Membership<'a> {
         let known = self.members.nodes.get(&node);
         let replaces = known.and_then(|known| known.replaces);
         let reply = self.members.complete_staging(index, node, expected)?;
-        // Fsms may have been placed on the old node since the replacement began.
+        // Add the node to any fsms that were placed on the old node since the replacement began.
         if let Some(old) = replaces {
             self.add_to_placements(old, node);
         }

@@ -1,4 +1,6 @@
 //! The directory's record of a node: its role and addresses.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_proto::{DEFAULT_PRIORITY, NodeId};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,7 @@
 //! The directory as the coordinator of [operations](crate::operations): its records, and their lookup.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 mod begin;
 mod halted;
@@ -62,7 +65,7 @@ impl Operations {
             return self.active.insert(operation.id, operation);
         }
         for group in operation.groups().chain(operation.halted_groups()) {
-            // An abandoned member may belong to another operation by now.
+            // Release only this operation's locks: an abandoned member may belong to another operation by now.
             if self
                 .locks
                 .get(&group)
@@ -81,7 +84,7 @@ impl Operations {
         );
         if let OperationKind::Restore { states, .. } = &mut operation.kind {
             for state in states {
-                // These can be large, and are no part of the outcome.
+                // Clear these fields, which can be large and are not needed to report the outcome.
                 state.ordered_hooks.clear();
                 if let RestoreTarget::New { fsm, .. } = &mut state.target {
                     fsm.config.clear();

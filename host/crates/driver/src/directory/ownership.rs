@@ -1,4 +1,6 @@
 //! The stored form of tenant ids and measured storage, and the commands that change them.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,9 @@
 //!
 //! An uploaded plugin may never be used, so only the newest unused plugins are kept. A tenant that uploads many loses
 //! its own before those of other tenants.
+//!
+//! A *revision* is an upgrade, restore or rollback in an fsm's history. The *directory* is the cluster's replicated
+//! metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

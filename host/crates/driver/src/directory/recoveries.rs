@@ -1,4 +1,7 @@
-//! The directory's record of [recoveries](crate::recovery). Only with the feature `operations`.
+//! The directory's record of [recoveries](crate::recovery). Requires the feature `operations`.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*. The *directory*
+//! is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! Why the directory refuses a command.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_contract::Digest;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Fsms with a number of replicas, and the rules for that number (docs/operators/placement.md).
+//! Fsms placed by replica count, and the rules for that count (docs/operators/placement.md).
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -42,7 +42,7 @@ pub enum MoveReason {
     Zone,
     /// The replica's node has more load than another.
     Balance,
-    /// The replica's node is out of disk space or memory. Only with the feature `progress`.
+    /// The replica's node is out of disk space or memory. Requires the feature `progress`.
     Full,
 }
 
@@ -256,7 +256,8 @@ impl<'a> Placer<'a> {
 
     pub(super) fn set_replicas(&mut self, group: GroupId, set: ReplicaSet) {
         let fsm = self.fsms.of_mut(group);
-        fsm.expect("invariant: the fsm was looked up").placement = Placement::Replicas(set);
+        fsm.expect("invariant: the fsm was found by an earlier lookup")
+            .placement = Placement::Replicas(set);
     }
 
     pub(super) fn place(&mut self, name: String, placement: Placement) -> CommandResult {
@@ -280,7 +281,7 @@ impl<'a> Placer<'a> {
         Ok(Vec::new())
     }
 
-    /// Keeps the steward of the source from adding the removed nodes to the group again.
+    /// Keeps the reconciler of the source from adding the removed nodes to the group again.
     pub(super) fn vacate_removed_nodes(&mut self, group: GroupId, source: NodeId) {
         if let Some(Placement::Replicas(set)) =
             self.fsms.of_mut(group).map(|fsm| &mut fsm.placement)

@@ -1,4 +1,7 @@
 //! Adjusts tokens, tickets, histories and replaced hook secrets when the cluster's time is rewound.
+//!
+//! A *hook* is a webhook: an HTTP endpoint to which an fsm sends messages. A *rewind* is an operator's request to set
+//! the replicated time back after a clock error.
 
 use super::state::{CommandResult, DirectoryState};
 use crate::features::Feature;

@@ -1,4 +1,6 @@
 //! The state of the directory: the desired fsms, plugins and nodes.
+//!
+//! A *revision* is an upgrade, restore or rollback in an fsm's history.
 
 use std::collections::{BTreeMap, BTreeSet};
 

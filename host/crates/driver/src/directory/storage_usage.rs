@@ -3,6 +3,10 @@
 //!
 //! Such storage leaves less quota for new fsms, links and limits. It does not stop an upgrade, nor the creation of
 //! the fsms and links of a restore, because existing data must remain usable.
+//!
+//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*. A
+//! *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A *route* is the cluster
+//! directory's record of a link. A *held* link is paused until an operator resumes it.
 
 use std::collections::BTreeMap;
 
@@ -260,7 +264,7 @@ impl<'a> StorageRecorder<'a> {
         Self { state }
     }
 
-    /// Adds the queues of a saved state to the usage. The present queues stay counted, because the restore may abort.
+    /// Adds the queues of a saved state to the usage. The current queues stay counted, because the restore may abort.
     pub(super) fn reserve_queues(
         &mut self,
         index: Index,

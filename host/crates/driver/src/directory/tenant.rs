@@ -2,6 +2,8 @@
 //!
 //! The fsm `shop/orders` belongs to the tenant `shop`. A name without a slash belongs to `default`, which always
 //! exists.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -42,10 +44,10 @@ pub enum Quota {
     Weight,
     /// The number of open connections per node that use the tenant's tokens.
     Connections,
-    /// The sum of all fsms' `store_bytes` limits, since an upgrade may add tables to any. Only with the feature
+    /// The sum of all fsms' `store_bytes` limits, since an upgrade may add tables to any. Requires the feature
     /// `store`.
     StoreBytes,
-    /// The total capacity of the tenant's link queues. Only with the feature `messages`.
+    /// The total capacity of the tenant's link queues. Requires the feature `messages`.
     MessageBytes,
 }
 

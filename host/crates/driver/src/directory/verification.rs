@@ -1,4 +1,7 @@
-//! The cluster's lineage and backup verification status. Only with the feature `verified-backups`.
+//! The cluster's lineage and backup verification status. Requires the feature `verified-backups`.
+//!
+//! A cluster's *lineage* identifies it in backups, and lists the clusters that it was restored from. The *directory* is
+//! the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};

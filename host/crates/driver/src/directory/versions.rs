@@ -2,6 +2,8 @@
 //!
 //! Each version appends fields, which encode as zeros while empty. An older format is therefore the current one without
 //! its trailing bytes. No other module handles older versions.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,7 @@
 //! Schedules a leader's comparisons of outcome chains, and the checkpoints that repair outvoted replicas.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -129,7 +132,7 @@ impl Comparison {
         let before = std::mem::replace(&mut self.applied, own.applied);
         let index = match own.quarantine() {
             Some(quarantine) => quarantine.ruling.index,
-            // Chain heads at multiples of `CHAIN_INTERVAL` are retained for longer.
+            // Prefer a multiple of `CHAIN_INTERVAL`, because replicas retain those chain heads for longer.
             None if own.applied > before + CHAIN_INTERVAL => {
                 before.next_multiple_of(CHAIN_INTERVAL)
             }

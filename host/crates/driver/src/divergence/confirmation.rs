@@ -1,4 +1,7 @@
 //! Decides whether the replicas of an fsm agree with a snapshot that is about to be backed up.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence.
 
 use coracle_contract::Digest;
 use coracle_proto::quorum::majority;

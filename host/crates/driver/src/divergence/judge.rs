@@ -1,4 +1,7 @@
 //! Decides which outcome chain is authoritative: that of a majority of the voters, or the one that an operator trusts.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence.
 
 use coracle_contract::Digest;
 use coracle_proto::quorum::majority;

@@ -13,6 +13,9 @@
 //!
 //! None of this is in the log, and messages may be lost or late. So a verdict names the head that it is about, a
 //! replica with another head ignores it, and the next comparison makes up for what is missing.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence.
 
 mod comparisons;
 mod confirmation;

@@ -1,4 +1,6 @@
 //! The events that a worker has published, for any number of readers on other threads.
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -2,6 +2,10 @@
 //!
 //! Replicated state changes only when an entry completes, although the live instance may be dropped earlier. An
 //! interrupted entry can therefore be applied again.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. The *host state* is the timers, events and links that the host keeps for an fsm. A
+//! *worker* applies one group's committed entries to its state machine. A *guest* is a running instance of a plugin.
 
 mod skipping;
 
@@ -568,7 +572,8 @@ impl Applier {
             .schema()
             .is_some_and(|schema| schema.tables.is_none());
         if conclusion.saved.is_some() && fills && self.row_monitor.migration().is_some() {
-            // Each start from this entry's snapshot would fill the plugin's indexes again.
+            // Request a checkpoint soon. Otherwise each start from this entry's snapshot would build the plugin's
+            // indexes again.
             self.snapshots.make_urgent();
         }
         self.replicated.mark_used();

@@ -1,4 +1,7 @@
 //! Creates the first instance of a history: by `init`, from a portable snapshot, or from an image.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
+//! serialized by the plugin itself.
 
 use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{GroupId, Index};

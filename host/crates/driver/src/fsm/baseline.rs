@@ -1,4 +1,7 @@
 //! Tracks the last saved image, so that the next save hashes and writes only the changed pages.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *layer* is a snapshot file that may hold
+//! only the changes since the file below it.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -122,7 +122,7 @@ impl BatchExecution<'_> {
             return Ok(());
         }
         for &ordinal in &self.succeeded {
-            // The output was recorded when the command first ran.
+            // Discard the output, which was recorded when the command first ran.
             if let Err(failure) = self.guest.call(self.environment, self.batch, &[ordinal])? {
                 let class = failure.class;
                 return Err(StopReason::Host(format!(

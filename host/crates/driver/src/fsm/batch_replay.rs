@@ -3,6 +3,8 @@
 //! The commands of a call share one random stream, and the host cannot see where each command's draws end. The other
 //! plugin therefore first gets the identical call. If it behaves differently, a fork of the original plugin measures
 //! each command's draws, and the other plugin runs the commands one at a time.
+//!
+//! A *fork* is a copy-on-write instance created from a memory image.
 
 use std::collections::BTreeMap;
 

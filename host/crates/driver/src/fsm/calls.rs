@@ -1,4 +1,8 @@
 //! The entries that call a machine's commands: batches, timers, and the receipts of its messages.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. A *verdict* is the replicated result of a command: its outcome, or the reason why it
+//! did not run. The *host state* is the timers, events and links that the host keeps for an fsm.
 
 use coracle_contract::Environment;
 use coracle_contract::rows::Rows;
@@ -209,7 +213,7 @@ impl CallApplier<'_> {
         self.totals.fuel_of_failed += effects.fuel_of_failed;
         self.totals.fuel_of_undone += wasted;
         self.totals.undone += effects.undone.len() as u64;
-        // A restart replays the undone calls too.
+        // Count the undone calls toward the next checkpoint, because a restart replays them too.
         self.snapshots.count_fuel(wasted);
         *self.changes = std::mem::take(&mut effects.changes);
         let link = self.replicated.record_changes(environment, self.changes);

@@ -1,4 +1,10 @@
-//! The outcome chain: one digest that two replicas at the same index can compare.
+//! The *outcome chain*: a running hash over the results of all applied entries.
+//!
+//! Its value after an entry is the *head*. Two replicas that have different heads at the same index have diverged.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *verdict* is the replicated result of a
+//! command: its outcome, or the reason why it did not run. An engine *epoch* is a numbered, immutable set of rules for
+//! running plugins, under which old logs replay identically.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,7 @@
 //! Keeps the recent heads of a replica's outcome chain, for comparisons with other replicas.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. An *image* is a memory snapshot of a plugin instance between two calls.
 
 use std::collections::VecDeque;
 

@@ -4,6 +4,10 @@
 //!
 //! An imaged fsm takes an image and keeps its instance. A logical fsm, or one that changes its plugin, writes a
 //! portable snapshot and starts a new instance from it.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A plugin or fsm is *imaged* if the host can
+//! take memory images of it, and *logical* otherwise. A *portable snapshot* is the state as serialized by the plugin
+//! itself. A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade.
 
 mod refusals;
 mod restore;
@@ -78,7 +82,8 @@ impl Checkpoint<'_> {
     ) -> Result<Conclusion, StopReason> {
         let conclusion = self.conclude(tried.map(Conclusion::from))?;
         if conclusion.saved.is_none() {
-            // Replaying this entry needs the upload, which expires soon. A checkpoint makes the replay unnecessary.
+            // Request a checkpoint soon, so that this entry is not replayed. A replay needs the upload, which will
+            // expire.
             self.snapshots.make_urgent();
         }
         Ok(conclusion)

@@ -1,4 +1,6 @@
 //! Measures a command's memory use on a fork, without writing to the log.
+//!
+//! A *fork* is a copy-on-write instance created from a memory image.
 
 use coracle_contract::{Limits, Origin, write_commands};
 use coracle_proto::GroupId;

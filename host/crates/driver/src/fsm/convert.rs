@@ -1,6 +1,9 @@
 //! Converts an image into a portable snapshot, using the image's own plugin.
 //!
 //! One node does this before anything enters a log, so the result need not be deterministic.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
+//! serialized by the plugin itself.
 
 use coracle_contract::{Digest, Explanation, Machines};
 

@@ -1,4 +1,6 @@
 //! Diagnostics that explain why a timer became dormant. They are not replicated.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried.
 
 use coracle_contract::Explanation;
 

@@ -2,6 +2,9 @@
 //!
 //! A call never changes the host directly. Its [`Output`] takes effect only when added to the entry's [`Effects`], and
 //! is discarded when the call is replayed.
+//!
+//! The *host state* is the timers, events and links that the host keeps for an fsm. *Fuel* is a deterministic measure
+//! of the instructions that a plugin executes.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,8 @@
 //! Runs one entry's calls into a machine with methods, and keeps or undoes each call.
 //!
 //! To undo a call, the instance is rebuilt from an image and the calls kept since that image.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls.
 
 use coracle_contract::{
     Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned, timer_values,
@@ -137,7 +139,7 @@ impl<'a> EntryExecutor<'a> {
         };
         rebuilt.map_err(|error| error.unexpected(index - 1))?;
         for call in &self.kept {
-            // The output was recorded when the call first ran.
+            // Discard the output, which was recorded when the call first ran.
             if let Err(failure) = self.guest.call_methods(self.environment, call)? {
                 let class = failure.class;
                 return Err(StopReason::Host(format!(

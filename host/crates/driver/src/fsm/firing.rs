@@ -2,6 +2,8 @@
 //!
 //! The work per entry is limited, so that later commands do not wait long. A timer set within the entry fires in the
 //! same entry only if it is overdue.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried.
 
 use bytes::Bytes;
 use coracle_contract::{

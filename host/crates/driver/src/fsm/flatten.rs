@@ -2,6 +2,9 @@
 //!
 //! An *extent* is a fixed range of page numbers, in the block format of a snapshot file. A local change affects only
 //! one extent, so backups can share the others.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *layer* is a snapshot file that may hold
+//! only the changes since the file below it.
 
 use coracle_contract::{Fault, PAGE_BYTES, Page, Pages as _};
 

@@ -1,6 +1,8 @@
-//! What an fsm refuses while an operation has frozen it.
+//! Refuses log entries while an fsm is *frozen*: paused between the prepare and the commit or abort of a two-phase
+//! operation, such as a restore. This is unrelated to freezing an instance into a memory image.
 //!
-//! That includes checkpoints. No snapshot is therefore frozen, and every replica that commits a restore has staged it.
+//! Checkpoints are refused too. No snapshot therefore contains a frozen fsm, and every replica that commits a restore
+//! has itself loaded the restored state in the prepare step.
 
 use coracle_proto::Index;
 

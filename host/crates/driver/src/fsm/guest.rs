@@ -3,6 +3,10 @@
 //! An instance's *history* is a base plus the calls that have succeeded since. A rebuild replays that history, from the
 //! newest image if the fsm is imaged. Images are exact, so each replica chooses when to take one (a *freeze*). A freeze
 //! copies every modified page, whereas a failed call replays the entries since the last freeze.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A plugin or fsm is *imaged* if the host can
+//! take memory images of it, and *logical* otherwise. A *portable snapshot* is the state as serialized by the plugin
+//! itself. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 use std::sync::Arc;
 
@@ -135,7 +139,7 @@ impl Guest {
     pub(super) fn replace_rows(&mut self, index: Index, rows: Rows) -> Result<(), StopReason> {
         self.require_live("migrate")?.replace_rows(rows.clone())?;
         self.replaced_rows = Some((index, rows));
-        // Rehearsals start from the newest image, and should find the new rows there.
+        // Take an image soon, because dry runs start from the newest image and need the new rows.
         self.unfrozen.is_urgent = true;
         Ok(())
     }
@@ -221,7 +225,7 @@ impl Guest {
 
     /// Starts a new history from `base`. On failure, the old history remains.
     pub(super) fn begin(&mut self, base: Base) -> Result<StartKind, StepError> {
-        // Two instances at once would need twice the memory.
+        // Drop the live instance first, because two instances would need twice the memory.
         self.discard();
         let (instance, made) = self.first_instance(&base)?;
         self.call_records.clear();
@@ -270,7 +274,7 @@ impl Guest {
     }
 
     fn set_live(&mut self, mut instance: Instance) {
-        // The replayed calls' fuel was counted when they first ran.
+        // Discard the fuel of the replayed calls, which was counted when they first ran.
         instance.take_fuel();
         self.mode = match instance.is_imaged() {
             true => Mode::Imaged,
@@ -491,7 +495,7 @@ impl Guest {
             return Err(StopReason::Host("there is no live instance to save".into()).into());
         };
         if base.spec.epoch == spec.epoch {
-            // Saving may succeed only under the new limits.
+            // Apply the new limits first, because the state may be too large to save under the old limits.
             live.set_limits(&spec.limits);
         }
         live.set_silent(self.output_mark.repeats(environment.index, 0));
@@ -548,12 +552,12 @@ impl Guest {
         let Some(mut rows) = self.rows().cloned() else {
             return Ok(true);
         };
-        // The row monitor reports damage, and a lack of space only postpones the compaction.
+        // Ignore the error: the row monitor reports damage, and a lack of space only postpones the compaction.
         if rows.compact().is_err() {
             return Ok(false);
         }
         self.require_live("compact")?.replace_rows(rows)?;
-        // The previous image would keep the old files, and an undo would return to them.
+        // Drop the previous image. It would keep the old files, and an undo would return to them.
         self.frozen = None;
         self.freeze().map(|_| true)
     }

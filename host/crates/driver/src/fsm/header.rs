@@ -1,4 +1,9 @@
 //! The header of a snapshot file, which holds the group's metadata.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. An *image* is a memory snapshot of a plugin instance between two calls. A *portable
+//! snapshot* is the state as serialized by the plugin itself. A *layer* is a snapshot file that may hold only the
+//! changes since the file below it.
 
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, Environment, MachineSpec};
@@ -97,7 +102,7 @@ impl SnapshotHeader {
             (Some(image), None) => postcard::to_extend(&(self, image), begin(IMAGE_FORMAT)),
             (None, None) => postcard::to_extend(self, begin(LOGICAL_FORMAT)),
         };
-        encoded.expect("invariant: plain data encodes")
+        encoded.expect("invariant: serializing to memory cannot fail")
     }
 
     /// Returns true if the file contains a portable snapshot.

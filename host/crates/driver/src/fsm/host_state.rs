@@ -1,6 +1,11 @@
 //! The timers, events and links that the host keeps for a machine with methods.
 //!
 //! This state is replicated and survives upgrades. A command's effects are applied to it only on success.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. An fsm's *mark*
+//! records its progress in its last two-phase operation. The *outcome chain* is a running hash of the results of
+//! applied entries; replicas compare its latest value, the *head*, to detect divergence. A *link* is a queue of
+//! messages from an fsm to another fsm or to a webhook (a *hook*).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -438,7 +443,7 @@ impl HostState {
     /// Replaces the timers with those of a restored state. Events belong to the log, so they are reset instead.
     pub(super) fn replace(&mut self, index: Index, saved: Option<Self>) {
         self.timers = saved.map(|state| state.timers).unwrap_or_default();
-        // A saved membership call describes another time or another group.
+        // Cancel any saved membership call, which describes another time or another group.
         self.timers.cancel_method(ON_MEMBERS, false);
         self.timers.revive();
         self.events.reset(index);

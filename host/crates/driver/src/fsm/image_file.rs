@@ -4,6 +4,8 @@
 //! pages:   blocks, each  n u8 | n x page number u32 | len u32 | the n pages as one block of LZ4    little-endian
 //! digest:  sha256(len u64 | outline | for each page that is not all zeros: number u32 | sha256 of the page)
 //! ```
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

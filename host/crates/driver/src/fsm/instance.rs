@@ -1,4 +1,7 @@
 //! An instance of the guest and its place in the log. No other module calls a [`Machine`].
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
+//! serialized by the plugin itself. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 use std::sync::Arc;
 

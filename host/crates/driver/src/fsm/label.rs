@@ -6,6 +6,8 @@
 //!
 //! It is the first record of the sessions. Nodes of 944e5cb read that record, which changes nothing, and pass over the
 //! rest. So a file that has a label needs no feature, and restores in that release too.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb.
 
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +44,8 @@ impl Label {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(RECORD_PREFIX, VERSION, self)).expect("invariant: plain data encodes")
+        postcard::to_stdvec(&(RECORD_PREFIX, VERSION, self))
+            .expect("invariant: serializing to memory cannot fail")
     }
 
     /// Decodes a label, or returns `None` for any other record.

@@ -1,4 +1,7 @@
 //! Records one replica's calls, so that a replica with another plugin can replay them with the same random numbers.
+//!
+//! A *verdict* is the replicated result of a command: its outcome, or the reason why it did not run. A command's
+//! *ordinal* is its position in its log entry.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

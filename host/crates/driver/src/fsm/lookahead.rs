@@ -3,6 +3,8 @@
 //! An operator skips an entry that blocks the fsm by appending a `Skip` entry to the same log. Each replica scans the
 //! committed entries before applying them, so that all skip the same entries. A replica that has already applied the
 //! entry rebuilds from its newest snapshot. An fsm that is being removed skips all remaining entries.
+//!
+//! To *retire* an fsm is to record its removal in its own log, before its replicas are deleted.
 
 use std::collections::BTreeSet;
 

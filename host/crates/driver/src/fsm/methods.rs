@@ -3,6 +3,8 @@
 //! All commands first run in one call. If a command must be undone, the whole call is undone. The earlier commands then
 //! run again, and the later ones run in calls of 1, 2, 4, ... commands, because refusals tend to cluster. The sequence
 //! of calls depends only on the outcomes, so it is identical on all replicas.
+//!
+//! A *verdict* is the replicated result of a command: its outcome, or the reason why it did not run.
 
 use coracle_contract::{Ending, Environment, Limits, Returned};
 

@@ -1,4 +1,6 @@
 //! Applies the entries of an online schema change, and converts the rows for the snapshot of a switch.
+//!
+//! A schema change converts rows into hidden *shadow* tables, which replace the visible tables in an atomic *switch*.
 
 use coracle_contract::migration::{self, MigrationError, MigrationStatus, Operation, Target};
 use coracle_contract::rows::Rows;
@@ -9,7 +11,7 @@ use super::chain::ChainLink;
 use super::guest::Guest;
 use super::options::CHUNK_BYTES;
 use super::replicated::ReplicatedState;
-use super::round_trip::Dropping;
+use super::round_trip::FieldFilter;
 use super::runs::EntryResult;
 use super::snapshots::Snapshots;
 use super::status::Mode;
@@ -97,7 +99,7 @@ impl MigrationApplier<'_> {
 
     fn abort(&mut self, rows: &mut Rows, reason: &str) {
         migration::abort(rows, reason);
-        // After a checkpoint, no replica needs the target plugin or repeats the steps.
+        // Request a checkpoint soon, after which no replica needs the target plugin or repeats the steps.
         self.snapshots.make_urgent();
     }
 
@@ -168,7 +170,7 @@ impl MigrationApplier<'_> {
             StateBuffer::default(),
         );
         let dropped = Vec::from_iter(operation.dropped_fields.iter().cloned().map(Field));
-        let mut writer = Dropping::new(&dropped, &mut state);
+        let mut writer = FieldFilter::new(&dropped, &mut state);
         self.guest.write_state(environment, spec, &mut writer)?;
         writer.end()?;
         let restore = |spec: &MachineSpec, source: &mut dyn Source| {

@@ -15,6 +15,8 @@
 //! For a batch of commands, `ReplicatedState` makes a plan, `Guest` makes the calls and returns their effects, and
 //! `ReplicatedState` records those effects. A call that is replayed for a rebuild or a reader discards its output. The
 //! modules have no import cycles, and only `instance` calls a machine (`xtask/tests/house/imports.rs`).
+//!
+//! A *query instance* is a copy of the live instance that answers queries and replays the log to stay current.
 
 mod applier;
 mod base;

@@ -1,6 +1,10 @@
 //! A worker's dependencies, options and limits.
 //!
 //! Constants marked "part of the semantics" affect outcomes, so they must be identical on all nodes.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take
+//! a memory image of it. A *worker* applies one group's committed entries to its state machine.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Collects a worker's reports and matches waiters to entries. A waiter may arrive before or after its entry.
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 use std::collections::{BTreeMap, VecDeque};
 

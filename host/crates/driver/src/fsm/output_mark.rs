@@ -1,4 +1,6 @@
 //! Suppresses a guest's log output for replayed commands, so that only the first call shows it.
+//!
+//! A command's *ordinal* is its position in its log entry.
 
 use coracle_proto::Index;
 

@@ -1,4 +1,7 @@
 //! Applies the entries of an [operation](crate::operations) at one of its members.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. An fsm's *mark* records its progress in its last two-phase operation.
 
 use std::collections::BTreeMap;
 
@@ -152,7 +155,7 @@ impl Participant<'_> {
                     .map_err(|error| error.unexpected(index))?;
                 parts.snapshots.reset_backlog();
                 if staged.fills_indexes {
-                    // Each start from this snapshot would build the indexes again.
+                    // Request a checkpoint soon. Otherwise each start from this snapshot would build the indexes again.
                     parts.snapshots.make_urgent();
                 }
                 *self.staged = None;
@@ -190,7 +193,7 @@ impl Participant<'_> {
         self.set_mark(mark.id, MarkState::Aborted);
         *self.staged = None;
         if mark.is_frozen() {
-            // Replicas need the upload until a checkpoint covers the preparation.
+            // Request a checkpoint soon, because replicas need the upload until a checkpoint covers the preparation.
             self.parts.snapshots.make_urgent();
         }
         if let Some((host_state, limits)) = self.parts.replicated.host_state_with_limits() {

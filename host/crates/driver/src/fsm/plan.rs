@@ -1,4 +1,7 @@
 //! Decides which commands of a batch run, and the verdicts of the others, from the replicated state alone.
+//!
+//! A *verdict* is the replicated result of a command: its outcome, or the reason why it did not run. A command's
+//! *ordinal* is its position in its log entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

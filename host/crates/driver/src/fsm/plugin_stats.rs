@@ -1,6 +1,9 @@
 //! Statistics of the running plugin, for probations and histories. They never affect an outcome.
 //!
 //! Snapshots carry the counts in a record that older releases ignore, like the [label](super::label).
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. *Probation* is the
+//! period after an upgrade in which failures trigger an automatic rollback.
 
 use std::collections::BTreeSet;
 
@@ -94,8 +97,10 @@ impl PluginStats {
     }
 
     pub(super) fn encode(&self) -> Option<Vec<u8>> {
-        self.is_complete
-            .then(|| postcard::to_stdvec(&(PREFIX, self)).expect("invariant: plain data encodes"))
+        self.is_complete.then(|| {
+            postcard::to_stdvec(&(PREFIX, self))
+                .expect("invariant: serializing to memory cannot fail")
+        })
     }
 
     /// Returns `None` for any other record.

@@ -1,4 +1,8 @@
 //! Decides how a verdict on the outcome chain changes a worker's [quarantine](crate::divergence::Quarantine).
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. A replica is *quarantined*, and applies no entries, while its results are in dispute
+//! with other replicas.
 
 use crate::divergence::{ChainReport, ChainVerdict, Finding, Quarantine};
 

@@ -6,6 +6,10 @@
 //!
 //! Even a read-only query changes memory, which can affect later commands, for example through the order of a Go map.
 //! An imaged query instance therefore undoes its queries before it replays the next entry.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *fork* is a copy-on-write instance created
+//! from a memory image. A plugin or fsm is *imaged* if the host can take memory images of it, and *logical* otherwise.
+//! A *verdict* is the replicated result of a command: its outcome, or the reason why it did not run.
 
 use std::sync::Arc;
 
@@ -182,7 +186,7 @@ impl Reader {
                 }
                 self.lost = true;
                 self.status.failed_queries += 1;
-                // A high limit must not make every trap expensive.
+                // Cap the charge, so that a high fuel limit does not make every trap expensive.
                 let limit = query_instance.base.spec.limits.query_fuel;
                 self.status.fuel += match class {
                     FailureClass::Fuel => limit,

@@ -3,6 +3,8 @@
 //! The store merges only after flushes, which a lightly used fsm rarely has, so the worker requests a compaction when
 //! its tables have shrunk. The old files stay until newer snapshots replace those that link them. Sleep is postponed
 //! meanwhile, because an fsm wakes up with the files of its newest snapshot.
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 use coracle_contract::rows::{Compaction, Rows};
 use coracle_proto::Index;

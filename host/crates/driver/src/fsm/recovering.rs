@@ -1,4 +1,7 @@
 //! Applies the entries that a [recovery](crate::recovery) has forced into the log.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*. A *held* link is
+//! paused until an operator resumes it.
 
 use coracle_contract::Environment;
 use coracle_proto::{Configuration, Index, LogId};

@@ -1,6 +1,11 @@
 //! The host's state that is identical on all replicas at a given index, excluding the guest's own state.
 //!
 //! It depends only on the log and the effects of calls. Snapshots save and install it as one value.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. An *image* is a memory snapshot of a plugin instance between two calls. A *host entry*
+//! is a log entry that carries no client commands, such as a checkpoint or an upgrade. A *guest* is a running instance
+//! of a plugin.
 
 use std::collections::BTreeMap;
 

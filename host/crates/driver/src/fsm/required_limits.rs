@@ -1,4 +1,6 @@
 //! The resources that an fsm needs, as measured on a fork by one node. They never affect an outcome.
+//!
+//! A *fork* is a copy-on-write instance created from a memory image.
 
 use coracle_contract::Limits;
 

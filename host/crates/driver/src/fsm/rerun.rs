@@ -3,6 +3,9 @@
 //! The original plugin determines which commands were acknowledged. The other plugin runs exactly those, without keys
 //! and sessions. With them, a refusal could cut off the rest of a run, or both a failed attempt and its retry could be
 //! applied.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
+//! serialized by the plugin itself. A *run* is a series of consecutive commands of one client session.
 
 use std::sync::Arc;
 
@@ -298,7 +301,7 @@ impl Rerun {
         match self.saved {
             Some(saved) => Ok(saved),
             None => {
-                // A failed attempt to save leaves no instance.
+                // Rebuild the instance, in case a failed attempt to save has dropped it.
                 self.other.applier().rebuild_instance()?;
                 self.other.save()
             }

@@ -1,5 +1,7 @@
 //! Tracks the totals of an fsm's rows, the cost of accessing them, and the integrity of their files. Nothing here is
 //! replicated.
+//!
+//! The *catalog* is a stored table that describes the keys, row types and indexes of the other tables.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Cuts off and answers the runs of an entry. A *run* is a series of consecutive commands of one session.
+//!
+//! A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade. A *verdict* is
+//! the replicated result of a command: its outcome, or the reason why it did not run.
 
 use std::ops::Range;
 

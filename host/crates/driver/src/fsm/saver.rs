@@ -2,6 +2,10 @@
 //!
 //! A file contains only the pages changed since the previous file, as long as all layers together have at most twice
 //! the pages of the image.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
+//! serialized by the plugin itself. A *layer* is a snapshot file that may hold only the changes since the file below
+//! it. A *worker* applies one group's committed entries to its state machine.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};

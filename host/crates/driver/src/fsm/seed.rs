@@ -1,4 +1,6 @@
 //! Writes the initial snapshots of a cluster that is created from a backup, and verifies backed-up states.
+//!
+//! A *held* link is paused until an operator resumes it.
 
 use coracle_contract::{Environment, Limits, MachineSpec, Machines};
 use coracle_proto::{Configuration, GroupId, LogId};

@@ -1,4 +1,7 @@
 //! Checks the messages that one entry sends against the fsm's links and their free queue space.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*).
 
 use std::collections::BTreeMap;
 

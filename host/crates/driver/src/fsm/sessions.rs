@@ -5,6 +5,9 @@
 //! evicted. A late retry of its first command must not restart it, so each session carries the index at which it was
 //! created. Suppose that a session last used at index 70 was evicted. An unknown session created at index 60 could be
 //! that session, and is refused. One created at index 70 cannot be, because its commands come later.
+//!
+//! A *verdict* is the replicated result of a command: its outcome, or the reason why it did not run. A *run* is a
+//! series of consecutive commands of one client session.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,4 +1,9 @@
 //! The state that a worker shares with its group's readers.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. An *image* is a memory snapshot of a plugin instance between two calls. A *fork* is a
+//! copy-on-write instance created from a memory image. A *worker* applies one group's committed entries to its state
+//! machine.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 

@@ -2,6 +2,10 @@
 //!
 //! A portable snapshot is written synchronously. An image is saved in the background, and the checkpoint request is
 //! answered once the file is durable.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. An *image* is a memory snapshot of a plugin instance between two calls. A *portable
+//! snapshot* is the state as serialized by the plugin itself.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,10 @@
 //! A standalone replica that applies a given log without a cluster. The guest's inputs and all verdicts are the same as
 //! in a cluster.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. A *portable snapshot* is the state as serialized by the plugin itself. A *verdict* is
+//! the replicated result of a command: its outcome, or the reason why it did not run. A *guest* is a running instance
+//! of a plugin.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -207,7 +212,7 @@ impl Solo {
     pub(super) fn pass(&mut self, entry: Entry, is_skipped: bool) -> Result<(), SoloError> {
         let index = entry.index;
         self.commit([entry]);
-        // The real fsm has already shown this entry's log output.
+        // Suppress this entry's log output, which the real fsm has already shown.
         self.applier.guest_mut().repeat_through(index);
         if is_skipped {
             self.applier.skip_next();

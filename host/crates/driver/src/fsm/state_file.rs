@@ -1,4 +1,7 @@
 //! Writes and reads the session and state sections of a snapshot file.
+//!
+//! An fsm's *mark* records its progress in its last two-phase operation. The *host state* is the timers, events and
+//! links that the host keeps for an fsm. A *guest* is a running instance of a plugin.
 
 use std::collections::BTreeMap;
 
@@ -194,7 +197,7 @@ pub(super) fn write_sessions(
         .peekable();
     let border = records.peek().map(|_| Ok(Vec::new()));
     for record in keys.chain(border).chain(records) {
-        let record = record.expect("invariant: plain data encodes");
+        let record = record.expect("invariant: serializing to memory cannot fail");
         buffer.extend((record.len() as u32).to_le_bytes());
         buffer.extend(record);
         if buffer.len() >= CHUNK_BYTES {
@@ -271,7 +274,7 @@ pub(super) fn read_sessions(
 }
 
 pub(super) fn encode_mark(mark: &Mark) -> Vec<u8> {
-    postcard::to_stdvec(&(MARK_PREFIX, mark)).expect("invariant: plain data encodes")
+    postcard::to_stdvec(&(MARK_PREFIX, mark)).expect("invariant: serializing to memory cannot fail")
 }
 
 pub(super) fn decode_mark(record: &[u8]) -> Option<Mark> {

@@ -1,4 +1,7 @@
 //! The status that a worker reports.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. A *worker* applies one group's committed entries to its state machine.
 
 use std::sync::Arc;
 

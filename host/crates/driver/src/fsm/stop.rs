@@ -1,4 +1,7 @@
 //! Separates guest failures from faults that stop this replica (docs/internals/design.md, "Three kinds of failure").
+//!
+//! A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade. A *guest* is a
+//! running instance of a plugin.
 
 use std::io;
 

@@ -1,4 +1,8 @@
 //! An fsm's timers: commands with a due time. The command's bytes identify a timer, so setting it again moves it.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. A
+//! *rewind* is an operator's request to set the replicated time back after a clock error.
 
 mod lazy_index;
 

@@ -1,4 +1,7 @@
 //! A worker's statistics. They never affect an outcome.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. A *worker* applies
+//! one group's committed entries to its state machine.
 
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;

@@ -1,4 +1,6 @@
 //! Reads an upload: a user's snapshot file from which an fsm is restored. Log entries call it an image.
+//!
+//! A *portable snapshot* is the state as serialized by the plugin itself.
 
 use std::fmt::Display;
 use std::sync::Arc;

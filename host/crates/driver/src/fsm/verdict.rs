@@ -1,4 +1,8 @@
 //! The verdicts of applied commands, and the call records that a rebuild needs.
+//!
+//! A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade. A *verdict* is
+//! the replicated result of a command: its outcome, or the reason why it did not run. A command's *ordinal* is its
+//! position in its log entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! The worker of one group, which accepts tasks, applies committed entries, waits when blocked, and reports progress.
+//!
+//! A replica is *quarantined*, and applies no entries, while its results are in dispute with other replicas.
 
 use std::collections::BTreeMap;
 
@@ -291,7 +293,7 @@ impl Worker {
         }
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
         match applier.apply_up_to(applier.applied().saturating_add(budget).min(last), outbox) {
-            // Nobody needs the lost state of an fsm that is to be removed.
+            // Skip ahead if the fsm is being removed, because its lost state is no longer needed.
             Err(StopReason::Gone(_)) if applier.skip_to_retirement(outbox)? => {}
             applied => applied?,
         }

@@ -1,4 +1,9 @@
 //! The log entries of a link's sender and receiver. Stale and duplicate entries have no effect.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. A *link* is a
+//! queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation* increases each time
+//! it is set up again, so that stale traffic can be ignored. A message is *settled* once the sender has logged its
+//! result, the *receipt*. A *held* link is paused until an operator resumes it.
 
 use coracle_contract::MessageAnswer;
 use coracle_proto::Term;

@@ -2,6 +2,10 @@
 //!
 //! Without these fences, a delayed entry would recreate the link, and its old link requests and receipts would apply
 //! twice.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
+//! increases each time it is set up again, so that stale traffic can be ignored. A message is *settled* once the sender
+//! has logged its result, the *receipt*.
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};

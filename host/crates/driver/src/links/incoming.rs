@@ -1,6 +1,10 @@
 //! The receiver's end of a link: its position, and the outcomes that the sender has not settled.
 //!
 //! Unlike a client's session, this state is never evicted.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
+//! increases each time it is set up again, so that stale traffic can be ignored. A message is *settled* once the sender
+//! has logged its result, the *receipt*. A *held* link is paused until an operator resumes it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,9 @@
 //! The sender's end of a link: the queue of its unsettled messages.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
+//! increases each time it is set up again, so that stale traffic can be ignored. A *route* is the cluster directory's
+//! record of a link. A message is *settled* once the sender has logged its result, the *receipt*. A message is *in
+//! doubt* if it may have been delivered without a recorded result.
 
 use std::fmt;
 use std::sync::Arc;

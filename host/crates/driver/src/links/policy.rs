@@ -1,4 +1,7 @@
 //! The replicated delivery settings of a queue. Anything but the default needs the feature `progress`.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A message is *in doubt* if it
+//! may have been delivered without a recorded result. A *held* link is paused until an operator resumes it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The requests from an outbox relay to the receiver's leader, and their replies.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). The *relay* runs on the
+//! sender's leader and delivers its queued messages. A *host entry* is a log entry that carries no client commands,
+//! such as a checkpoint or an upgrade.
 
 use coracle_contract::{FailureClass, MessageAnswer, MessageOutcome};
 use serde::{Deserialize, Serialize};

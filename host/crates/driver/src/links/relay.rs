@@ -1,6 +1,10 @@
 //! The outbox relay on an fsm's leader: opens and closes links according to the directory, and delivers messages.
 //!
 //! Each link has its own `LinkRelay`, so that no link blocks another.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A *route* is the cluster
+//! directory's record of a link. A *held* link is paused until an operator resumes it. The *directory* is the cluster's
+//! replicated metadata, kept by Raft group 0.
 
 mod action;
 mod deliveries;

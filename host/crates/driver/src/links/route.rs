@@ -1,4 +1,7 @@
 //! The links of one fsm as the directory has them.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A *held* link is paused until
+//! an operator resumes it. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

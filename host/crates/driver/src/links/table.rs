@@ -1,4 +1,9 @@
 //! The replicated state of an fsm's links.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. A *link* is a
+//! queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation* increases each time
+//! it is set up again, so that stale traffic can be ignored. A *route* is the cluster directory's record of a link. A
+//! message is *in doubt* if it may have been delivered without a recorded result.
 
 use std::collections::{BTreeMap, BTreeSet};
 

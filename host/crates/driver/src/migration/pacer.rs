@@ -137,7 +137,7 @@ impl Pacer {
 
     /// The pressure falls only after the whole deficit is made up. Otherwise it could oscillate without any progress.
     fn adjust_pressure(&mut self, deficit: u64) {
-        // The first steps are still growing to their size.
+        // Disregard the first steps, which have not reached their full size.
         let has_settled = self.steps > PROBE_INTERVAL;
         if deficit == 0 {
             self.pressure = self.pressure.saturating_sub(1);

@@ -1,4 +1,7 @@
 //! The settings of a node, including the limits of all its queues and loops.
+//!
+//! A *quiescent* group is idle and has stopped its heartbeats and election timers. A *turn* is one iteration of the
+//! node's event loop. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::time::Duration;
 

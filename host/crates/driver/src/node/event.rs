@@ -1,4 +1,9 @@
 //! The input events of a node.
+//!
+//! A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade. A node is *unfit*
+//! while it should not lead, for example because its disk is nearly full. A replica is *born* at the index of the
+//! configuration entry that added it, which distinguishes it from other replicas of the group on that node. A *worker*
+//! applies one group's committed entries to its state machine.
 
 use std::collections::BTreeSet;
 

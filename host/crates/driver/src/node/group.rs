@@ -1,4 +1,7 @@
 //! A replica of one group: drives its Raft core and performs the core's effects.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. The *directory* is the cluster's
+//! replicated metadata, kept by Raft group 0. A *worker* applies one group's committed entries to its state machine.
 
 mod admission;
 mod availability;
@@ -278,7 +281,7 @@ impl Group {
 
     /// Records that the worker has applied all entries up to `index`.
     fn on_applied(&mut self, turn: &mut Turn<'_>, index: Index) {
-        // A worker of an earlier replica may report once more.
+        // Ignore a late report from the worker of an earlier replica.
         if !self.replica.indexes.may_be_applied(index) {
             return;
         }
@@ -363,7 +366,7 @@ impl Group {
 
     /// Handles a worker that is stalled because there is no memory for its instance.
     fn on_out_of_memory(&mut self, turn: &mut Turn<'_>, reason: String) {
-        // The worker repeats this report after every retry.
+        // Schedule the leadership transfer only once: the worker repeats this report after every retry.
         if !self.replica.health.is_stalled() {
             self.hand_over.schedule(&self.replica, turn);
         }
@@ -452,7 +455,7 @@ impl Group {
                 self.changes.on_transfer_ended(turn, id, outcome);
             }
             Effect::ConfigurationCommitted { configuration } => {
-                // This replica may be about to leave.
+                // Send the delayed commit notices now, because this replica may be about to leave the group.
                 self.notices.release(turn);
                 self.on_configuration_committed(turn, configuration);
             }

@@ -1,4 +1,6 @@
 //! Dispatches a turn's events to the groups.
+//!
+//! A *turn* is one iteration of the node's event loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -277,7 +279,7 @@ impl Groups<'_> {
                 Some(inherited_state) => {
                     self.replace(turn, envelope.group, envelope.to.born, inherited_state)
                 }
-                // The steward answers with the base, and the sender repeats its message.
+                // The reconciler answers with the base, and the sender repeats its message.
                 None => turn.report_unhosted(&envelope),
             }
             return;

@@ -1,4 +1,7 @@
 //! Creates and permanently removes this node's replicas.
+//!
+//! The *founders* are a group's initial members. A replica is *born* at the index of the configuration entry that added
+//! it, which distinguishes it from other replicas of the group on that node.
 
 use std::collections::BTreeMap;
 

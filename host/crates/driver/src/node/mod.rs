@@ -1,4 +1,6 @@
 //! A node: consensus for all groups of one process. Polled by one thread.
+//!
+//! A *turn* is one iteration of the node's event loop.
 
 mod config;
 mod event;

@@ -1,4 +1,7 @@
 //! The actions that a node asks its caller to perform.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0. A *worker* applies one group's committed
+//! entries to its state machine.
 
 use coracle_proto::{Configuration, Envelope, GroupId, ReplicaId, Term};
 

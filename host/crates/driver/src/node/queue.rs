@@ -1,4 +1,6 @@
 //! Commands that wait to be proposed.
+//!
+//! A *run* is a series of consecutive commands of one client session.
 
 use std::collections::{BTreeSet, VecDeque};
 

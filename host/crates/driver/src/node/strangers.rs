@@ -1,4 +1,6 @@
 //! Reports messages addressed to replicas that this node does not host.
+//!
+//! A *turn* is one iteration of the node's event loop.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! The context of one turn of a node.
+//!
+//! A *turn* is one iteration of the node's event loop.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! The entries of an operation in a member's log, and the mark that they leave. New variants go to the end.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. An fsm's *mark* records its progress in its last two-phase operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 

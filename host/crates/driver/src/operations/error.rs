@@ -1,4 +1,7 @@
 //! Why an operation is refused or aborted. These values are replicated, so new variants go to the end.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,9 @@
 //! The next step of an operation. The inputs may be stale, because both logs ignore a step that no longer applies.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. An fsm's *mark* records its progress in its last two-phase operation. While it awaits a commit or abort,
+//! an fsm is *frozen* (it serves nothing) or *sealed* (it cannot send on certain links). The *directory* is the
+//! cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_proto::GroupId;
 

@@ -1,4 +1,7 @@
 //! The directory's record of an operation. New variants go to the end of each enum.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,7 @@
 //! The directory's commands for operations. New variants go to the end of each enum.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeMap;
 

@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         tentative: &mut Vec<usize>,
     ) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
         let count = self.u32()? as usize;
-        // A count that cannot be true must not reserve memory.
+        // Cap the allocation by the remaining input, because the count may be corrupt.
         let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND_BYTES));
         let (mut runs, mut run_end) = (Vec::new(), 0);
         for ordinal in 0..count {

@@ -1,4 +1,6 @@
 //! The load of each node, updated incrementally from the directory so that no decision scans all fsms.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -33,7 +33,7 @@ struct MoveProgress {
     /// The last value of [`NodeReport::progress`] from each node.
     counters: BTreeMap<NodeId, u64>,
     advanced_at: Instant,
-    /// When the move got its present destination.
+    /// When the move got its current destination.
     directed_at: Instant,
 }
 
@@ -102,7 +102,7 @@ impl Progress {
         })
     }
 
-    /// How long a move has not advanced toward its present destination.
+    /// How long a move has not advanced toward its current destination.
     pub(super) fn attempt_idle_time(&self, group: GroupId) -> Duration {
         let idle = |pending: &MoveProgress| {
             self.observed_at

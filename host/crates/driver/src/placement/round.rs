@@ -12,9 +12,9 @@ use coracle_proto::{GroupId, Instant, NodeId};
 
 use super::Placer;
 use super::capacity::Capacities;
+use super::hosts::{HostNodes, Observations};
 use super::load_tracker::{ByWeight, LoadTracker, PlacementClass};
 use super::progress::Progress;
-use super::sites::{Observations, Sites};
 use crate::directory::{
     DirectoryCommand, DirectoryState, Fsm, MoveReason, PlacementStep, ReplicaSet,
 };
@@ -45,7 +45,7 @@ pub(super) struct Decisions {
 pub(super) struct Round<'a> {
     directory: &'a DirectoryState,
     load_tracker: &'a LoadTracker,
-    sites: Sites,
+    hosts: HostNodes,
     observations: &'a Observations,
     capacities: &'a Capacities,
     progress: &'a Progress,
@@ -66,13 +66,13 @@ impl<'a> Round<'a> {
         now: Instant,
         directory: &'a DirectoryState,
         placer: &'a Placer,
-        sites: Sites,
+        hosts: HostNodes,
     ) -> Self {
         let load_tracker = &placer.load_tracker;
         let mut round = Self {
             directory,
             load_tracker,
-            sites,
+            hosts,
             observations: &placer.observations,
             capacities: &placer.capacities,
             progress: &placer.progress,
@@ -105,7 +105,7 @@ impl<'a> Round<'a> {
         let mut classes = Vec::from_iter(load_tracker.settled());
         classes.sort_by_cached_key(|(class, groups)| {
             let to = self.repair(None, class)?.to?;
-            Some((self.sites.get(to).load, Reverse(groups.len())))
+            Some((self.hosts.get(to).load, Reverse(groups.len())))
         });
         for (class, groups) in classes {
             self.try_move(groups, |round, group| round.repair(group, class));
@@ -136,7 +136,7 @@ impl<'a> Round<'a> {
         let (fsm, set) = self.fsm(group);
         let (voters, coming) = (fsm.voters(), fsm.coming());
         let failed = coming.iter().find(|node| {
-            self.sites.get(**node).fails_newcomers || self.has_timed_out(group, **node)
+            self.hosts.get(**node).is_unusable_too_long || self.has_timed_out(group, **node)
         });
         let failed = failed.map(|node| (*node, MoveReason::Down));
         let Some((node, reason)) = self.first_to_replace(&set.nodes).or(failed) else {
@@ -175,7 +175,7 @@ impl<'a> Round<'a> {
         if !only_grows || nodes.len() <= usize::from(*count) {
             return None;
         }
-        let crowd = |node: &NodeId| self.sites.zone_peers(*node, nodes);
+        let crowd = |node: &NodeId| self.hosts.zone_peers(*node, nodes);
         let max_zone_peers = nodes.iter().map(crowd).max()?;
         let from = fsm
             .coming()
@@ -197,12 +197,12 @@ impl<'a> Round<'a> {
             return None;
         };
         let voters = fsm.voters();
-        if !voters.contains(&from) || !self.observations.stays_stuck(group, from) {
+        if !voters.contains(&from) || !self.observations.is_stuck_too_long(group, from) {
             return None;
         }
         let mut sound = fsm.present().voters;
         sound.retain(|node| {
-            self.sites.get(*node).is_up && !self.observations.is_stuck(group, *node)
+            self.hosts.get(*node).is_up && !self.observations.is_stuck(group, *node)
         });
         let to = match sound
             .iter()
@@ -227,8 +227,8 @@ impl<'a> Round<'a> {
         let rest = without(&set.nodes, from);
         let to = self
             .target(Some(group), &set.nodes, &rest, MoveReason::Zone)
-            .filter(|_| self.sites.all_have_zones())?;
-        let is_better = self.sites.adds_zone(to, &rest) && !self.sites.adds_zone(from, &rest);
+            .filter(|_| self.hosts.all_have_zones())?;
+        let is_better = self.hosts.adds_zone(to, &rest) && !self.hosts.adds_zone(from, &rest);
         is_better.then_some(Move {
             from: Some(from),
             to: Some(to),
@@ -242,23 +242,23 @@ impl<'a> Round<'a> {
         let (nodes, count) = (&set.nodes, usize::from(set.count));
         let needed = self.observations.commit_zones();
         // A new placer does not know the zone of a node that is down.
-        let lacks_zone = self.are_up(nodes) && self.sites.zones(nodes) < needed;
+        let lacks_zone = self.are_up(nodes) && self.hosts.zones(nodes) < needed;
         if !lacks_zone || !(2..=count).contains(&needed) {
             return None;
         }
         let voters = fsm.present().voters;
-        let adds_zone = |node: &NodeId| !nodes.contains(node) && self.sites.adds_zone(*node, nodes);
+        let adds_zone = |node: &NodeId| !nodes.contains(node) && self.hosts.adds_zone(*node, nodes);
         let can_stay =
             |node: &NodeId| self.are_up(&[*node]) && self.first_to_replace(&[*node]).is_none();
         let is_sound = |node: &NodeId| {
-            self.sites.get(*node).accepts && !self.observations.is_stuck(group, *node)
+            self.hosts.get(*node).accepts && !self.observations.is_stuck(group, *node)
         };
         // A departing voter needs no transfer. A stalled one can still store the log, so it is the last resort.
         let mut kept = voters.iter().copied().filter(adds_zone).filter(can_stay);
         let to = match kept.clone().find(is_sound) {
             Some(to) => to,
             None if self.has_majority(&fsm.voters())
-                && self.sites.accepting().any(|node| {
+                && self.hosts.accepting().any(|node| {
                     adds_zone(&node) && self.admits(Some(group), node, MoveReason::Zone)
                 }) =>
             {
@@ -268,7 +268,7 @@ impl<'a> Round<'a> {
         };
         let from = nodes.iter().copied().max_by_key(|node| {
             (
-                !self.sites.adds_zone(*node, nodes),
+                !self.hosts.adds_zone(*node, nodes),
                 !voters.contains(node),
                 self.observations.is_stuck(group, *node),
             )
@@ -292,7 +292,7 @@ impl<'a> Round<'a> {
         }
         if nodes.len() > count {
             return Some(Move {
-                from: self.sites.most_dispensable(nodes, |_| false),
+                from: self.hosts.most_dispensable(nodes, |_| false),
                 to: None,
                 reason,
             });
@@ -311,10 +311,10 @@ impl<'a> Round<'a> {
     /// The move that takes the fsms of a class from a drained node, or from a crowded zone.
     fn improve(&self, group: Option<GroupId>, class: &PlacementClass) -> Option<Move> {
         let nodes = &class.nodes;
-        let worst = self.sites.most_dispensable(nodes, |_| false);
+        let worst = self.hosts.most_dispensable(nodes, |_| false);
         let worst = worst.filter(|_| self.is_healthy(class))?;
         let mut all = std::iter::once(worst).chain(without(nodes, worst));
-        all.find_map(|from| self.relieve(group, nodes, from, self.sites.get(from).exit))
+        all.find_map(|from| self.relieve(group, nodes, from, self.hosts.get(from).evacuation))
     }
 
     /// Moves a replica to a zone that is no worse, or to a better zone if there is no other `reason`.
@@ -325,17 +325,17 @@ impl<'a> Round<'a> {
         from: NodeId,
         reason: Option<MoveReason>,
     ) -> Option<Move> {
-        let crowd = self.sites.zone_peers(from, nodes);
+        let crowd = self.hosts.zone_peers(from, nodes);
         let max_zone_peers = match reason {
             Some(_) => crowd,
             None => crowd
                 .checked_sub(1)
-                .filter(|_| self.sites.all_have_zones())?,
+                .filter(|_| self.hosts.all_have_zones())?,
         };
         let rest = without(nodes, from);
         let reason = reason.unwrap_or(MoveReason::Zone);
         let to = self.target(group, nodes, &rest, reason)?;
-        (self.sites.zone_peers(to, &rest) <= max_zone_peers).then_some(Move {
+        (self.hosts.zone_peers(to, &rest) <= max_zone_peers).then_some(Move {
             from: Some(from),
             to: Some(to),
             reason,
@@ -344,7 +344,7 @@ impl<'a> Round<'a> {
 
     /// Moves replicas between the nodes whose loads differ most.
     fn balance(&mut self) {
-        let accepting = self.sites.accepting();
+        let accepting = self.hosts.accepting();
         let pairs = accepting
             .clone()
             .flat_map(|from| accepting.clone().map(move |to| (from, to)));
@@ -352,8 +352,8 @@ impl<'a> Round<'a> {
             !self.observations.lacks_resources(*to) && self.fits(None, *to, MoveReason::Balance)
         });
         let pairs = pairs.filter_map(|(from, to)| {
-            let load = self.sites.get(from).load;
-            let gap = load.checked_sub(self.sites.get(to).load)?;
+            let load = self.hosts.get(from).load;
+            let gap = load.checked_sub(self.hosts.get(to).load)?;
             (gap >= 2 && gap > load / BALANCE_PARTS).then_some((Reverse(gap), from, to))
         });
         let pairs = BTreeSet::from_iter(pairs);
@@ -385,8 +385,8 @@ impl<'a> Round<'a> {
             let fitting = classes.iter().filter(|(PlacementClass { nodes, .. }, _)| {
                 nodes.contains(&from)
                     && !nodes.contains(&to)
-                    && self.sites.zone_peers(to, &without(nodes, from))
-                        <= self.sites.zone_peers(from, nodes)
+                    && self.hosts.zone_peers(to, &without(nodes, from))
+                        <= self.hosts.zone_peers(from, nodes)
             });
             // Moving more than half of the gap would only reverse the imbalance.
             let heaviest = fitting.filter_map(|(_, groups)| {
@@ -410,9 +410,9 @@ impl<'a> Round<'a> {
     fn first_to_replace(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
         let exits = nodes
             .iter()
-            .filter_map(|node| Some((*node, self.sites.get(*node).exit?)));
+            .filter_map(|node| Some((*node, self.hosts.get(*node).evacuation?)));
         let urgent = exits.filter(|(_, reason)| reason.is_urgent());
-        urgent.min_by_key(|(node, reason)| (self.sites.get(*node).is_up, *reason))
+        urgent.min_by_key(|(node, reason)| (self.hosts.get(*node).is_up, *reason))
     }
 
     /// Returns the move that replaces `node`. It has no destination only if `node` is leaving and no other node exists.
@@ -424,7 +424,7 @@ impl<'a> Round<'a> {
         reason: MoveReason,
     ) -> Option<Move> {
         let rest = without(nodes, node);
-        let shrinks = reason == MoveReason::Leaving && self.sites.others(nodes).next().is_none();
+        let shrinks = reason == MoveReason::Leaving && self.hosts.others(nodes).next().is_none();
         let to = match shrinks && !rest.is_empty() {
             true => None,
             false => Some(self.target(group, nodes, &rest, reason)?),
@@ -448,15 +448,15 @@ impl<'a> Round<'a> {
         let rank = |node: &NodeId| {
             (
                 self.has_failed(group, *node),
-                self.sites.zone_peers(*node, staying),
+                self.hosts.zone_peers(*node, staying),
                 self.observations.lacks_resources(*node),
                 self.busy.contains(node),
                 !self.fits(group, *node, MoveReason::Balance),
-                self.sites.get(*node).load,
+                self.hosts.get(*node).load,
             )
         };
         let others = self
-            .sites
+            .hosts
             .accepting()
             .filter(|node| !nodes.contains(node) && self.admits(group, *node, reason));
         others
@@ -499,7 +499,7 @@ impl<'a> Round<'a> {
         }
         let is_stuck = |node| self.observations.is_stuck(group, node);
         let from = self
-            .sites
+            .hosts
             .most_dispensable(&self.fsm(group).1.nodes, is_stuck);
         Move { from, ..step }
     }
@@ -509,13 +509,13 @@ impl<'a> Round<'a> {
         let staying = before.iter().copied().filter(|node| Some(*node) != from);
         let after = Vec::from_iter(BTreeSet::from_iter(staying.chain(to)));
         debug_assert!(!after.is_empty(), "{group} must keep at least one replica");
-        self.sites
+        self.hosts
             .move_load(from, to, self.load_tracker.weight(group));
         self.mark_busy(from.into_iter().chain(to));
         self.moved.insert(group);
         if let Some(node) = from.filter(|_| reason == MoveReason::Down)
             && self.capacities.is_known(node)
-            && self.sites.get(node).exit.is_none()
+            && self.hosts.get(node).evacuation.is_none()
         {
             self.failures.push((group, node));
         }
@@ -531,7 +531,7 @@ impl<'a> Round<'a> {
     /// Marks `nodes` as busy. A node that is down does no work, so many of its replicas may be replaced at once.
     fn mark_busy(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.busy
-            .extend(nodes.filter(|node| self.sites.get(*node).is_up));
+            .extend(nodes.filter(|node| self.hosts.get(*node).is_up));
     }
 
     fn is_free(&self, step: Move) -> bool {
@@ -553,11 +553,11 @@ impl<'a> Round<'a> {
     }
 
     fn are_up(&self, nodes: &[NodeId]) -> bool {
-        nodes.iter().all(|node| self.sites.get(*node).is_up)
+        nodes.iter().all(|node| self.hosts.get(*node).is_up)
     }
 
     fn has_majority(&self, voters: &[NodeId]) -> bool {
-        let up = voters.iter().filter(|voter| self.sites.get(**voter).is_up);
+        let up = voters.iter().filter(|voter| self.hosts.get(**voter).is_up);
         up.count() >= majority(voters.len())
     }
 

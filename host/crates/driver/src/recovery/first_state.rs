@@ -2,6 +2,8 @@
 //!
 //! A leader whose log lacks that entry creates the fsm. After a recovery, this would replace lost data by an empty
 //! state. An fsm that was created for a restore needs no check, because it waits for its state.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*.
 
 use std::ops::RangeInclusive;
 

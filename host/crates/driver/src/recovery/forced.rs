@@ -1,4 +1,8 @@
 //! The entries that a recovery appends to a surviving log.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*. A *link* is a
+//! queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation* increases each time
+//! it is set up again, so that stale traffic can be ignored. A *route* is the cluster directory's record of a link.
 
 use std::collections::BTreeSet;
 

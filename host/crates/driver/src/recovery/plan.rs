@@ -1,4 +1,6 @@
 //! Decides whether an fsm can be recovered in a running cluster, and from which replica.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -115,7 +117,7 @@ impl RecoveryPlan {
         if !staying.is_empty() {
             return Err(PlanError::NotLeaving(staying));
         }
-        // A longer log of an earlier term ends in entries that were never committed.
+        // Ignore a longer log of an earlier term, which ends in entries that were never committed.
         let newer = replicas()
             .map(|(_, replica)| replica.last)
             .filter(|last| *last >= best.last);

@@ -1,6 +1,11 @@
 //! Decides the operations that a recovery finds unfinished.
 //!
 //! An operation commits if the directory or any surviving replica knows that it was committed. Otherwise it aborts.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. An fsm's *mark* records its progress in its last two-phase operation. A *recovery* rebuilds a group that
+//! has lost its majority from one surviving replica, the *source*. The *directory* is the cluster's replicated
+//! metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,10 @@
 //! Decides whether an upgrade passes its probation or is rolled back automatically.
 //!
 //! Every replica counts the calls and dormant timers, so a new leader can continue a probation.
+//!
+//! A timer is *dormant* if its method has failed: it is kept, but does not fire until it is retried. *Probation* is the
+//! period after an upgrade in which failures trigger an automatic rollback. A *revision* is an upgrade, restore or
+//! rollback in an fsm's history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -139,7 +143,7 @@ impl Probations {
                 stage: Stage::Watching,
                 has_task: false,
             });
-            // A locked fsm would refuse the rollback, which must not use up the tries.
+            // Wait while the fsm is locked. It would refuse the rollback, which would use up the attempts.
             if monitor.has_task || directory.lock_of(*group).is_some() {
                 return None;
             }

@@ -1,4 +1,7 @@
 //! Enforces the age and size limits of rollback data, and removes data that the directory no longer needs.
+//!
+//! A *revision* is an upgrade, restore or rollback in an fsm's history. The *directory* is the cluster's replicated
+//! metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 

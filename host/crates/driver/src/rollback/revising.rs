@@ -1,4 +1,6 @@
 //! Keeps an fsm's history consistent with its log, although the two are not written atomically.
+//!
+//! A *revision* is an upgrade, restore or rollback in an fsm's history.
 
 use coracle_proto::{Index, Term};
 

@@ -1,4 +1,6 @@
 //! Rate-limits the trials of rollback options for history requests, which consoles send every few seconds.
+//!
+//! A *trial* is a dry run that tests whether a rollback would succeed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -8,6 +8,8 @@
 //! longer busy, but may start work once per second regardless. No capacity is wasted, and no tenant starves.
 //!
 //! Each node counts its own costs: the commands that its replicas apply, and the queries that it answers.
+//!
+//! *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 mod account;
 mod bucket;

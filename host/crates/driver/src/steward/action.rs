@@ -1,4 +1,9 @@
 //! The actions that the reconciler requests.
+//!
+//! The *image* of a restore is an uploaded snapshot file. To *retire* an fsm is to record its removal in its own log,
+//! before its replicas are deleted. An engine *epoch* is a numbered, immutable set of rules for running plugins, under
+//! which old logs replay identically. The *reconciler* runs on each node and moves its groups toward the state that the
+//! cluster metadata specifies.
 
 use coracle_contract::Digest;
 use coracle_proto::{ConfigurationChange, GroupId, Index, Instant, NodeId};

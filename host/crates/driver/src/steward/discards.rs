@@ -8,6 +8,9 @@
 //!
 //! A lagging replica may later receive an entry that references a discarded file. It then fetches the file from a node
 //! whose log needs it, or else fetches a snapshot taken after that entry.
+//!
+//! The *image* of a restore is an uploaded snapshot file. The *directory* is the cluster's replicated metadata, kept by
+//! Raft group 0.
 
 use std::time::Duration;
 
@@ -23,7 +26,7 @@ const UNUSED_UPLOAD_TTL: Duration = Duration::from_secs(20 * 60);
 
 /// Returns the actions that discard unneeded plugins and images.
 pub(super) fn discard_unneeded(now: Instant, view: &View) -> Vec<ReconcileAction> {
-    // Only a view of all groups shows which files the logs reference.
+    // Discard nothing after a partial scan: only a view of all groups shows which files the logs reference.
     if view.only.is_some() {
         return Vec::new();
     }

@@ -1,4 +1,7 @@
 //! Decides which replicas this node creates and removes.
+//!
+//! To *retire* an fsm is to record its removal in its own log, before its replicas are deleted. The *founders* are a
+//! group's initial members. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_contract::MachineSpec;
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReplicaId, Role};

@@ -1,4 +1,7 @@
 //! Reconciles the members of the groups that this node leads, and reports them to the directory.
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use coracle_proto::{Change, Configuration, ConfigurationChange, GroupId, NodeId, Role};
 
@@ -21,7 +24,7 @@ pub(super) fn reconcile_led_fsms(view: &View) -> Vec<ReconcileAction> {
         let Some(status) = status.filter(|status| status.raft.role == Role::Leader) else {
             continue;
         };
-        // A recovery discards the entries that follow its own, including changes of members.
+        // Leave the members alone during a recovery, which discards all entries that follow its own.
         if !fsm.retiring && view.directory.1.recovery_of(fsm.group).is_some() {
             continue;
         }
@@ -68,7 +71,8 @@ pub(super) fn next_member_change(status: &GroupStatus, wanted: &Wanted) -> Optio
         return None;
     }
     match next_step(&status.raft, wanted) {
-        // This replica may be new, and the others the only ones that have the state and the plugin.
+        // Delay removals until this replica has applied the configuration. If it is new, only the other replicas may
+        // have the state and the plugin.
         Step::Change(change) if removes(&change) && !has_applied_configuration(status) => None,
         Step::Change(change) => Some(ReconcileAction::Begin(ReconcileTask::ChangeMembers {
             group,

@@ -22,6 +22,9 @@
 //!                                                               -> Command: ReportMembers g9
 //! n1  directory: n4 votes   groups: g9, n4 has caught up        -> ChangeMembers g9: n4 votes
 //! ```
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically.
 
 mod action;
 mod condition_timer;

@@ -13,7 +13,7 @@ use super::{Peer, ReconcileAction, ReconcileTask, View};
 use crate::GroupStatus;
 use crate::directory::{GroupMembers, Wanted};
 
-/// Like [`next_member_change`], for an fsm with a number of replicas.
+/// Like [`next_member_change`], for an fsm whose nodes the cluster chooses from a configured replica count.
 pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     let action = hand_over(status, wanted).or_else(|| next_member_change(status, wanted))?;
     let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = &action else {
@@ -21,12 +21,13 @@ pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option
     };
     let is_safe = is_reported(view, status.group, &status.raft)
         && keeps_copies(view, &status.raft, wanted, &change.changes);
-    // An empty change only leaves a joint configuration, which is never reported.
+    // Always allow an empty change, which exits a joint configuration. Joint configurations are never reported to the
+    // cluster directory, so waiting for `is_reported` would block forever.
     (is_safe || change.changes.is_empty()).then_some(action)
 }
 
-/// Whether this node's directory has the group's present members. An older one may want fewer, from before the group
-/// grew.
+/// Returns true if this node's copy of the cluster directory lists the group's current members. A stale copy may date
+/// from before the group grew, and acting on it would remove replicas that are still wanted.
 fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
     let members = view
         .directory
@@ -68,7 +69,7 @@ fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     })
 }
 
-/// Returns true if `changes` promote only up-to-date replicas, and remove no vote before its successor has one.
+/// Returns true if `changes` promote only up-to-date replicas, and remove a voter only once its replacement votes.
 fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change]) -> bool {
     // A witness must be removed before its node can get a full replica, so it cannot wait for that successor.
     let present = GroupMembers::of(&raft.configuration).nodes();
@@ -95,11 +96,12 @@ fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change])
 }
 
 fn is_current(view: &View, raft: &Status, node: NodeId) -> bool {
-    // In a short log, a replica that still waits for its snapshot is not many entries behind.
+    // Require the replica to have the latest configuration entry. Lag alone is a poor test: in a short log, even a
+    // replica that still waits for its snapshot is only a few entries behind.
     let mut peers = raft.peers.iter();
     let has_state =
         peers.any(|peer| peer.id.node == node && peer.matched >= raft.configuration.index);
-    // A quiescent group does not detect unreachable peers itself.
+    // Check the connection, because an idle (quiescent) group sends no heartbeats and does not notice a lost peer.
     let is_there = view.peers.get(&node) == Some(&Peer::Connected);
     node == raft.id.node || has_state && is_there && has_caught_up(raft, node)
 }

@@ -1,4 +1,6 @@
 //! Reconciles the cluster's nodes: role changes, removals, and this node's own address, priority and key.
+//!
+//! The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -106,7 +108,7 @@ impl NodeReconciler {
                 founders: config.founders.clone(),
             }));
         }
-        // An older node could not apply `FoundAccess`.
+        // Wait until all nodes support access tokens, because an older node could not apply `FoundAccess`.
         let is_known = || Gate::Access.is_open_in(members::common_epoch(view));
         if let Some(token) = config.admin.filter(|_| directory.access.is_empty())
             && is_known()

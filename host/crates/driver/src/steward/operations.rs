@@ -1,4 +1,7 @@
 //! Drives [operations](crate::operations) for the groups that this node leads.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. An fsm's *mark* records its progress in its last two-phase operation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

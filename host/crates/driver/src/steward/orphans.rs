@@ -2,6 +2,8 @@
 //!
 //! Their logs can never record the retirement, so they would keep their names and block the removal of their lost
 //! nodes.
+//!
+//! To *retire* an fsm is to record its removal in its own log, before its replicas are deleted.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Plans the next step from a group's current members to its desired members.
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! Carries out the [recoveries](crate::recovery) whose source is this node.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*.
 
 use coracle_proto::{GroupId, Role};
 

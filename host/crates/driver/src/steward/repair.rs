@@ -2,6 +2,9 @@
 //!
 //! A worker stalls if it lacks a plugin, an image, a snapshot or disk space, or if it failed to apply an entry that
 //! other replicas may have applied.
+//!
+//! The *image* of a restore is an uploaded snapshot file. A *worker* applies one group's committed entries to its state
+//! machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

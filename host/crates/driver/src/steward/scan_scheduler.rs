@@ -2,6 +2,9 @@
 //!
 //! The actions for one fsm's group do not depend on other fsms' groups. A partial scan therefore yields the same
 //! actions for its groups as a full scan, and an unreported change is merely handled later.
+//!
+//! The *reconciler* runs on each node and moves its groups toward the state that the cluster metadata specifies. The
+//! *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,7 +61,7 @@ impl ScanScheduler {
                 .active_operations()
                 .chain(self.directory.active_operations());
             self.groups.extend(operations.flat_map(Operation::groups));
-            // The members of every group follow the nodes.
+            // Scan all groups when the cluster's nodes change, because that may change the members of any group.
             if directory.members.nodes != self.directory.members.nodes {
                 self.all_due = now;
             }

@@ -1,4 +1,8 @@
 //! Limits the reconciler's concurrent tasks, and delays their retries.
+//!
+//! An engine *epoch* is a numbered, immutable set of rules for running plugins, under which old logs replay
+//! identically. The *reconciler* runs on each node and moves its groups toward the state that the cluster metadata
+//! specifies. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;

@@ -1,4 +1,7 @@
 //! The input of the reconciler.
+//!
+//! The *reconciler* runs on each node and moves its groups toward the state that the cluster metadata specifies. The
+//! *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

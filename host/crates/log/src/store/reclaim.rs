@@ -3,6 +3,9 @@
 //! redb reuses freed pages but keeps them in its file. Compaction moves the last pages into the gaps and truncates the
 //! file. It uses ordinary transactions, so it is crash-safe. It blocks all reads and writes, so it runs only at startup
 //! or when disk space is low.
+//!
+//! A *commit* here is one atomic write to the node's log file, not a Raft commit. It is stored as *rows* of a redb
+//! table. The *ballast* is a file that reserves disk space and is released when the disk is full.
 
 use coracle_driver::{LogError, Write, WriteKind};
 

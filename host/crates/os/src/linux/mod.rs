@@ -37,7 +37,7 @@ pub fn own_program() -> io::Result<PathBuf> {
 
 /// Makes this process die with its parent thread, and makes it the OOM killer's first choice.
 pub fn become_expendable() -> io::Result<()> {
-    // Not needed for safety.
+    // Ask the kernel to kill this process first when memory runs out. A failure is harmless.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }

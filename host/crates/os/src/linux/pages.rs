@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit};
 
 /// Creates a sparse, zero-filled file in memory. Only written pages use memory.
 pub fn memory_file(name: &str, len: u64) -> io::Result<File> {
-    // Exceeding the file size limit would kill the process with `SIGXFSZ`.
+    // Check the file size limit first, because exceeding it would kill the process with `SIGXFSZ`.
     if getrlimit(Resource::Fsize)
         .current
         .is_some_and(|limit| limit < len)

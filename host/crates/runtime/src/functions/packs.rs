@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! pack:   the code of each function | an entry for each | u32 count
-//! entry:  key | MAC | u32 microseconds | u32 length
+//! entry:  key | MAC | u32 compile time in microseconds | u32 length
 //! ```
 
 use std::collections::BTreeMap;

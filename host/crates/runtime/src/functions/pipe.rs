@@ -3,7 +3,7 @@
 //! ```text
 //! GET | key              answered with MISSING, or with FOUND | function
 //! PUT | key | function   not answered
-//! function:              u32 microseconds | u32 length | code
+//! function:              u32 compile time in microseconds | u32 length | code
 //! ```
 
 use std::io::{self, BufRead, Read, Write};
@@ -39,13 +39,14 @@ impl<R: Read + Send, W: Write + Send> Store for Pipe<R, W> {
 
     fn put(&self, key: &Key, function: &Function) {
         if let Ok(mut ends) = self.0.lock() {
-            // If the node has exited, the result is not needed.
+            // Ignore a failure: it means that the node has exited and no longer needs the result.
             let _ = send(&mut ends.1, PUT, key, Some(function));
         }
     }
 }
 
-/// Serves a compiler's requests until its final answer starts. A plugin may have compromised the compiler.
+/// Serves a compiler's requests until its final answer starts. The requests are untrusted, because a plugin may have
+/// compromised the compiler, so each length is checked before allocating.
 pub(crate) fn serve(
     store: &dyn Store,
     from: &mut impl BufRead,

@@ -2,6 +2,9 @@
 //!
 //! A file per fsm would exhaust the descriptors that the log and clients need. Where pages cannot be shared, they are
 //! kept on the heap instead.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
+//! image of it. A *fork* is a copy-on-write instance created from a memory image.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -100,7 +103,7 @@ impl Arena {
         let zero = std::hint::black_box(memory.bytes(page(0))[0]);
         memory.bytes(page(1))[0] = zero + 1;
         memory.watch().detach(page(3))?;
-        Ok(self.own_pages(&memory, &(0..4))? == [1, 3])
+        Ok(self.private_pages(&memory, &(0..4))? == [1, 3])
     }
 
     /// Probes write tracking. Page 0 is read, 1 is a rewritten copy, 2 is an unchanged copy, and 3 is detached.
@@ -125,17 +128,17 @@ impl Arena {
         Ok(tracked.transpose()?.is_some())
     }
 
-    /// Returns the tracked pages written since the last call with `forget`, in ascending order.
+    /// Returns the tracked pages written since the last call with `mark_clean`, in ascending order.
     pub(super) fn written_pages(
         &self,
         memory: &Memory,
         pages: &Range<usize>,
-        forget: bool,
+        mark_clean: bool,
     ) -> io::Result<Vec<usize>> {
         let Some(tracker) = &self.tracker else {
             return Ok(pages.clone().collect());
         };
-        let runs = tracker.written(memory.addresses(bytes(pages)), forget)?;
+        let runs = tracker.written(memory.addresses(bytes(pages)), mark_clean)?;
         let page = |address| (address - memory.address()) / PAGE_BYTES;
         Ok(runs
             .iter()
@@ -164,7 +167,7 @@ impl Arena {
     }
 
     /// Returns the pages that may be private copies, rather than file pages or untouched zeros, in ascending order.
-    pub(super) fn own_pages(
+    pub(super) fn private_pages(
         &self,
         memory: &Memory,
         pages: &Range<usize>,

@@ -2,6 +2,8 @@
 //!
 //! Handles are part of an image for two reasons. Toolchains keep some forever, such as Rust's standard output. The
 //! engine also reuses the most recently freed slot, so a guest can observe the history of even an empty table.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *guest* is a running instance of a plugin.
 
 use serde::{Deserialize, Serialize};
 use wasmtime::Result;

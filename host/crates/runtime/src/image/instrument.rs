@@ -3,6 +3,8 @@
 //! Each core module exports its memories and mutable globals, and one more module, the *accessor*, imports them all. No
 //! instruction of the guest changes. Memories and globals are numbered as the original component makes them, so that an
 //! image has nothing of what any pass adds.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls.
 
 use wasm_encoder::{
     Alias, BlockType, CanonicalFunctionSection, CodeSection, ComponentAliasSection,

@@ -8,6 +8,10 @@
 //! after a write    a     (the region's)   (the region's)       b
 //! after a freeze   b          a              a             b
 //! ```
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
+//! image of it. A *fork* is a copy-on-write instance created from a memory image. A *region* is the part of a shared
+//! in-memory file that holds the pages of an instance's newest image.
 
 mod copies;
 mod inheritance;
@@ -48,7 +52,7 @@ pub(super) struct Lineage {
 struct Users {
     /// The generation in which each page of each memory was last written. Unwritten pages are zero.
     written: Vec<Arc<Vec<Generation>>>,
-    images: Vec<Weak<Version>>,
+    images: Vec<Weak<ImagePages>>,
     views: Vec<View>,
     /// The generation of the last freeze.
     generation: Generation,
@@ -72,7 +76,7 @@ struct View {
 
 /// The pages of one image.
 #[derive(Debug)]
-pub(super) struct Version {
+pub(super) struct ImagePages {
     pub(super) lineage: Arc<Lineage>,
     pub(super) generation: Generation,
     /// The size of each memory, in pages.
@@ -85,7 +89,7 @@ pub(super) struct Version {
 struct Freeze<'a> {
     region: &'a Region,
     users: &'a mut Users,
-    images: &'a [Arc<Version>],
+    images: &'a [Arc<ImagePages>],
     generation: Generation,
     number: usize,
     memory: &'a mut Memory,
@@ -113,11 +117,11 @@ impl Lineage {
         self: &Arc<Self>,
         sizes: Vec<usize>,
         fill: impl FnOnce(&mut dyn FnMut(u32, &Page) -> io::Result<bool>) -> Result<(), E>,
-    ) -> Result<Arc<Version>, E> {
+    ) -> Result<Arc<ImagePages>, E> {
         let (mut users, generation) = (self.users(), next_generation());
         users.cover(&sizes);
         fill(&mut |number, bytes| {
-            let (memory, page) = place(number);
+            let (memory, page) = split_page_number(number);
             let Some(written) = users
                 .written
                 .get_mut(memory)
@@ -137,7 +141,7 @@ impl Lineage {
     pub(super) fn freeze(
         self: &Arc<Self>,
         memories: &mut [Memory],
-    ) -> io::Result<(Arc<Version>, usize)> {
+    ) -> io::Result<(Arc<ImagePages>, usize)> {
         let sizes: Vec<_> = memories
             .iter()
             .map(|memory| memory.len() / PAGE_BYTES)
@@ -168,8 +172,8 @@ impl Lineage {
         users: &mut Users,
         generation: Generation,
         sizes: Vec<usize>,
-    ) -> Arc<Version> {
-        let version = Arc::new(Version {
+    ) -> Arc<ImagePages> {
+        let version = Arc::new(ImagePages {
             lineage: Arc::clone(self),
             generation,
             sizes,
@@ -192,7 +196,8 @@ impl Drop for Lineage {
     fn drop(&mut self) {
         let users = self.users();
         let memories = users.written.iter().enumerate();
-        let used = memories.map(|(memory, pages)| number(memory, 0)..number(memory, pages.len()));
+        let used = memories
+            .map(|(memory, pages)| page_number(memory, 0)..page_number(memory, pages.len()));
         if let Err(error) = self.region.deallocate(used) {
             tracing::warn!(%error, "cannot free the pages of a memory image");
         }
@@ -231,7 +236,7 @@ impl Freeze<'_> {
         let (had, copies) = view.map_or((0, None), |view| (view.pages, view.copies.take()));
         let (arena, tracked) = (self.region.arena(), copies.as_ref().map_or(0, |_| had));
         let mut own = arena.written_pages(self.memory, &(0..tracked), true)?;
-        own.extend(arena.own_pages(self.memory, &(tracked..size))?);
+        own.extend(arena.private_pages(self.memory, &(tracked..size))?);
         // After an undo, the region may have stale pages beyond the end of this memory's image. Replace them, and count
         // them as changed even if their bytes are equal.
         let written = Arc::make_mut(&mut self.users.written[self.number]);
@@ -258,7 +263,7 @@ impl Freeze<'_> {
             for pages in unused {
                 self.memory.discard(bytes(&pages))?;
             }
-            let first = number(self.number, had);
+            let first = page_number(self.number, had);
             self.region.map(first, self.memory, bytes(&(had..size)))?;
         }
         let copies = arena
@@ -275,7 +280,7 @@ impl Freeze<'_> {
         let mut old = vec![[0; PAGE_BYTES]; pages.len().min(RUN_PAGES)];
         for run in runs(pages, RUN_PAGES) {
             let old = &mut old[..run.len()];
-            let first = number(self.number, run.start);
+            let first = page_number(self.number, run.start);
             // Comparing costs as much as writing, and few writes leave a page unchanged.
             let skips_reading = run.end <= tracked && self.images.is_empty();
             if !skips_reading {
@@ -289,7 +294,7 @@ impl Freeze<'_> {
                 self.protect(&changed, &old[changed.start - run.start..])?;
                 let written = Arc::make_mut(&mut self.users.written[self.number]);
                 written[changed.clone()].fill(self.generation);
-                let first = number(self.number, changed.start);
+                let first = page_number(self.number, changed.start);
                 self.region
                     .write(first, self.memory.bytes(bytes(&changed)))?;
             }
@@ -303,7 +308,7 @@ impl Freeze<'_> {
         for image in self.images {
             let (kept, share) = &mut *image.kept();
             for (page, old) in within(image.sizes[self.number]).zip(old) {
-                let entry = kept.entry(number(self.number, page));
+                let entry = kept.entry(page_number(self.number, page));
                 entry.or_insert_with(|| Box::new(*old));
             }
             share.set((kept.len() * PAGE_BYTES) as u64);
@@ -318,7 +323,7 @@ impl Freeze<'_> {
     }
 }
 
-impl Version {
+impl ImagePages {
     /// Returns the size of each memory, in pages.
     pub(super) fn sizes(&self) -> &[usize] {
         &self.sizes
@@ -338,7 +343,7 @@ impl Version {
             users.record_view(at, memory, copies);
         }
         for (number, kept) in &self.kept().0 {
-            let (memory, page) = place(*number);
+            let (memory, page) = split_page_number(*number);
             let page = memories[memory].bytes(bytes(&(page..page + 1)));
             page.copy_from_slice(&**kept);
         }
@@ -352,7 +357,7 @@ impl Version {
         let mut changed = Vec::new();
         for (memory, (written, size)) in written.iter().zip(&self.sizes).enumerate() {
             let newer = (0..*size).filter(|page| written[*page] > older);
-            changed.extend(newer.map(|page| number(memory, page)));
+            changed.extend(newer.map(|page| page_number(memory, page)));
         }
         changed
     }
@@ -376,12 +381,12 @@ fn next_generation() -> Generation {
     Generation(NEWEST.fetch_add(1, Ordering::Relaxed) + 1)
 }
 
-pub(super) fn number(memory: usize, page: usize) -> u32 {
+pub(super) fn page_number(memory: usize, page: usize) -> u32 {
     memory as u32 * MEMORY_PAGES + page as u32
 }
 
 /// Splits a page number into a memory index and a page within that memory.
-fn place(number: u32) -> (usize, usize) {
+fn split_page_number(number: u32) -> (usize, usize) {
     let (memory, page) = (number / MEMORY_PAGES, number % MEMORY_PAGES);
     (memory as usize, page as usize)
 }

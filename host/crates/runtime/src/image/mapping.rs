@@ -14,6 +14,8 @@
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance, and a
 //!    call into the guest borrows the whole instance, so the guest is not running meanwhile.
 //! 4. Other threads have a [`WeakMemory`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *guest* is a running instance of a plugin.
 
 #![allow(
     unsafe_code,

@@ -2,6 +2,9 @@
 //!
 //! Between two calls an instance is its memories, its mutable globals and its handles. The host maps the memories itself,
 //! and reaches the rest through a module that it adds to the component.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
+//! image of it. A *fork* is a copy-on-write instance created from a memory image.
 
 mod accessor;
 mod arena;
@@ -9,8 +12,8 @@ mod handles;
 mod instrument;
 mod lineage;
 mod mapping;
-mod mark;
 mod outline;
+mod savepoint;
 mod survey;
 
 use std::any::Any;
@@ -30,9 +33,9 @@ use crate::fault::{classify, failed};
 use crate::stage::Plugin;
 use crate::store::Data;
 use accessor::Accessor;
-use lineage::{Inheritance, Lineage, Version};
-use mark::Mark;
+use lineage::{ImagePages, Inheritance, Lineage};
 use outline::{Outline, WASM_PAGE_BYTES, image_mismatch};
+use savepoint::Savepoint;
 
 pub(crate) use arena::Arena;
 pub use arena::Paging;
@@ -48,7 +51,7 @@ const MAX_REPEATS: u64 = 4;
 #[derive(Debug)]
 pub(crate) struct InstanceImage {
     outline: Outline,
-    pages: Arc<Version>,
+    pages: Arc<ImagePages>,
     rows: Option<Box<Rows>>,
     /// The index of the last entry and its number of calls, for an image taken within an entry.
     pub(crate) last: (u64, u32),
@@ -66,7 +69,7 @@ pub(crate) struct Body {
     /// The number of pages that were written before both of the last two freezes.
     rewritten: u64,
     /// The pages for undoing queries. Only query instances have them.
-    mark: Option<Mark>,
+    savepoint: Option<Savepoint>,
     /// The outline before the queries that have run since the last command.
     unqueried: Option<Outline>,
 }
@@ -135,7 +138,7 @@ impl Body {
             lineage: None,
             faults: 0,
             rewritten: 0,
-            mark: None,
+            savepoint: None,
             unqueried: None,
         }
     }
@@ -225,28 +228,28 @@ impl Body {
     /// Prepares a fresh fork of this image to have its queries undone.
     pub(crate) fn enable_query_undo(&mut self, image: &InstanceImage, budgets: &Budgets) {
         let share = budgets.memory.share();
-        self.mark = Some(Mark::new(&image.pages, self.memories.len(), share));
+        self.savepoint = Some(Savepoint::new(&image.pages, self.memories.len(), share));
     }
 
     pub(crate) fn before_command(&mut self) {
         // Queries that were not undone become permanent.
         if self.unqueried.take().is_some() {
-            self.mark = None;
+            self.savepoint = None;
         }
-        self.mark.iter_mut().for_each(Mark::invalidate);
+        self.savepoint.iter_mut().for_each(Savepoint::invalidate);
     }
 
     pub(crate) fn before_query(&mut self, store: &mut Store<Data>) -> Result<(), Fault> {
-        if let (Some(mark), None) = (&mut self.mark, &self.unqueried) {
-            mark.set(&mut self.memories).map_err(fault)?;
+        if let (Some(savepoint), None) = (&mut self.savepoint, &self.unqueried) {
+            savepoint.set(&mut self.memories).map_err(fault)?;
             self.unqueried = Some(self.outline(store)?);
         }
         Ok(())
     }
 
     pub(crate) fn undo_queries(&mut self, store: &mut Store<Data>) -> Result<UndoOutcome, Fault> {
-        let image = self.mark.as_ref().and_then(Mark::image);
-        let (Some(mark), Some(image)) = (&mut self.mark, image) else {
+        let image = self.savepoint.as_ref().and_then(Savepoint::image);
+        let (Some(savepoint), Some(image)) = (&mut self.savepoint, image) else {
             return Ok(UndoOutcome::Impossible);
         };
         let Some(outline) = &self.unqueried else {
@@ -256,7 +259,8 @@ impl Body {
         if !sizes.eq(outline.memories.iter().copied()) || outline.handles != store.data().handles {
             return Ok(UndoOutcome::Grown);
         }
-        mark.restore_pages(&image, &mut self.memories)
+        savepoint
+            .restore_pages(&image, &mut self.memories)
             .map_err(fault)?;
         let accessor = Accessor::new(store, self.bound);
         let set = accessor.and_then(|mut accessor| accessor.set_globals(&outline.globals));
@@ -271,9 +275,9 @@ impl Body {
         store: &mut Store<Data>,
         other: &mut Self,
     ) -> Result<bool, Fault> {
-        let pages = other.mark.as_ref().and_then(Mark::image);
-        let (Some(pages), Some(mut mark), Some(mut outline)) =
-            (pages, other.mark.take(), other.unqueried.take())
+        let pages = other.savepoint.as_ref().and_then(Savepoint::image);
+        let (Some(pages), Some(mut savepoint), Some(mut outline)) =
+            (pages, other.savepoint.take(), other.unqueried.take())
         else {
             return Ok(false);
         };
@@ -294,8 +298,8 @@ impl Body {
             growth.try_for_each(|(memory, (wanted, has))| accessor.grow(memory, wanted - has))
         });
         grown.map_err(|error| classify(&error, store.data_mut()))?;
-        mark.move_to(&mut self.memories);
-        self.mark = Some(mark);
+        savepoint.move_to(&mut self.memories);
+        self.savepoint = Some(savepoint);
         Ok(true)
     }
 }

@@ -1,4 +1,6 @@
 //! The outline of an image: everything except its pages. Snapshots store it as a version byte followed by postcard.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls.
 
 use coracle_contract::{FailureClass, Fault, PAGE_BYTES};
 use serde::{Deserialize, Serialize};
@@ -27,7 +29,8 @@ pub(super) struct Outline {
 
 impl Outline {
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
+        postcard::to_extend(self, vec![VERSION])
+            .expect("invariant: serializing to memory cannot fail")
     }
 
     /// Decodes and fully validates an outline, which may come from an upload.

@@ -1,4 +1,7 @@
 //! Determines from a component's bytes whether it can be imaged, and what its images contain.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. To *freeze* an instance is to take a memory
+//! image of it. A plugin or fsm is *imaged* if the host can take memory images of it, and *logical* otherwise.
 
 use std::collections::BTreeMap;
 use std::fmt;

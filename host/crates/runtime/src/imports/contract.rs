@@ -1,4 +1,6 @@
 //! Implements `coracle:fsm/{environment,caller,methods,log,state}@0.1.0`.
+//!
+//! A *guest* is a running instance of a plugin.
 
 use coracle_contract::{FailureClass, MAX_SCHEMA_BYTES};
 use wasmtime::Result;
@@ -127,7 +129,7 @@ pub(super) fn write_log(
     text: &WasmList<u8>,
     write: impl FnOnce(&mut Output, &[u8]),
 ) {
-    // Taken out while the guest's memory is borrowed.
+    // Move the output out of the store, which stays borrowed while the guest's memory is read.
     if let Some(mut output) = store.data_mut().output.take() {
         write(&mut output, text.as_le_slice(&*store));
         store.data_mut().output = Some(output);
@@ -142,7 +144,7 @@ fn state(linker: &mut Linker<Data>) -> Result<()> {
         "[method]sink.write",
         |mut store: Context<'_>, (_, chunk): (Resource<SinkHandle>, WasmList<u8>)| {
             charge(&mut store, chunk.len() as u64)?;
-            // Taken out while the guest's memory is borrowed.
+            // Move the sink out of the store, which stays borrowed while the guest's memory is read.
             let Some(mut sink) = store.data_mut().sink.take() else {
                 return Err(GuestError::trap("sink used after its call").into());
             };

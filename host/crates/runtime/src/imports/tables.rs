@@ -1,4 +1,7 @@
 //! Implements `coracle:fsm/store@0.1.0`. Fuel depends only on the arguments and the result.
+//!
+//! A value that is *part of the semantics* affects replicated results, so it must be the same on all nodes and in all
+//! releases. *Fuel* is a deterministic measure of the instructions that a plugin executes.
 
 use coracle_contract::rows::{MAX_NAME_BYTES, Range, Row, Rows, RowsError, is_internal};
 use wasmtime::Result;

@@ -1,6 +1,8 @@
 //! The chunks of a bulk transfer.
 //!
 //! The layout is: `u8` coding (0 uncompressed, 1 LZ4 block), `u32` decoded length, `u32` encoded length, encoded bytes.
+//!
+//! A *bulk transfer* sends a large file, such as a snapshot or plugin, over a dedicated connection.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -24,7 +26,7 @@ pub(crate) fn encode(data: &[u8], compress: bool) -> Bytes {
     };
     let mut chunk = BytesMut::with_capacity(HEAD_BYTES + body.len());
     chunk.put_u8(coding);
-    // A chunk is far below 4 GiB.
+    // The cast cannot truncate, because a chunk is far below 4 GiB.
     chunk.put_u32_le(data.len() as u32);
     chunk.put_u32_le(body.len() as u32);
     chunk.put_slice(body);

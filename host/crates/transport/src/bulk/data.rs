@@ -1,4 +1,6 @@
 //! Sends the data of a bulk transfer, on either the initiating or the responding side.
+//!
+//! A *bulk transfer* sends a large file, such as a snapshot or plugin, over a dedicated connection.
 
 use std::io;
 use std::sync::Arc;
@@ -72,7 +74,7 @@ impl<'a> OutgoingTransfer<'a> {
             let (back, data) = match read {
                 Ok(read) => read,
                 Err(error) => {
-                    // Without this the end of the stream would look like the end of the data.
+                    // Reset the stream, or the receiver would mistake its end for the end of the data.
                     let _ = self.stream.reset(SOURCE_FAILED);
                     return Err(BulkError::Source(error).into());
                 }

@@ -1,4 +1,6 @@
 //! The initiating side of a bulk transfer.
+//!
+//! A *bulk transfer* sends a large file, such as a snapshot or plugin, over a dedicated connection.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,6 +13,8 @@
 //!
 //! The header, description and reply are frames. In place of any status, the responder may send `u8` 1 and a reason to
 //! refuse, or `u8` 2 if it has too many transfers.
+//!
+//! The *hello* is the handshake message that starts a connection between nodes.
 
 mod chunk;
 mod data;

@@ -1,4 +1,6 @@
 //! Receiving the data of a transfer.
+//!
+//! A *bulk transfer* sends a large file, such as a snapshot or plugin, over a dedicated connection.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Data sources for bulk transfers.
+//!
+//! A *bulk transfer* sends a large file, such as a snapshot or plugin, over a dedicated connection.
 
 use std::fmt;
 use std::io;

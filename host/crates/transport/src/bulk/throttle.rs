@@ -1,4 +1,6 @@
 //! Rate limiting of outgoing bulk data.
+//!
+//! A *bulk transfer* sends a large file, such as a snapshot or plugin, over a dedicated connection.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use crate::limits::{BULK_CHUNK_BYTES, MIN_BULK_CHUNK_BYTES, MIN_BULK_RATE};
 /// A rate limit shared by all transfers. A chunk is charged after it is sent, so it waits only for earlier chunks.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// Bytes per second; zero is no limit.
+    /// Bytes per second; zero means no limit.
     rate: watch::Sender<u64>,
     /// The earliest time at which the next chunk may be sent.
     paid_at: Mutex<Option<Instant>>,

@@ -2,6 +2,8 @@
 //!
 //! The first byte, the head, holds the tag and the omission flags. A heartbeat of the next group therefore needs only
 //! the head, commit index and round. Omission is mandatory, so that the encoding is canonical.
+//!
+//! An *envelope* is a Raft message with its group, sender and recipient.
 
 use bytes::{BufMut, BytesMut};
 use coracle_proto::{Envelope, GroupId, NodeId, ReplicaId, Term};

@@ -31,6 +31,10 @@
 //! configuration      index, 4 x (count, replica* ascending): voters, outgoing, learners,
 //!                    next learners, u8 flags (1 auto leave, 2 witnesses follow), witnesses
 //! ```
+//!
+//! A *witness* is a replica that votes, but stores no commands and runs no state machine. A *quiescent* group is idle
+//! and has stopped its heartbeats and election timers. A *promise* is a follower's commitment not to vote for a while,
+//! on which the leader's read lease depends. An *envelope* is a Raft message with its group, sender and recipient.
 
 mod envelope;
 mod packed;

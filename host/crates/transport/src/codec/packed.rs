@@ -1,4 +1,6 @@
 //! Compression of batches with the LZ4 block format.
+//!
+//! A *lane* is one ordered QUIC stream of Raft messages to a peer.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

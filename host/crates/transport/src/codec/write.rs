@@ -1,4 +1,6 @@
 //! Encodes messages.
+//!
+//! An *envelope* is a Raft message with its group, sender and recipient.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -159,7 +159,7 @@ impl Authority {
             params.not_before = params.not_before.min(begins.into());
             params.not_after = ends.max(now + SERVER_VALIDITY).into();
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-            // With the authority's name as its subject, the certificate would look self-signed.
+            // Clear the subject. With the authority's name as its subject, the certificate would look self-signed.
             params.distinguished_name = DistinguishedName::new();
             let cluster = self.cluster.as_str();
             params.distinguished_name.push(DnType::CommonName, cluster);
@@ -288,7 +288,7 @@ fn params(
     let mut distinguished_name = DistinguishedName::new();
     distinguished_name.push(DnType::CommonName, uri);
     let mut params = CertificateParams::default();
-    // Verifiers reject dates before 1970.
+    // Clamp the date, because verifiers reject dates before 1970.
     params.not_before = (now - CLOCK_TOLERANCE).max(SystemTime::UNIX_EPOCH).into();
     params.not_after = (now + validity).into();
     params.distinguished_name = distinguished_name;

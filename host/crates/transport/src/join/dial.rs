@@ -1,4 +1,6 @@
 //! The client side of a join.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;

@@ -3,6 +3,8 @@
 //! Only the server is authenticated, using the authority's key pin from the join ticket. The payloads are opaque to the
 //! transport. A single stream carries a request frame, then a `u8` status (0 answered, 1 busy, 2 joins not accepted)
 //! and, if answered, a reply frame.
+//!
+//! The first two releases are named after their commits: 461fb13, followed by 944e5cb.
 
 mod dial;
 mod pinned;

@@ -1,4 +1,7 @@
 //! Validates a request for an operation, and determines its members.
+//!
+//! A *revision* is an upgrade, restore or rollback in an fsm's history. An *operation* is a two-phase commit, such as a
+//! restore, that the cluster directory coordinates across fsms, its *members*.
 
 use std::collections::BTreeSet;
 

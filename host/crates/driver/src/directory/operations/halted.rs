@@ -1,6 +1,9 @@
 //! Restores an fsm that is halted on all its replicas, and therefore cannot prepare.
 //!
 //! A new group prepares under a temporary name. The halted group is untouched until the commit swaps the two names.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*.
 
 use coracle_proto::{GroupId, Index};
 
@@ -47,7 +50,7 @@ impl<'a> HaltedReplacer<'a> {
         if nodes.is_empty() {
             return Err(Refusal::BadNodes);
         }
-        // The history records a change of plugin before the steward reports it, and a halted fsm may never report.
+        // The history records a change of plugin before the reconciler reports it, and a halted fsm may never report.
         let plugin = self
             .state
             .histories
@@ -90,7 +93,7 @@ impl<'a> HaltedReplacer<'a> {
             };
             let (name, old) = self.state.fsms.copy_of(halted)?;
             let (temporary, mut new) = self.state.fsms.copy_of(group)?;
-            // The lock does not prevent a change of placement.
+            // Copy the placement again, because it can change while the fsm is locked.
             new.placement.clone_from(&old.placement);
             self.state.fsms.remove(&temporary);
             self.state.fsms.insert(name, new);

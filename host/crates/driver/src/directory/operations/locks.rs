@@ -1,4 +1,7 @@
 //! The ordinary commands that conflict with an operation in progress.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*.
 
 use coracle_proto::GroupId;
 

@@ -1,4 +1,8 @@
 //! What a restore changes in the directory: fsms, routes and histories.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*. A *route* is the cluster directory's record of a link. A *held* link is paused until an operator resumes
+//! it. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Takes an operation through its phases. `now` is always the index and the time of the entry being applied.
+//!
+//! An *operation* is a two-phase commit, such as a restore, that the cluster directory coordinates across fsms, its
+//! *members*.
 
 use coracle_proto::{GroupId, Index};
 
@@ -229,7 +232,7 @@ impl<'a> Coordinator<'a> {
                 self.state.operations.locks.insert(GroupId(index), id);
                 self.state.operations.store(operation);
             }
-            // The steward repeats the step in another entry.
+            // The reconciler repeats the step in another entry.
             Err(refusal @ Refusal::SameEntry { .. }) => return Err(refusal),
             Err(refusal) => self.abort(operation, AbortReason::Directory(refusal)),
         }

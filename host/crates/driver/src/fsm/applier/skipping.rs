@@ -1,4 +1,6 @@
 //! Passes over entries that an operator has skipped, or that precede the removal of the fsm.
+//!
+//! To *retire* an fsm is to record its removal in its own log, before its replicas are deleted.
 
 use coracle_proto::{EntryKind, Index};
 
@@ -55,11 +57,11 @@ impl Applier {
         outbox: &mut Outbox,
     ) -> Result<(), StopReason> {
         self.snapshots.return_to(snapshot.clone(), outbox);
-        // Two instances at once would need twice the memory.
+        // Drop the live instance first, because two instances would need twice the memory.
         self.guest.unload();
         let saver = self.snapshots.saver();
         let mut rebuilt = Self::new(self.group, self.context.clone(), &self.first, saver.clone());
-        // Nobody waits for these entries any more.
+        // Use a scratch outbox, because no client waits for these entries any more.
         let mut replay_outbox = Outbox::default();
         rebuilt.commit_through(self.lookahead.commit());
         rebuilt.guest.repeat_through(self.applied());

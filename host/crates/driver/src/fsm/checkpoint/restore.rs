@@ -2,6 +2,8 @@
 //! snapshot.
 //!
 //! The state, timers, links and idempotency keys are replaced. The plugin, config and limits stay.
+//!
+//! A *guest* is a running instance of a plugin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,7 +101,7 @@ impl Checkpoint<'_> {
             return self.load(spec, upload, fills_indexes);
         }
         let empty = self.replicated.clone();
-        // Only an instance can say whether it has methods and is imaged.
+        // Start an instance to find out whether the plugin has methods and is imaged.
         let begun = self.guest.begin(Base::new(spec, self.environment, None));
         let staged = begun.and_then(|_| {
             self.replicated

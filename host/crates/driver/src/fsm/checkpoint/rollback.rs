@@ -1,4 +1,4 @@
-//! Switches an fsm back to an earlier plugin, with its present state or a replayed one.
+//! Switches an fsm back to an earlier plugin, with its current state or a replayed one.
 
 use coracle_contract::MachineSpec;
 
@@ -6,7 +6,7 @@ use super::refusals::{check_links, in_use, refusal};
 use super::saving::RestartCause;
 use super::types::Checkpoint;
 use crate::fsm::chain::ChainLink;
-use crate::fsm::round_trip::Dropping;
+use crate::fsm::round_trip::FieldFilter;
 use crate::fsm::stop::{StepError, StopReason};
 use crate::fsm::upload::Upload;
 use crate::rollback::{Rollback, StateAfter};
@@ -59,7 +59,7 @@ impl Checkpoint<'_> {
                         accepts_losses: *drops_timers,
                     },
                     |guest, file| {
-                        let mut state = Dropping::new(dropped, file);
+                        let mut state = FieldFilter::new(dropped, file);
                         guest.write_state(entry, &spec, &mut state)?;
                         Ok(state.end()?)
                     },

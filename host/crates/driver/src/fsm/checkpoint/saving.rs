@@ -1,4 +1,8 @@
 //! Writes the snapshot of a host entry, and continues from it.
+//!
+//! An *image* is a memory snapshot of a plugin instance between two calls. A *portable snapshot* is the state as
+//! serialized by the plugin itself. A *host entry* is a log entry that carries no client commands, such as a checkpoint
+//! or an upgrade.
 
 use coracle_contract::MachineSpec;
 use coracle_contract::migration::{MigrationError, Target, interrupt, reinstate};
@@ -132,7 +136,7 @@ impl Checkpoint<'_> {
         }
         let mut buffer = StateBuffer::default();
         state(self.guest, &mut buffer)?;
-        // Two instances at once would need twice the memory.
+        // Drop the live instance first, because two instances would need twice the memory.
         self.guest.discard();
         let running = self.replicated.spec().map(|spec| spec.plugin);
         let fuel = buffer.finish_migration(
@@ -181,7 +185,7 @@ impl Checkpoint<'_> {
     /// image is therefore saved first.
     pub(super) fn begin_from_image(&mut self, save: SaveJob) -> Result<ChainLink, StepError> {
         self.save_until(0)?;
-        // Two instances at once would need twice the memory.
+        // Drop the live instance first, because two instances would need twice the memory.
         self.guest.discard();
         let spec = &save.header.spec;
         let instance = save.frozen.fork(&*self.context.machines, spec, false)?;

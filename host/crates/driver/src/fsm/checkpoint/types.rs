@@ -1,4 +1,8 @@
 //! The inputs and the result of a host entry that saves the state.
+//!
+//! The *outcome chain* is a running hash of the results of applied entries; replicas compare its latest value, the
+//! *head*, to detect divergence. A *host entry* is a log entry that carries no client commands, such as a checkpoint or
+//! an upgrade.
 
 use coracle_contract::{Environment, Explanation};
 use coracle_proto::{GroupId, LogId};

@@ -21,7 +21,8 @@ impl Checkpoint<'_> {
         if !self.context.machines.has(&new.plugin) {
             return Err(StopReason::PluginMissing(new.plugin).into());
         }
-        // With rows above the limit, the fsm's snapshots could not be restored, and quotas would undercount.
+        // Refuse a limit below the size of the rows. The fsm's snapshots could not be restored, and quotas would
+        // undercount.
         let needed = self.guest.rows().map_or(0, Rows::bytes);
         if needed > new.limits.store_bytes {
             return Err(too_many_rows(new, needed).into());
@@ -43,7 +44,7 @@ impl Checkpoint<'_> {
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());
         }
-        // The commands of a machine with methods mean nothing without its timers and events.
+        // Never upgrade a machine with methods by log replay, because its commands depend on its timers and events.
         let may_replay = schema.is_none() && next.host_state().is_none();
         next.begin(self.environment, schema.as_deref());
         next.activate(self.environment, new);

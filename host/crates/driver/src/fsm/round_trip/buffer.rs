@@ -1,4 +1,7 @@
 //! In-memory sinks and sources for portable snapshots.
+//!
+//! A *portable snapshot* is the state as serialized by the plugin itself. A *round trip* saves a state, restores it in
+//! a new instance, saves it again and compares the results.
 
 use coracle_contract::migration::Conversion;
 use coracle_contract::rows::Rows;

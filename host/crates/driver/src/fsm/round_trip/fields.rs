@@ -1,4 +1,7 @@
-//! Finds and removes fields in a JSON state. The output of [`without`] is part of the semantics.
+//! Finds, replaces and removes fields in a state that a plugin has saved as JSON.
+//!
+//! A rollback uses this to remove the fields that the old plugin does not know. Every replica computes [`without`] when
+//! it applies the rollback, so that function's output must never change between releases.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,8 @@ const MAX_FOUND: usize = 256;
 /// The maximum length of a key in a field's path. A longer key becomes a wildcard.
 const MAX_KEY_BYTES: usize = 128;
 
-type Steps = [Option<Vec<u8>>];
+/// A path of object keys, in which `None` is a wildcard that matches any key or list item.
+type PathPattern = [Option<Vec<u8>>];
 
 /// Returns the state without `fields`. A state that is not JSON is returned unchanged.
 pub(super) fn without(state: &[u8], fields: &[Field]) -> Vec<u8> {
@@ -38,26 +42,32 @@ pub(super) fn replace_fields(state: &[u8], fields: &[Field], with: Option<&[u8]>
     out
 }
 
-fn copy(json: &Json<'_>, value: &Value, paths: &[&Steps], with: Option<&[u8]>, out: &mut Vec<u8>) {
+fn copy(
+    json: &Json<'_>,
+    value: &Value,
+    paths: &[&PathPattern],
+    with: Option<&[u8]>,
+    out: &mut Vec<u8>,
+) {
     if paths.is_empty() || !has_parts(json, value) {
         return out.extend(&json.bytes[value.span.clone()]);
     }
     out.push(json.opening(value));
-    let empty = out.len();
+    let contents_start = out.len();
     for part in json.parts(value) {
         let key = part.key.map(|key| &json.bytes[key.span]);
         let below = paths.iter().filter_map(|path| path.split_first());
         let below = below.filter(|(step, _)| step.is_none() || step.as_deref() == key);
         let below: Vec<_> = below.map(|(_, rest)| rest).collect();
-        let is_meant = below.iter().any(|rest| rest.is_empty());
-        if is_meant && with.is_none() {
+        let is_match = below.iter().any(|rest| rest.is_empty());
+        if is_match && with.is_none() {
             continue;
         }
-        out.extend((out.len() > empty).then_some(b','));
+        out.extend((out.len() > contents_start).then_some(b','));
         if let Some(key) = key {
             out.extend([b"\"", key, b"\":"].into_iter().flatten());
         }
-        match with.filter(|_| is_meant) {
+        match with.filter(|_| is_match) {
             Some(with) => out.extend(with),
             None => copy(json, &part.value, &below, with, out),
         }
@@ -66,7 +76,7 @@ fn copy(json: &Json<'_>, value: &Value, paths: &[&Steps], with: Option<&[u8]>, o
 }
 
 /// Returns true if the object at `steps` has a key too long for a field name, which implies that it is a map.
-pub(super) fn has_long_key(json: &Json<'_>, value: &Value, steps: &Steps) -> bool {
+pub(super) fn has_long_key(json: &Json<'_>, value: &Value, steps: &PathPattern) -> bool {
     let mut parts = has_parts(json, value)
         .then(|| json.parts(value))
         .into_iter()
@@ -129,13 +139,13 @@ fn search<'a>(
 
 /// A snapshot writer that removes fields from the state. It buffers the state only if there are fields to remove.
 #[derive(Debug)]
-pub(in super::super) struct Dropping<'a> {
+pub(in super::super) struct FieldFilter<'a> {
     fields: &'a [Field],
     file: &'a mut dyn SnapshotWriter,
     state: Vec<u8>,
 }
 
-impl<'a> Dropping<'a> {
+impl<'a> FieldFilter<'a> {
     pub(in super::super) fn new(fields: &'a [Field], file: &'a mut dyn SnapshotWriter) -> Self {
         Self {
             fields,
@@ -155,7 +165,7 @@ impl<'a> Dropping<'a> {
     }
 }
 
-impl SnapshotWriter for Dropping<'_> {
+impl SnapshotWriter for FieldFilter<'_> {
     fn write(&mut self, section: Section, bytes: &[u8]) -> Result<(), SnapshotError> {
         if self.fields.is_empty() {
             return self.file.write(section, bytes);
@@ -191,6 +201,7 @@ mod tests {
         );
     }
 
+    /// The mark is the trailing `{"~#state":1}` line, which identifies the format of the state.
     #[test]
     fn the_mark_stays_and_so_does_a_state_that_is_no_json() {
         assert_eq!(

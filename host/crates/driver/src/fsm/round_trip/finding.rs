@@ -1,4 +1,6 @@
 //! The results of a round trip.
+//!
+//! A *round trip* saves a state, restores it in a new instance, saves it again and compares the results.
 
 use coracle_contract::{Explanation, FailureClass, HitLimit};
 

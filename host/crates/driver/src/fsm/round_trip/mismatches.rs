@@ -85,7 +85,7 @@ pub(super) fn walk<'a>(
     second: &'a Json<'a>,
     take: &mut dyn FnMut(Mismatch<'_>),
 ) {
-    // Equal states meet no limit, however large they are.
+    // Return early for identical states, so that they never hit a size limit.
     if first.bytes == second.bytes {
         return;
     }

@@ -75,7 +75,7 @@ impl StateChanges {
                 }
             }
             Kind::Value | Kind::Uncompared => gap.count_in(&mut self.changed),
-            // A hash set is written as a list, in any order.
+            // Ignore a change of order, because a hash set is written as a list in any order.
             Kind::Order => {}
         });
     }

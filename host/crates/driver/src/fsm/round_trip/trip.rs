@@ -1,4 +1,7 @@
 //! Runs the guest calls of a round trip and evaluates their results.
+//!
+//! A plugin or fsm is *imaged* if the host can take memory images of it, and *logical* otherwise. A *round trip* saves
+//! a state, restores it in a new instance, saves it again and compares the results.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

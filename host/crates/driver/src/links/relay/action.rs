@@ -1,4 +1,8 @@
 //! The actions that a relay requests from its host, and their results.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A message is *in doubt* if it
+//! may have been delivered without a recorded result. The *relay* runs on the sender's leader and delivers its queued
+//! messages.
 
 use std::sync::Arc;
 use std::time::Duration;

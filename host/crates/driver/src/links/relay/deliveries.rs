@@ -1,6 +1,10 @@
 //! Delivers the link requests of one generation of a link to an fsm.
 //!
 //! One link request is in flight at a time, concurrently with the receipts of the previous one.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A link's *generation*
+//! increases each time it is set up again, so that stale traffic can be ignored. A message is *settled* once the sender
+//! has logged its result, the *receipt*. The *relay* runs on the sender's leader and delivers its queued messages.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! A relay's work for one outgoing link.
+//!
+//! A *link* is a queue of messages from an fsm to another fsm or to a webhook (a *hook*). A message is *settled* once
+//! the sender has logged its result, the *receipt*. The *relay* runs on the sender's leader and delivers its queued
+//! messages.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +75,7 @@ impl LinkRelay {
             };
         }
         let hook = routes.hooks.get(link).copied();
-        // The failures so far say nothing about another URL or secret.
+        // Retry at once when the URL or secret changes, because earlier failures do not apply to the new settings.
         if std::mem::replace(&mut self.hook, hook) != hook {
             self.requests.retry(round.now);
         }

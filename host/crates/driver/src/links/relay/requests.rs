@@ -1,4 +1,8 @@
 //! The requests of one generation of a hook: which message is attempted when, and when its answer is final.
+//!
+//! A link's *generation* increases each time it is set up again, so that stale traffic can be ignored. A message is
+//! *settled* once the sender has logged its result, the *receipt*. The *relay* runs on the sender's leader and delivers
+//! its queued messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -204,7 +208,7 @@ impl HookRequests {
         let number = self.running.remove(&ticket.serial)?;
         let is_unsent = matches!(attempt, Attempt::NotSent(_));
         if is_unsent && self.is_draining {
-            // The host has cancelled the request, which says nothing about the server.
+            // Retry at once. The host cancelled the request, so the server is not at fault.
             self.schedule(number, Some(now));
             return None;
         }

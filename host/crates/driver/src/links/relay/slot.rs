@@ -1,4 +1,6 @@
 //! Runs one action at a time, with exponential backoff after failures.
+//!
+//! The *relay* runs on the sender's leader and delivers its queued messages.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Classifies the results of requests to hooks.
+//!
+//! A *hook* is a webhook: an HTTP endpoint to which an fsm sends messages.
 
 use std::time::Duration;
 

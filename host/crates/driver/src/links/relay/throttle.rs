@@ -1,4 +1,6 @@
 //! How many requests a hook may have in flight, depending on how its server has responded.
+//!
+//! A *hook* is a webhook: an HTTP endpoint to which an fsm sends messages.
 
 use std::time::Duration;
 

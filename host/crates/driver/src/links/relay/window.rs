@@ -2,6 +2,9 @@
 //!
 //! A new term marks the window's messages as in doubt. The window therefore grows in the log before the relay uses
 //! the added space, and the relay gives space up before the window shrinks in the log.
+//!
+//! A message is *in doubt* if it may have been delivered without a recorded result. The *relay* runs on the sender's
+//! leader and delivers its queued messages. A *hook* is a webhook: an HTTP endpoint to which an fsm sends messages.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Decides which host entries a replica accepts while it is short of resources, halted or quarantined.
+//!
+//! While it awaits a commit or abort, an fsm is *frozen* (it serves nothing) or *sealed* (it cannot send on certain
+//! links). A replica is *quarantined*, and applies no entries, while its results are in dispute with other replicas. A
+//! *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade.
 
 use super::Turn;
 use super::availability::Availability;

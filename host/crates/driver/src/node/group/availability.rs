@@ -1,4 +1,6 @@
 //! Tracks whether a group accepts commands.
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 /// The condition that keeps a replica from accepting commands, in order of severity. The most severe one applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,4 +1,6 @@
 //! When a leader proposes the entry that creates the state machine.
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 use coracle_contract::{Limits, MachineSpec};
 use coracle_proto::{GroupId, Index};

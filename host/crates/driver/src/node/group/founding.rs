@@ -2,6 +2,8 @@
 //!
 //! One founder campaigns as soon as it hosts the group. Founders that start a moment later miss its vote request.
 //! Without quick retries, creating an fsm would then take an election timeout.
+//!
+//! The *founders* are a group's initial members.
 
 use std::time::Duration;
 

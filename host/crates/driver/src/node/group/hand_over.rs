@@ -6,6 +6,8 @@
 //!
 //! An unfit node also backs off if leadership keeps returning. It may be the only voter that is meant to remain, in
 //! which case the others can be removed only while it leads.
+//!
+//! A node is *unfit* while it should not lead, for example because its disk is nearly full.
 
 use std::time::Duration;
 

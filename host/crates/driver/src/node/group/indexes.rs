@@ -12,6 +12,8 @@
 //! - `inherited` is above `last` once a leader has replaced an uncommitted tail.
 //! - `commit` can pass `last` by a fault of the disk or of a peer. The core does not know the applied hint, so it lets
 //!   a leader that has lost data replace entries below it.
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 use coracle_proto::{Index, Initial};
 

@@ -1,4 +1,8 @@
 //! Queues a leader's commands, and decides which entry is proposed next.
+//!
+//! A *revision* is an upgrade, restore or rollback in an fsm's history. A *host entry* is a log entry that carries no
+//! client commands, such as a checkpoint or an upgrade. A *rewind* is an operator's request to set the replicated time
+//! back after a clock error. The *directory* is the cluster's replicated metadata, kept by Raft group 0.
 
 use bytes::Bytes;
 use coracle_contract::MachineSpec;
@@ -201,7 +205,7 @@ impl Proposals {
     /// Records that a snapshot at `index` replaces the log.
     pub(super) fn on_snapshot(&mut self, index: Index) {
         self.callers.may_change_at(index);
-        // The snapshot may cover a rewind.
+        // Forget the last timestamp, because the snapshot may include a rewind of the time.
         self.time = 0;
     }
 

@@ -1,4 +1,6 @@
 //! Proposes queued commands and host entries to the Raft core, and handles the results.
+//!
+//! A *host entry* is a log entry that carries no client commands, such as a checkpoint or an upgrade.
 
 use bytes::Bytes;
 use coracle_proto::{Input, LogId, ProposalId, RefuseReason};

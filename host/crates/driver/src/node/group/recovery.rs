@@ -2,6 +2,8 @@
 //!
 //! The core receives each change as a message from a leader that does not exist, in a term of its own. So the change
 //! is checked and made durable in one write, exactly as on any follower.
+//!
+//! A *recovery* rebuilds a group that has lost its majority from one surviving replica, the *source*.
 
 use coracle_proto::{Envelope, Index, Input, LogId, Message, NodeId, ReplicaId};
 
@@ -26,7 +28,7 @@ impl Group {
         if forced.source != self.replica.id || configuration != self.replica.configuration_index() {
             return;
         }
-        // The source of an earlier recovery was lost too. The worker applies nothing more from the present log.
+        // The source of an earlier recovery was lost too. The worker applies nothing more from the current log.
         if self.install_raised(turn) {
             return;
         }

@@ -1,4 +1,7 @@
 //! The consensus state of a replica, which all components of a group consult.
+//!
+//! A replica is *born* at the index of the configuration entry that added it, which distinguishes it from other
+//! replicas of the group on that node. A *worker* applies one group's committed entries to its state machine.
 
 use coracle_proto::{
     Configuration, Envelope, GroupId, Index, Initial, LogId, NodeId, PersistId, Raft, ReplicaId,

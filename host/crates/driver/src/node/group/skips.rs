@@ -4,6 +4,8 @@
 //! report outcomes that are then undone, and might save them in a snapshot. The workers therefore first *hold* before
 //! the entry. The leader's worker resumes once the skip is committed or can no longer be. The others are not told of a
 //! failed skip, and resume after [`HOLD_LEASE`].
+//!
+//! A *worker* applies one group's committed entries to its state machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -81,7 +83,7 @@ impl Skips {
         waiter: WaiterId,
         applied: Index,
     ) -> Option<Index> {
-        // A worker of an earlier replica may report once more.
+        // Ignore an unknown waiter, which comes from the worker of an earlier replica.
         let (index, by) = self.requested.remove(&waiter)?;
         if let Some(refusal) = hold_refusal(replica, snapshots, index, by, applied) {
             replica.send_task(turn, Task::Release { waiter });

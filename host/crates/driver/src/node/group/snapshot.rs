@@ -1,4 +1,7 @@
 //! Sends and installs a group's snapshots, and compacts the log below them.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away. A *witness* is a replica that votes,
+//! but stores no commands and runs no state machine.
 
 use std::collections::{BTreeMap, VecDeque};
 

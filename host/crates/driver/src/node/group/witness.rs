@@ -1,6 +1,8 @@
 //! Log compaction for witnesses, which have no state machine and no snapshot files.
 //!
 //! A witness simply discards old entries, and catches up through a snapshot that has no file.
+//!
+//! A log's *floor* is the point up to which its entries have been compacted away.
 
 use coracle_proto::{Configuration, HardState, Index, Input, LogId, PersistId, SnapshotMeta};
 

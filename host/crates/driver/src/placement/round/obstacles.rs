@@ -83,7 +83,7 @@ impl Round<'_> {
                 all.extend(groups().map(|group| pending(group, None, MoveReason::Count)));
             }
             for &node in &class.nodes {
-                if let Some(reason) = self.sites.get(node).exit {
+                if let Some(reason) = self.hosts.get(node).evacuation {
                     all.extend(groups().map(|group| pending(group, Some(node), reason)));
                 } else if self.capacities.has_shortage(node) {
                     let short = groups().filter(|group| self.capacities.is_short(node, *group));
@@ -115,7 +115,7 @@ impl Round<'_> {
             return Some(Obstacle::Upgrade);
         }
         let is_older =
-            |node: &NodeId| self.sites.get(*node).is_up && !self.capacities.is_known(*node);
+            |node: &NodeId| self.hosts.get(*node).is_up && !self.capacities.is_known(*node);
         self.directory
             .members
             .nodes
@@ -150,22 +150,22 @@ impl Round<'_> {
         }
         let keeps_zones = |to| {
             let is_as_good = |from| {
-                self.sites.zone_peers(to, &without(nodes, from))
-                    <= self.sites.zone_peers(from, nodes)
+                self.hosts.zone_peers(to, &without(nodes, from))
+                    <= self.hosts.zone_peers(from, nodes)
             };
             reason.is_urgent() || from.is_none_or(is_as_good)
         };
-        let is_usable = |to| self.sites.get(to).accepts || self.capacities.has_shortage(to);
+        let is_usable = |to| self.hosts.get(to).accepts || self.capacities.has_shortage(to);
         let filters: [(&dyn Fn(NodeId) -> bool, Obstacle); 4] = [
             (&is_usable, Obstacle::NoNode),
             (&keeps_zones, Obstacle::NoZone),
             (
-                &|to| self.sites.get(to).accepts && self.fits(Some(group), to, reason),
+                &|to| self.hosts.get(to).accepts && self.fits(Some(group), to, reason),
                 Obstacle::NoSpace,
             ),
             (&|to| self.admits(Some(group), to, reason), Obstacle::Failed),
         ];
-        let mut candidates = Vec::from_iter(self.sites.others(nodes));
+        let mut candidates = Vec::from_iter(self.hosts.others(nodes));
         for (passes, obstacle) in filters {
             candidates.retain(|node| passes(*node));
             if candidates.is_empty() {
@@ -179,7 +179,7 @@ impl Round<'_> {
         nodes
             .iter()
             .copied()
-            .find(|node| !self.sites.get(*node).is_up)
+            .find(|node| !self.hosts.get(*node).is_up)
             .map(Obstacle::NodeDown)
     }
 }

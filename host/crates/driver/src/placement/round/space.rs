@@ -9,7 +9,7 @@ use crate::directory::MoveReason;
 use crate::features::Feature;
 use crate::placement::capacity::{Margin, Space};
 use crate::placement::disk_time;
-use crate::placement::sites::NEW_REPLICA_TIMEOUT;
+use crate::placement::hosts::NEW_REPLICA_TIMEOUT;
 
 impl Round<'_> {
     /// Whether a node has space for a replica of `group`, or for a small replica if no group is given.
@@ -18,7 +18,7 @@ impl Round<'_> {
         let kept = group.and_then(|group| self.directory.histories.get(group)?.kept);
         let can_wait = !reason.is_urgent() && reason != MoveReason::Full;
         if let Some(kept) = kept.filter(|kept| can_wait && kept.released.is_none()) {
-            // The copy of the old state shares no files with the copy of the present state.
+            // The copy of the old state shares no files with the copy of the current state.
             need.disk = need.disk.saturating_mul(2).saturating_add(kept.bytes);
         }
         let margin = match reason {

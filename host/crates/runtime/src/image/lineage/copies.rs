@@ -2,6 +2,9 @@
 //!
 //! Discarding a copy and faulting it in again takes three times as long as rewriting it. A busy memory therefore keeps
 //! its recently written pages: few under a light load, and all if it writes everywhere at full speed.
+//!
+//! To *freeze* an instance is to take a memory image of it. A *region* is the part of a shared in-memory file that
+//! holds the pages of an instance's newest image.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -2,13 +2,16 @@
 //!
 //! The kernel maps pages one by one on first use. For 1600 MB, unmapping takes 90 ms and remapping takes a second. The
 //! fork therefore takes over the mappings, and restores only the pages written since the last freeze.
+//!
+//! To *freeze* an instance is to take a memory image of it. A *fork* is a copy-on-write instance created from a memory
+//! image. A *region* is the part of a shared in-memory file that holds the pages of an instance's newest image.
 
 use std::io;
 use std::ops::Range;
 
 use coracle_contract::{Generation, PAGE_BYTES};
 
-use super::{Copies, Lineage, View, bytes, number, runs};
+use super::{Copies, Lineage, View, bytes, page_number, runs};
 use crate::image::mapping::Memory;
 
 /// The state of the memories that a fork takes over.
@@ -52,7 +55,7 @@ impl Lineage {
         let arena = self.region.arena();
         if !arena.shares() {
             self.region
-                .read(number(at, 0), memory.bytes(bytes(&(0..size))))?;
+                .read(page_number(at, 0), memory.bytes(bytes(&(0..size))))?;
             return Ok(None);
         }
         let is_its = |view: &&mut View| view.address == memory.address() && view.memory == at;
@@ -64,7 +67,7 @@ impl Lineage {
         self.restore_pages((at, memory), &kept, copies.is_some())?;
         for pages in [0..kept.start, kept.end..size] {
             self.region
-                .map(number(at, pages.start), memory, bytes(&pages))?;
+                .map(page_number(at, pages.start), memory, bytes(&pages))?;
             if copies.is_some() {
                 arena.track(memory, &pages)?;
             }
@@ -81,11 +84,11 @@ impl Lineage {
     ) -> io::Result<()> {
         let written = match is_tracked {
             true => self.region.arena().written_pages(memory, pages, false)?,
-            false => self.region.arena().own_pages(memory, pages)?,
+            false => self.region.arena().private_pages(memory, pages)?,
         };
         runs(&written, usize::MAX).try_for_each(|run| {
             self.region
-                .read(number(at, run.start), memory.bytes(bytes(&run)))
+                .read(page_number(at, run.start), memory.bytes(bytes(&run)))
         })
     }
 }

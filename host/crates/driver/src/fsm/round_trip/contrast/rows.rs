@@ -1,4 +1,7 @@
 //! The rows that differ between two plugins, by table and key.
+//!
+//! A *layout* is a table's version together with its row type. A *code rollback* returns to the old plugin and keeps
+//! the current state.
 
 use std::collections::{BTreeSet, VecDeque};
 

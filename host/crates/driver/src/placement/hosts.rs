@@ -1,4 +1,10 @@
 //! Tracks the status of the nodes, and ranks them as hosts for replicas.
+//!
+//! A node reports itself as *unfit* if it is shutting down or lacks the resources for another replica. A node is
+//! *unusable* if it is unfit, down, or drained by an operator. A replica is *stuck* if it cannot apply its log.
+//!
+//! A *zone* is a set of nodes that may fail together. The setting `raft.commit_zones` makes a commit wait until the
+//! entry is stored in that many zones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +15,7 @@ use super::NodeReport;
 use super::capacity::{Capacities, Margin, Space};
 use crate::directory::{DirectoryState, MoveReason};
 
-/// How long a new replica may be stalled, or its node unusable, before the replica is placed elsewhere.
+/// How long a new replica may be stuck, or its node unusable, before the replica is placed elsewhere.
 pub(super) const NEW_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of resource shortages after which balancing avoids a node.
@@ -24,7 +30,7 @@ pub(super) struct Observations {
     /// The time of the last reports. Durations are measured up to this time, since nothing later is known.
     at: Instant,
     nodes: BTreeMap<NodeId, NodeObservation>,
-    /// The stalled replicas, each with the time at which it stalled.
+    /// The stuck replicas, each with the time at which it became stuck.
     stuck: BTreeMap<GroupId, BTreeMap<NodeId, Instant>>,
 }
 
@@ -92,7 +98,7 @@ impl Observations {
                 seen.shortages
                     .note(now, waits && waited >= NEW_REPLICA_TIMEOUT);
             } else {
-                // The node may restart with more memory.
+                // Forget the shortages of a node that is down, because it may restart with more memory.
                 seen.shortages = Shortages::default();
             }
         }
@@ -112,7 +118,7 @@ impl Observations {
         })
     }
 
-    /// Returns true if any replica of `group` is stalled.
+    /// Returns true if any replica of `group` is stuck.
     pub(super) fn has_stuck_replica(&self, group: GroupId) -> bool {
         self.stuck.contains_key(&group)
     }
@@ -129,8 +135,8 @@ impl Observations {
         self.stuck_since(group, node).is_some()
     }
 
-    /// Returns true if a replica has been stalled for so long that moves no longer wait for it.
-    pub(super) fn stays_stuck(&self, group: GroupId, node: NodeId) -> bool {
+    /// Returns true if a replica has been stuck for so long that moves no longer wait for it.
+    pub(super) fn is_stuck_too_long(&self, group: GroupId, node: NodeId) -> bool {
         self.stuck_since(group, node)
             .is_some_and(|start| self.at.since(start) >= NEW_REPLICA_TIMEOUT)
     }
@@ -139,16 +145,20 @@ impl Observations {
         self.stuck.get(&group)?.get(&node).copied()
     }
 
-    pub(super) fn sites(&self, directory: &DirectoryState, load: impl Fn(NodeId) -> u64) -> Sites {
+    pub(super) fn hosts(
+        &self,
+        directory: &DirectoryState,
+        load: impl Fn(NodeId) -> u64,
+    ) -> HostNodes {
         let replace_after = directory
             .placement
             .replace_after_seconds
             .map(Duration::from_secs);
         let lasts =
             |since: Option<Instant>, time| since.is_some_and(|start| self.at.since(start) >= time);
-        let site = |node: NodeId| {
+        let host = |node: NodeId| {
             let seen = self.nodes.get(&node);
-            let exit = match seen {
+            let evacuation = match seen {
                 _ if !directory.members.runs_fsms(node) => Some(MoveReason::Leaving),
                 Some(observation)
                     if replace_after.is_some_and(|time| lasts(observation.down_since, time)) =>
@@ -158,23 +168,23 @@ impl Observations {
                 Some(observation) if observation.is_drained => Some(MoveReason::Drained),
                 _ => None,
             };
-            Site {
+            HostNode {
                 zone: seen.and_then(|observed| observed.zone.clone()),
                 load: load(node),
                 is_up: seen.is_some_and(|observed| observed.down_since.is_none()),
-                accepts: exit.is_none()
+                accepts: evacuation.is_none()
                     && seen.is_some_and(|observed| observed.unusable_since.is_none()),
-                fails_newcomers: seen
+                is_unusable_too_long: seen
                     .is_some_and(|observed| lasts(observed.unusable_since, NEW_REPLICA_TIMEOUT)),
-                exit,
+                evacuation,
             }
         };
-        Sites(
+        HostNodes(
             directory
                 .members
                 .nodes
                 .keys()
-                .map(|node| (*node, site(*node)))
+                .map(|node| (*node, host(*node)))
                 .collect(),
         )
     }
@@ -182,34 +192,34 @@ impl Observations {
 
 /// The status of one node as a host for replicas.
 #[derive(Debug)]
-pub(super) struct Site {
+pub(super) struct HostNode {
     zone: Option<String>,
     pub(super) load: u64,
     pub(super) is_up: bool,
     /// Whether the node currently accepts new replicas.
     pub(super) accepts: bool,
     /// Whether the node has been unusable for so long that moves no longer wait for it.
-    pub(super) fails_newcomers: bool,
+    pub(super) is_unusable_too_long: bool,
     /// The reason for moving the node's replicas away, if any.
-    pub(super) exit: Option<MoveReason>,
+    pub(super) evacuation: Option<MoveReason>,
 }
 
 /// The status of a dropped node. After a recovery, the directory may still list such a node as a group's member.
-static GONE: Site = Site {
+static GONE: HostNode = HostNode {
     zone: None,
     load: 0,
     is_up: false,
     accepts: false,
-    fails_newcomers: true,
-    exit: Some(MoveReason::Leaving),
+    is_unusable_too_long: true,
+    evacuation: Some(MoveReason::Leaving),
 };
 
 /// The status of every node as a host for replicas.
 #[derive(Debug)]
-pub(super) struct Sites(BTreeMap<NodeId, Site>);
+pub(super) struct HostNodes(BTreeMap<NodeId, HostNode>);
 
-impl Sites {
-    pub(super) fn get(&self, node: NodeId) -> &Site {
+impl HostNodes {
+    pub(super) fn get(&self, node: NodeId) -> &HostNode {
         self.0.get(&node).unwrap_or(&GONE)
     }
 
@@ -217,7 +227,7 @@ impl Sites {
     pub(super) fn accepting(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.0
             .iter()
-            .filter(|(_, site)| site.accepts)
+            .filter(|(_, host)| host.accepts)
             .map(|(node, _)| *node)
     }
 
@@ -226,7 +236,7 @@ impl Sites {
         let staying = self
             .0
             .iter()
-            .filter(|(_, site)| site.exit != Some(MoveReason::Leaving));
+            .filter(|(_, host)| host.evacuation != Some(MoveReason::Leaving));
         staying
             .map(|(node, _)| *node)
             .filter(|node| !nodes.contains(node))
@@ -237,8 +247,8 @@ impl Sites {
         self.others(&[]).all(|node| self.get(node).zone.is_some())
     }
 
-    /// Returns how many of `others` share a node's zone. A node without a zone scores one more, because it adds no zone
-    /// to commits.
+    /// Returns a penalty for placing a replica on `node`: the number of `others` in the same zone. A node without a
+    /// zone gets one extra point, because it never counts toward `raft.commit_zones`.
     pub(super) fn zone_peers(&self, node: NodeId, others: &[NodeId]) -> usize {
         let zone = &self.get(node).zone;
         let shares = |other: &&NodeId| **other != node && self.get(**other).zone == *zone;
@@ -267,14 +277,14 @@ impl Sites {
         capacities: &Capacities,
     ) -> Option<NodeId> {
         self.others(nodes).min_by_key(|node| {
-            let site = self.get(*node);
+            let host = self.get(*node);
             (
-                !site.is_up,
-                !site.accepts,
+                !host.is_up,
+                !host.accepts,
                 self.zone_peers(*node, nodes),
                 [Margin::Narrow, Margin::Wide]
                     .map(|margin| !capacities.fits(*node, Space::SMALL_REPLICA, margin)),
-                site.load,
+                host.load,
             )
         })
     }
@@ -282,32 +292,32 @@ impl Sites {
     /// Returns the most dispensable of an fsm's `nodes`.
     ///
     /// Zones outrank replica health: if commits require several zones, a leader never makes a change that would leave
-    /// it too few.
+    /// the group with too few zones.
     pub(super) fn most_dispensable(
         &self,
         nodes: &[NodeId],
         is_stuck: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         nodes.iter().copied().max_by_key(|node| {
-            let site = self.get(*node);
+            let host = self.get(*node);
             (
-                !site.is_up,
-                site.exit.is_some(),
+                !host.is_up,
+                host.evacuation.is_some(),
                 self.zone_peers(*node, nodes),
                 is_stuck(*node),
-                !site.accepts,
-                site.load,
+                !host.accepts,
+                host.load,
             )
         })
     }
 
     /// Moves a replica's load from one node to another.
     pub(super) fn move_load(&mut self, from: Option<NodeId>, to: Option<NodeId>, weight: u64) {
-        if let Some(site) = from.and_then(|node| self.0.get_mut(&node)) {
-            site.load = site.load.saturating_sub(weight);
+        if let Some(host) = from.and_then(|node| self.0.get_mut(&node)) {
+            host.load = host.load.saturating_sub(weight);
         }
-        if let Some(site) = to.and_then(|node| self.0.get_mut(&node)) {
-            site.load += weight;
+        if let Some(host) = to.and_then(|node| self.0.get_mut(&node)) {
+            host.load += weight;
         }
     }
 }
