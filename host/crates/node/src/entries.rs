@@ -62,10 +62,10 @@ fn describe_body(body: Body) -> Content {
                 short(&image)
             ),
             OperationAction::Prepare(Preparation::Seal { .. }) => {
-                format!("(request to seal links, as operation {id})")
+                format!("(request to stop new messages on links, as operation {id})")
             }
             OperationAction::Prepare(Preparation::StayEmpty | Preparation::Freeze) => {
-                format!("(request to freeze, as operation {id})")
+                format!("(request to pause the fsm, as operation {id})")
             }
             OperationAction::Commit => format!("(operation {id} committed)"),
             OperationAction::Abort => format!("(operation {id} aborted)"),

@@ -123,7 +123,8 @@ fn inspect(locked: &[LockedDir], progress: &dyn Fn(&str)) -> Result<Vec<DataDir>
         progress(&format!("reading {}", folder.path.display()));
         let looked = folder.inspect()?;
         if looked.is_migrated {
-            progress("this data directory is from an earlier release, and will be migrated first if it is a survivor");
+            progress("this data directory is from an earlier release; if the recovery keeps this node, the \
+                 directory is converted to the current format before it is recovered");
         }
         Ok(looked)
     });

@@ -53,7 +53,7 @@ pub(super) enum WireError {
     Version(u8),
     #[error("the peer has a different cluster secret")]
     OtherSecret,
-    #[error("a message is malformed or too long")]
+    #[error("a bootstrap message is malformed or too long")]
     Malformed,
 }
 

@@ -37,7 +37,7 @@ impl Cluster {
             fsms: catalogue.gauges("cluster_fsms", "Fsms of the cluster, by availability"),
             availability: catalogue.gauges(
                 "fsm_availability",
-                "1 for the current availability of the fsm",
+                "1 if the fsm is in the state that the availability label names, otherwise 0",
             ),
             work_problems: catalogue.gauges(
                 "cluster_work_problems",

@@ -68,7 +68,7 @@ impl Fsms {
         }
         Self {
             commands: c.counters("fsm_apply", "Commands applied on this node, by result"),
-            fuel: c.counters("fsm_fuel", "Fuel used by commands, including failed commands"),
+            fuel: c.counters("fsm_fuel", "Fuel (weighted instructions) used by commands, including failed commands"),
             memory: c.gauges("fsm_memory_bytes", "Memory of the instance that applies commands; 0 while the fsm \
                  is unloaded"),
             all_memory: c.gauges(
@@ -90,7 +90,8 @@ impl Fsms {
             snapshot_index: c.gauges("fsm_snapshot_index", "Last index of the newest snapshot"),
             unexportable: c.gauges(
                 "fsm_unexportable",
-                "1 if this node has found that an export of the fsm would be refused",
+                "1 if this node has found that the fsm's state cannot be saved and restored unchanged, which \
+                 blocks exports",
             ),
             upgrade_needs: c.fractions(
                 "fsm_upgrade_needs_ratio",
@@ -101,7 +102,8 @@ impl Fsms {
             dormant: c.gauges("fsm_dormant_timers", "Timers that have failed, and wait for an upgrade"),
             rollback: c.gauges(
                 "fsm_automatic_rollback",
-                "1 from a failed probation until the fsm's next change, by result of the automatic rollback",
+                "1 if the fsm's latest change was an upgrade that triggered an automatic rollback, by result of \
+                 the rollback",
             ),
             checks,
             tenant_commands: c.counters(
@@ -113,8 +115,8 @@ impl Fsms {
                 "tenant_throttled",
                 "Commands and queries delayed by a tenant's rate limit",
             ),
-            state: c.gauges("fsm_state", "1 for the fsm's current state on this node"),
-            plugin: c.gauges("plugin_info", "1 for the plugin an fsm runs"),
+            state: c.gauges("fsm_state", "Always 1; the labels give the fsm's current state on this node"),
+            plugin: c.gauges("plugin_info", "Always 1; the labels identify the plugin that the fsm runs"),
             quarantines: c.counter(
                 "fsm_quarantines",
                 "Replicas quarantined on this node because their results diverged",

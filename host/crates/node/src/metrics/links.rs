@@ -21,7 +21,7 @@ type Fold = fn(u64, &OutgoingLink) -> u64;
 const GAUGES: [(&str, &str, Fold); 7] = [
     (
         "link_backlog_messages",
-        "Messages awaiting an outcome",
+        "Messages sent on the link whose delivery result is not known yet",
         |sum, link| sum + link.backlog,
     ),
     (
@@ -51,7 +51,7 @@ const GAUGES: [(&str, &str, Fold); 7] = [
     ),
     (
         "link_dormant_answers",
-        "Answers whose callback has failed",
+        "Responses to messages that are kept for a retry because the sender's callback failed",
         |sum, link| sum + link.dormant_answers,
     ),
 ];

@@ -30,7 +30,7 @@ pub(crate) struct Process {
 impl Process {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         Self {
-            build: c.gauges("build_info", "1 for the running version"),
+            build: c.gauges("build_info", "Always 1; the labels identify the running version"),
             cpu: c.seconds_counter("process_cpu_seconds", "CPU time of the process"),
             memory: c.gauge(
                 "process_resident_memory_bytes",

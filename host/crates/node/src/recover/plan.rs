@@ -227,7 +227,7 @@ impl Plan {
             settlement,
             source: *sources
                 .first()
-                .expect("invariant: the source is a survivor"),
+                .expect("invariant: the source node is among the nodes that the recovery keeps"),
             learners,
             index: recovery.index,
         };
@@ -253,7 +253,7 @@ impl Plan {
         let source = preferred
             .chain(self.survivors.iter().copied())
             .find(|node| self.survivors.contains(node))
-            .expect("invariant: there is a survivor");
+            .expect("invariant: a recovery keeps at least one node");
         let logs = folders
             .iter()
             .filter_map(|folder| Some(folder.recovered.groups.get(&group)?.initial.last));

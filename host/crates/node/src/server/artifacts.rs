@@ -273,7 +273,7 @@ impl ArtifactStore {
         for reason in self.check_copies(asked, group, &format!("plugin {digest}"))? {
             warn!(
                 target: LOG_TARGET, %digest, reason,
-                "a node has not staged the plugin, and will fetch it after reconnecting"
+                "a node has not stored and compiled the plugin yet, and will fetch it after reconnecting"
             );
         }
         Ok(plugin)

@@ -505,7 +505,7 @@ impl Monitor {
 
     /// Returns this node's health report for a peer.
     pub(crate) fn report_for_peer(&self) -> HealthJson {
-        let json = serde_json::to_string(&self.report()).expect("invariant: plain data encodes");
+        let json = serde_json::to_string(&self.report()).expect("invariant: the value is serializable");
         HealthJson(json)
     }
 

@@ -335,7 +335,7 @@ async fn upgrade(
         (false, Some(probation)) => UpgradeMode::Probation(probation),
         (true, Some(_)) => {
             return Err(request::bad_request(
-                "probation requires a dry run of the upgrade: omit `force`".into(),
+                "probation (automatic rollback after failures) requires a dry run of the upgrade: omit `force`".into(),
             ));
         }
     };

@@ -74,7 +74,7 @@ impl SkipHolds {
 
 fn encode(holds: &Holds) -> Vec<u8> {
     let pairs = Vec::from_iter(holds.iter().map(|(group, (index, _))| (group.0, *index)));
-    serde_json::to_vec(&pairs).expect("invariant: plain data encodes")
+    serde_json::to_vec(&pairs).expect("invariant: the value is serializable")
 }
 
 pub(crate) fn decode(bytes: &[u8], now: Instant) -> serde_json::Result<Holds> {

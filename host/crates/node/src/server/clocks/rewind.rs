@@ -270,8 +270,8 @@ impl TimeCorrector {
             let retried = self.replicas.host_entry(group, Body::Link(entry), deadline);
             // Only warn: the time is now correct, so repeating the command would not help.
             if let Err(failure) = retried.await {
-                warn!(%group, %failure, "cannot retry failed timers; they may stay dormant until you run `coracle \
-                     fsm link --retry`");
+                warn!(%group, %failure, "cannot retry failed timers; they may not fire again until you run \
+                     `coracle fsm link --retry`");
             }
         }
         Ok(())

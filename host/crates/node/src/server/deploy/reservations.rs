@@ -51,7 +51,8 @@ impl Reservations {
                 if self.cluster.leaders.is_local(group)
                     && let Err(failure) = self.release(group).await
                 {
-                    debug!(%group, %failure, "cannot release a reservation; will retry");
+                    debug!(%group, %failure, "cannot release the plugin or quota reserved by an interrupted \
+                         change; will retry");
                 }
             }
         }

@@ -348,7 +348,8 @@ impl Restores {
             .use_feature(Feature::SchemaChanges, deadline)
             .await;
         if let Err(failure) = &used {
-            warn!(%group, %failure, "the restored fsm may serve calls while it builds indexes");
+            warn!(%group, %failure, "cannot delay calls until the restored fsm has rebuilt its indexes, so index \
+                 lookups may miss rows in the meantime");
         }
         Ok(used.is_ok())
     }

@@ -143,7 +143,7 @@ impl Trials {
             tried => tried,
         });
         let json = serde_json::to_string(&tried);
-        JsonReply(json.expect("invariant: plain data encodes"))
+        JsonReply(json.expect("invariant: the value is serializable"))
     }
 
     /// Tests one rollback option, or returns a cached result. Returns `None` if the trial cannot start.

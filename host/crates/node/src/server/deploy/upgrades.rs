@@ -151,8 +151,9 @@ impl Upgrades {
         let most = self.settings.file.snapshot.rollback_ms;
         if percent >= 100 || !(1..=most).contains(&duration_ms) {
             let message = format!(
-                "invalid probation of {percent}% for {duration_ms} ms: expected 0 to 99%, and 1 to {most} ms \
-                 (`snapshot.rollback_ms`)"
+                "invalid probation of {percent}% for {duration_ms} ms: the share of calls that may fail before an \
+                 automatic rollback must be 0 to 99%, and the duration must be 1 to {most} ms (the maximum is set \
+                 by `snapshot.rollback_ms`)"
             );
             return Err(Failure::not_applied(Code::BadRequest, message));
         }

@@ -73,7 +73,7 @@ impl WritePauses {
             is_paused =
                 timeout(RENEW_INTERVAL, &mut dropped).await.is_err() && Instant::now() < end;
             if let Err(failure) = self.set_paused(group, id, is_paused).await {
-                debug!(%group, %failure, "cannot update a write pause");
+                debug!(%group, %failure, "cannot extend or end the pause of writes for a rollback");
             }
         }
     }

@@ -127,8 +127,8 @@ fn answers_finding(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
     (count > 0).then(|| {
         finding(
             format!("{fsm}: its link {name} has dormant answers: {count}"),
-            format!("`coracle fsm show {fsm}` shows why the callbacks failed; fix the cause, then run `coracle \
-                 fsm link {fsm} {name} --retry`"),
+            format!("dormant answers are responses whose callback failed, and `coracle fsm show {fsm}` shows why; \
+                 fix the cause, then run `coracle fsm link {fsm} {name} --retry`"),
         )
     })
 }

@@ -142,7 +142,7 @@ fn tls_config(network: &dyn Network) -> Result<Arc<ClientConfig>, DeliveryError>
     if roots.is_empty() {
         return Err(DeliveryError::NoRoots(file));
     }
-    #[expect(deprecated, reason = "the other provider is a large build in C")]
+    #[expect(deprecated, reason = "ring is used for TLS because the alternative, aws-lc-rs, needs a large C build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

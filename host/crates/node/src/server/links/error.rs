@@ -59,8 +59,8 @@ pub(super) enum LinkError {
     #[error("was not created: {0}")]
     Gap(Gap),
     #[error(
-        "came with a restored state and needs an explicit receiver, so that a copy does not send to the \
-         original's receiver by accident"
+        "was restored from a snapshot and needs an explicit receiver, so that a copy of an fsm does not send to \
+         the original's receiver by accident"
     )]
     NoReceiver,
     #[error("has a backlog of {}, so nothing was removed", messages(*.0))]

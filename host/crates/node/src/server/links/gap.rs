@@ -17,7 +17,8 @@ pub(super) enum Gap {
     )]
     Receiver { applied: u64 },
     #[error(
-        "the sender was restored without an earlier link, and may repeat what the receiver has already applied"
+        "the sender was restored without an earlier link, and may repeat messages that the receiver has already \
+         applied"
     )]
     Sender,
 }

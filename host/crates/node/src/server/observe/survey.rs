@@ -82,7 +82,7 @@ async fn request_one<T: DeserializeOwned>(
 
 /// Encodes this node's answer to a survey.
 pub(crate) fn json_reply(seen: &impl Serialize) -> JsonReply {
-    JsonReply(serde_json::to_string(seen).expect("invariant: plain data encodes"))
+    JsonReply(serde_json::to_string(seen).expect("invariant: the value is serializable"))
 }
 
 /// The fsms in a scope, by name.

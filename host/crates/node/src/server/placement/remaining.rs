@@ -66,6 +66,6 @@ fn reason(fsm: &Fsm, obstacle: Option<Obstacle>, node_stays: bool) -> String {
         Placement::Replicas(_) => obstacle.unwrap_or(Obstacle::Queued).to_string(),
         _ if !node_stays => Obstacle::UnderWay.to_string(),
         Placement::All => format!("the fsm runs on all nodes; {REMEDY}"),
-        Placement::Nodes(_) => format!("the fsm runs on named nodes; {REMEDY}"),
+        Placement::Nodes(_) => format!("the fsm is pinned to specific nodes; {REMEDY}"),
     }
 }

@@ -136,7 +136,8 @@ impl Executor {
                 retired.await.map(drop)
             }
             ReconcileTask::Epoch { group, epoch } => {
-                info!(target: LOG_TARGET, %group, epoch, "moving an fsm to a newer engine epoch");
+                info!(target: LOG_TARGET, %group, epoch, "moving an fsm to a newer engine epoch (version of the \
+                     rules for running plugins)");
                 // Compile first: the fsm keeps serving now, but would stall if the entry had to wait for the compiler.
                 if let Some(spec) = self
                     .cluster

@@ -102,7 +102,7 @@ impl SuccessorGuard {
         if let Some((&index, _)) = last
             && self.poll_applied(group, node, index).await < index
         {
-            let message = format!("{node} can vote once it has applied entry {index}");
+            let message = format!("{node} cannot become a voter until it has applied entry {index}");
             return Err(Failure::not_applied(Code::Unavailable, message));
         }
         Ok(())

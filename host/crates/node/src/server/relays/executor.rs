@@ -149,7 +149,8 @@ impl RelayExecutor {
             if let Err(failure) = self.finish_removal(sender, &link, route).await {
                 debug!(
                     target: LOG_TARGET, group = %sender, link, %failure,
-                    "cannot remove the route of a link whose queue is gone"
+                    "cannot finish removing a link: its queue is closed, but the cluster directory still lists \
+                     the link"
                 );
             }
         }

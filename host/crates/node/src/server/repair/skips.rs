@@ -166,7 +166,8 @@ impl Skips {
                 if since.elapsed() < HOLD_TIME || !self.is_decided(group).await {
                     continue;
                 }
-                info!(%group, "the hold for a skip has ended");
+                info!(%group, "the hold for a skip has ended: the replica no longer waits for the decision \
+                     whether to skip an entry");
                 let refused = self.fsms.send(
                     group,
                     Task::Release {

@@ -68,7 +68,7 @@ impl LinkedLengths {
             return encoded;
         }
         let bytes = postcard::to_extend(&(LINKED_LENGTHS, &self.0), encoded.to_vec());
-        Bytes::from(bytes.expect("invariant: plain data encodes"))
+        Bytes::from(bytes.expect("invariant: the value is serializable"))
     }
 
     /// Decodes the lengths that follow a `T`. They are optional, so unrecognised data yields an empty list.
@@ -174,7 +174,7 @@ impl Bulk {
 
 fn encode<T: Serialize>(value: &T) -> Bytes {
     let bytes = postcard::to_extend(value, vec![VERSION]);
-    Bytes::from(bytes.expect("owned values without maps of unknown length always encode"))
+    Bytes::from(bytes.expect("invariant: the value is serializable"))
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {

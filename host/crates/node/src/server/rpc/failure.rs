@@ -45,7 +45,7 @@ impl From<Failure> for WireFailure {
     fn from(failure: Failure) -> Self {
         let why = postcard::to_allocvec(&failure.why);
         Self {
-            why: why.expect("owned values always encode"),
+            why: why.expect("invariant: the value is serializable"),
             code: match failure.why {
                 FailureKind::InDoubt { .. } => Code::OutcomeUnknown,
                 _ => failure.code(),

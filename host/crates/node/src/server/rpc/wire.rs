@@ -99,7 +99,7 @@ pub(crate) fn encode_result(result: &Result<CallReply, Failure>) -> Bytes {
         ..
     }) = result
     {
-        bytes = postcard::to_extend(detail, bytes).expect("owned values always encode");
+        bytes = postcard::to_extend(detail, bytes).expect("invariant: the value is serializable");
     }
     bytes.into()
 }
@@ -120,7 +120,7 @@ pub(crate) fn decode_result(bytes: &[u8]) -> Result<CallReply, Failure> {
 
 fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let bytes = postcard::to_extend(value, vec![VERSION]);
-    bytes.expect("owned values without maps of unknown length always encode")
+    bytes.expect("invariant: the value is serializable")
 }
 
 /// Decodes a value and returns it with the remaining bytes.

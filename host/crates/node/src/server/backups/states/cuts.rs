@@ -92,7 +92,7 @@ impl States {
             link.is_open = is_within
                 && continues(&link, &states).map_err(|error| conflict(error.to_string()))?;
             if link.is_open {
-                let json = serde_json::to_vec(&link).expect("invariant: plain data encodes");
+                let json = serde_json::to_vec(&link).expect("invariant: the value is serializable");
                 head.push(Kind::Links.encode(&json));
             }
         }

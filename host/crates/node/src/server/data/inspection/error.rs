@@ -23,7 +23,8 @@ pub(super) enum InspectionError {
     #[error("the leader {0} runs a release that cannot show rows or timers: upgrade that node")]
     OldLeader(NodeId),
     #[error(
-        "the table view has expired, or its node has restarted: start again from the first page"
+        "the table view (the fixed copy of the rows being listed) has expired, or its node has restarted: start \
+         again from the first page"
     )]
     ViewExpired,
     #[error(

@@ -280,7 +280,7 @@ impl Backfills {
             .change(group, &name, deadline, release)
             .await
         {
-            debug!(%group, code = ?failure.code(), "cannot release the retained tables yet");
+            debug!(%group, code = ?failure.code(), "cannot delete the old tables that were kept for a rollback yet");
         }
     }
 }

@@ -50,7 +50,7 @@ impl Intent {
     }
 
     fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, Vec::new()).expect("invariant: plain data encodes")
+        postcard::to_extend(self, Vec::new()).expect("invariant: the value is serializable")
     }
 
     pub(super) fn is_rollback(&self) -> bool {

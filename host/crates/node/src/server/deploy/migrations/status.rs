@@ -188,7 +188,7 @@ impl UpgradeTracker {
             status.switches = switches(&directory, group, (worker.snapshot_index, spec.plugin));
         }
         Ok(JsonReply(
-            serde_json::to_string(&status).expect("invariant: plain data encodes"),
+            serde_json::to_string(&status).expect("invariant: the value is serializable"),
         ))
     }
 }

@@ -71,7 +71,7 @@ impl Plans {
         plan.way_back = analysis.code(&before, after.as_ref().unwrap_or(&before));
         (plan.way_back.open, plan.way_back.untried) = (false, true);
         plan.way_back.reason =
-            Some("an outline does not include a dry run of the rollback".to_owned());
+            Some("the rollback was not tested: this plan only compares the declared schemas".to_owned());
         plan.way_back_by_replay =
             (runs.plugin != plugin).then(|| analysis.replay(directory.is_linked(group)));
         Ok(plan)

@@ -41,7 +41,7 @@ impl Divergence {
             if Instant::now() >= deadline {
                 warn!(
                     group = %header.group, index, is_disputed,
-                    "too few replicas could compare a snapshot for a backup"
+                    "too few replicas could compare a snapshot for a backup with their own state"
                 );
                 return !is_disputed;
             }
