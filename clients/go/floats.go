@@ -31,7 +31,7 @@ func (e exactFloats) MarshalJSON() ([]byte, error) {
 	}
 	var repair floatRepair
 	if tree = repair.visit(reflect.ValueOf(e.value), tree); !repair.hasChanged {
-		// A command that is repeated under its idempotency key must keep its bytes.
+		// Leave the encoding unchanged, because a retry under an idempotency key must have the same bytes.
 		return data, nil
 	}
 	return json.Marshal(tree)

@@ -114,7 +114,7 @@ func (c *Client) refresh(ctx context.Context, deadline time.Time) {
 	}
 	members, ok := n.usableMembers(resp.body, queried, c.roots != nil)
 	if !ok {
-		// A node that has just started or joined may not know any members yet.
+		// Retry soon: a node that has just started or joined may not know any members yet.
 		n.membersDue = now.Add(membersRetryInterval)
 		return
 	}
@@ -141,7 +141,7 @@ func (n *nodes) usableMembers(body []byte, queried string, hasAuthority bool) ([
 	if json.Unmarshal(body, &list) != nil || len(list.Members) == 0 {
 		return nil, false
 	}
-	// A node that was just removed lists only the others.
+	// Start from the cached entry of the responding node, which omits itself if it was just removed.
 	own, isKnown := n.byID[list.View]
 	if at := slices.IndexFunc(list.Members, func(peer member) bool { return peer.Node == list.View }); at >= 0 {
 		own = list.Members[at].HTTP

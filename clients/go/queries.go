@@ -50,7 +50,7 @@ func (q *query) attempt(f *Fsm, path, contentType string, body []byte) attempt {
 		headers["Coracle-Min-Index"] = strconv.FormatUint(q.minIndex, 10)
 	}
 	a := attempt{method: http.MethodPost, path: f.path + path, body: body, headers: headers, deadline: q.deadline}
-	// A stale query must not depend on a leader.
+	// Route to the leader, except for a stale query, which must work without one.
 	if q.consistency != "stale" {
 		a.fsm = f.path
 	}
@@ -80,7 +80,7 @@ type queryBatcher struct {
 func (g *queryBatcher) submit(ctx context.Context, f *Fsm, q *query) outcome {
 	g.mutex.Lock()
 	isBusy := g.isRunning || g.loneQueries >= maxLoneQueries
-	// A query that waits for an index would hold up its batch.
+	// A query that waits for an index is not batched, because it would delay the other queries.
 	if isBusy && q.minIndex == 0 && q.lineBytes() <= maxBatchBytes && time.Now().After(g.pausedUntil) {
 		q.completion, q.caller = make(chan outcome, 1), ctx
 		g.enqueue(f, q)

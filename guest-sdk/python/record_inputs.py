@@ -54,7 +54,7 @@ def entries(path: str) -> str:
     """Omits what builds and tests leave behind, because a fresh checkout lacks it."""
     generated = (".wasm", ".wasm.sig", "__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache")
     names = sorted(name for name in listdir(path) if not name.endswith(generated))
-    # `os.scandir` reveals kinds and sizes without a call that could be recorded.
+    # Record the sizes too, because `os.scandir` reveals kinds and sizes without a call that could be intercepted.
     return ascii([(name, size(f"{path}/{name}")) for name in names])
 
 
@@ -144,7 +144,7 @@ def recorded_file_io(recorder: Recorder) -> type:
 
 def install(recorder: Recorder) -> None:
     """Replaces every built-in function through which Python code can read the file system."""
-    # With cached bytecode, an import would not read the source file.
+    # Disable the bytecode cache, so that each import reads its source file and is recorded.
     sys.dont_write_bytecode = True
     sys.pycache_prefix = "/no-bytecode"
     sys.meta_path.insert(0, recorder)

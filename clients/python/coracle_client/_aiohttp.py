@@ -34,13 +34,15 @@ class Stream:
     def __init__(self, request: Request, response: aiohttp.ClientResponse) -> None:
         self.request = request
         self.response = response
-        # The deadline outlasts a cancelled read, or a caller that polls would never notice the silence.
+        # The deadline is kept when a read is cancelled. Otherwise, a caller that polls with short timeouts would
+        # restart it each time, and never detect missing heartbeats.
         self._read_deadline: float | None = None
 
-    async def read(self, has_begun: bool) -> bytes:
+    async def read(self, has_first_frame: bool) -> bytes:
         """Returns the next bytes, or empty bytes if the stream has ended, failed or timed out."""
         now = time.monotonic()
-        self._read_deadline = self._read_deadline or (now + HEARTBEAT_TIMEOUT if has_begun else self.request.deadline)
+        deadline = now + HEARTBEAT_TIMEOUT if has_first_frame else self.request.deadline
+        self._read_deadline = self._read_deadline or deadline
         try:
             async with asyncio.timeout(self._read_deadline - now):
                 piece = await self._piece()
@@ -51,8 +53,8 @@ class Stream:
 
     async def finish(self) -> Response:
         """Reads the rest of the body, and releases the connection."""
-        request, head, pieces, remaining = self.request, self.response, [], self.request.max_bytes
-        response = Response(head.status, head.headers)
+        request, http_response, pieces, remaining = self.request, self.response, [], self.request.max_bytes
+        response = Response(http_response.status, http_response.headers)
         try:
             async with asyncio.timeout(request.deadline - time.monotonic()):
                 while piece := await self._piece():
@@ -62,7 +64,7 @@ class Stream:
         except _BROKEN as error:
             response.failure = Problem.lost(f"the response from {request.endpoint} was truncated: {error!r}")
         finally:
-            head.release()
+            http_response.release()
         response.body = b"".join(pieces)
         return response
 
@@ -87,15 +89,15 @@ class Resolver(AbstractResolver):
         addresses = await asyncio.wrap_future(self._lookups.of(host, port))
         flags = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
         return [
-            ResolveResult(hostname=host, host=address[0], port=port, family=its_family, proto=0, flags=flags)
-            for its_family, address in addresses
+            ResolveResult(hostname=host, host=address[0], port=port, family=address_family, proto=0, flags=flags)
+            for address_family, address in addresses
         ]
 
     async def close(self) -> None:
         pass
 
 
-async def _closing(sessions: dict[bool, aiohttp.ClientSession]) -> AsyncGenerator[None, None]:
+async def _session_finalizer(sessions: dict[bool, aiohttp.ClientSession]) -> AsyncGenerator[None, None]:
     """Closes the sessions when this generator is dropped or its loop ends, so closing a client is optional."""
     try:
         yield
@@ -117,7 +119,7 @@ class Connections:
         self._resolver = Resolver()
         # The key is True for the session that keeps its connections alive.
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
-        self._closing: AsyncGenerator[None, None] | None = None
+        self._finalizer: AsyncGenerator[None, None] | None = None
         # aiohttp cannot be told to drop its unused connections, so they are avoided until they have expired.
         self._suspect_until = 0.0
         self._closed = False
@@ -134,9 +136,9 @@ class Connections:
 
     async def close(self) -> None:
         self._closed = True
-        if self._closing:
-            closing, self._closing = self._closing, None
-            await closing.aclose()
+        if self._finalizer:
+            finalizer, self._finalizer = self._finalizer, None
+            await finalizer.aclose()
 
     async def _open(self, request: Request) -> Stream | Problem:
         if self._closed:
@@ -148,8 +150,8 @@ class Connections:
         )
         session = self._sessions.get(keep_alive) or await self._new_session(keep_alive)
         url = URL(request.endpoint + request.path, encoded=True)
-        to_connect = max(left - CONNECT_MARGIN, CONNECT_MARGIN)
-        timeout = aiohttp.ClientTimeout(connect=to_connect, sock_connect=CONNECT_TIMEOUT)
+        connect_timeout = max(left - CONNECT_MARGIN, CONNECT_MARGIN)
+        timeout = aiohttp.ClientTimeout(connect=connect_timeout, sock_connect=CONNECT_TIMEOUT)
         try:
             async with asyncio.timeout(left):
                 sent = session.request(
@@ -171,9 +173,9 @@ class Connections:
 
     async def _new_session(self, keep_alive: bool) -> aiohttp.ClientSession:
         if not self._sessions:
-            self._closing = _closing(self._sessions)
-            await anext(self._closing)
-        # With a connection limit, waiting calls could block the command that wakes them.
+            self._finalizer = _session_finalizer(self._sessions)
+            await anext(self._finalizer)
+        # Allow unlimited connections. Otherwise, waiting calls could block the command that wakes them.
         connector = aiohttp.TCPConnector(
             limit=0,
             ssl=self._tls or True,

@@ -109,7 +109,7 @@ class Sender:
         try:
             while lane.queue:
                 await self.run(lane.next_batch())
-                # Callers that were just answered can join the next batch.
+                # Yield to the event loop, so that callers that were just answered can join the next batch.
                 await asyncio.sleep(0)
         finally:
             self._tasks.pop(lane, None)

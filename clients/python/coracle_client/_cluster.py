@@ -259,7 +259,7 @@ class Cluster:
         try:
             nodes = self._usable(response.body, request.endpoint)
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-            # A node that has just started or joined may not know any members yet.
+            # Retry soon: a node that has just started or joined may not know any members yet.
             self._members_due = now + MEMBERS_RETRY_INTERVAL
             return
         self._nodes = nodes
@@ -280,7 +280,7 @@ class Cluster:
         members = {member["node"]: member for member in listed["members"][:MAX_ENDPOINTS]}
         if not members:
             raise ValueError("the list is empty")
-        # A node that was just removed lists only the others.
+        # A node that was just removed omits itself from the list, so fall back to its cached address.
         own = members[listed["view"]]["http"] if listed["view"] in members else self._nodes[listed["view"]]
         # Trust loopback addresses only if the node is local. Otherwise, an unrelated local process could receive the
         # token.

@@ -30,9 +30,9 @@ class Stream:
         self.response = HTTPResponse(like_a_socket)
         self.response.begin()
 
-    def read(self, has_begun: bool) -> bytes:
+    def read(self, has_first_frame: bool) -> bytes:
         """Returns the next bytes, or empty bytes if the stream has ended, failed or timed out."""
-        if has_begun:
+        if has_first_frame:
             self.link.deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         try:
             return self.response.read1(PIECE_BYTES)

@@ -120,7 +120,7 @@ class Lane:
                 jobs[:] = wanted
             if not wanted:
                 return problem
-            deadline = self._earliest_deadline(wanted, problem) if self._waits else wanted[0][1]
+            deadline = self._expire_queued(wanted, problem) if self._waits else wanted[0][1]
             yield from cluster.discover(deadline)
             before = len(jobs)
             failed = yield from self._attempt(jobs, deadline)
@@ -139,9 +139,9 @@ class Lane:
                 pause = min(2 * pause, MAX_PAUSE)
         return CLOSED
 
-    def _earliest_deadline(self, wanted: list[Job], problem: Problem) -> float:
+    def _expire_queued(self, wanted: list[Job], problem: Problem) -> float:
         """Fails the expired calls in the queue, and returns the earliest deadline. Deadlines are not in order."""
-        # Other threads only add at the end.
+        # Draining the queue needs no lock, because other threads only append to it.
         queued, now = [self.queue.popleft() for _ in range(len(self.queue))], time.monotonic()
         _fail_jobs([job for job in queued if job[1] <= now], problem)
         queued = [job for job in queued if not job[2].done()]

@@ -37,7 +37,7 @@ def _addresses(host: str, port: int, lookups: Lookups, deadline: float) -> list[
 def _connect(addresses: list[Address], deadline: float) -> socket.socket:
     failure = OSError("the host name has no address")
     for tried, (family, address) in enumerate(addresses):
-        # An unresponsive address must leave time for the other addresses.
+        # Divide the remaining time among the addresses, so that an unresponsive one cannot use all of it.
         timeout = min(CONNECT_TIMEOUT, _left(deadline) / (len(addresses) - tried))
         try:
             with contextlib.ExitStack() as failed:

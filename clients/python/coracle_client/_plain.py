@@ -213,7 +213,7 @@ class Watch:
             try:
                 events.feed(stream.read(events.has_first_frame))
             except BaseException:
-                # A signal handler may have raised an exception after bytes were read but before they were parsed.
+                # Drop the stream: an exception from a signal handler may have lost bytes that were read but not parsed.
                 self._disconnect()
                 raise
             return

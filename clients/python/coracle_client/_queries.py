@@ -154,7 +154,7 @@ class Batchers:
         self._all: dict[tuple[str, str], Batcher] = {}
 
     def ask(self, query: Query) -> Flow[tuple[bytes, int]]:
-        # A query that waits for an index would delay its batch.
+        # A query that waits for an index is not batched, because it would delay the other queries.
         if query.min_index is not None or len(query.call) >= MAX_LINE_BYTES:
             return query.send_alone(self._cluster)
         key = query.fsm, query.consistency

@@ -161,7 +161,7 @@ export class Cluster {
   /** Refreshes the member list if it has expired. Failures are ignored, because calls work without the list. */
   async discover(deadline: number, signal?: AbortSignal): Promise<void> {
     const [now, endpoint] = [performance.now(), this.current];
-    // A browser may be able to access and trust only the configured endpoints.
+    // Skip discovery in a browser, which may be able to access and trust only the configured endpoints.
     if (now < this.#membersDue || this.settings.fetch || signal?.aborted) return;
     this.#membersDue = now + MEMBERS_TTL;
     // Leave half of the remaining time for the call itself.
@@ -174,7 +174,7 @@ export class Cluster {
       this.#nodes = this.#usableMembers(JSON.parse(text(body)), endpoint);
       this.#endpoints = [...new Set([...this.settings.endpoints, ...this.#nodes.values()])];
     } catch {
-      // A node that has just started or joined may not know any members yet.
+      // Retry soon: a node that has just started or joined may not know any members yet.
       this.#membersDue = now + MEMBERS_RETRY_INTERVAL;
     }
   }
@@ -202,7 +202,7 @@ export class Cluster {
 
   /** Returns the member endpoints that this client can safely use. `source` is the endpoint that sent the list. */
   #usableMembers({ view, members }: Members, source: string): Map<number, string> {
-    // A node that was just removed lists only the others.
+    // A node that was just removed omits itself from the list, so fall back to its cached address.
     const own = members.find((member) => member.node === view)?.http ?? this.#nodes.get(view);
     if (!own || members.length === 0) throw new RangeError(`node ${view} does not list itself`);
     // Trust loopback addresses only from a local node. Otherwise the token could go to an unrelated local process.

@@ -19,7 +19,7 @@ const SESSION_IDLE = 60_000;
 const PACKED = "application/x-coracle-packed";
 
 // The layout is in docs/internals/wire-format.md.
-const [LENGTH_BYTES, FRAME_BYTES, ANSWERS_BYTES, ANSWER_BYTES] = [4, 9, 29, 13];
+const [LENGTH_BYTES, FRAME_HEADER_BYTES, BATCH_HEADER_BYTES, ANSWER_HEADER_BYTES] = [4, 9, 29, 13];
 const [KIND_ANSWERS, KIND_PROBLEM] = [3, 4];
 const [OK, REFUSED, FAILED, FORGOTTEN, REPLAYED] = [0, 1, 2, 3, 4];
 
@@ -137,7 +137,7 @@ export class Lane {
       // If the batch may have been applied, abandoned jobs must stay so that all sequence numbers are unchanged.
       if (!this.#inDoubt && pending.length < jobs.length) jobs.splice(0, jobs.length, ...pending);
       if (pending.length === 0) return problem;
-      const deadline = this.#waits ? this.#earliestDeadline(pending, problem) : pending[0].deadline;
+      const deadline = this.#waits ? this.#expireQueued(pending, problem) : pending[0].deadline;
       await this.#cluster.discover(deadline);
       const before = jobs.length;
       const failed = await (this.#session ? this.#send(this.#session, jobs, deadline) : this.#openSession(deadline));
@@ -159,7 +159,7 @@ export class Lane {
   }
 
   /** Fails the expired queued jobs, and returns the earliest deadline. Waiting calls are not ordered by deadline. */
-  #earliestDeadline(pending: Job[], problem: Problem): number {
+  #expireQueued(pending: Job[], problem: Problem): number {
     const [queued, now] = [this.#batches.flat(), performance.now()];
     for (const job of queued) if (job.deadline <= now && !job.isOver) fail(job, errorOf(problem));
     const left = queued.filter((job) => !job.isOver);
@@ -180,17 +180,19 @@ export class Lane {
     const headers: Record<string, string> = {
       "content-type": PACKED,
       "coracle-session": session,
+      // Answered commands are not sent again. Their count tells the node where this batch starts in the session.
       "coracle-omitted": `${this.#answered}`,
     };
-    // A browser may send a request twice without saying so.
+    // A browser may silently resend a request, so it can never promise that this is the first attempt.
     const isBrowser = this.#cluster.settings.fetch !== undefined;
     if (!this.#inDoubt && !isBrowser) headers["coracle-first-attempt"] = "true";
-    const [endpoint, body, earlier] = [this.#cluster.route(this.#fsm, true), encodeBatch(jobs), this.#inDoubt];
+    const [endpoint, body] = [this.#cluster.route(this.#fsm, true), encodeBatch(jobs)];
+    const wasInDoubt = this.#inDoubt;
     const replies = jobs.length;
     this.#inDoubt = true;
     const response = await this.#cluster.send({ path: this.#path, deadline, headers, endpoint, body, replies });
     const problem = response.status === 200 ? this.#deliver(jobs, endpoint, response) : response.problem;
-    this.#inDoubt = earlier || this.#cluster.mayHaveApplied(response, problem);
+    this.#inDoubt = wasInDoubt || this.#cluster.mayHaveApplied(response, problem);
     if (problem?.retryable) this.#cluster.failOver(endpoint);
     return problem;
   }
@@ -200,18 +202,18 @@ export class Lane {
     const view = new DataView(body.buffer, body.byteOffset, body.length);
     const u64 = (at: number) => view.getUint32(at, true) + view.getUint32(at + 4, true) * 2 ** 32;
     let [end, count] = [0, 0];
-    while (end + FRAME_BYTES <= body.length) {
-      let at = end + FRAME_BYTES;
+    while (end + FRAME_HEADER_BYTES <= body.length) {
+      let at = end + FRAME_HEADER_BYTES;
       const kind = body[at - 1];
       end = at - 1 + view.getUint32(end, true);
       if (end > body.length) break;
       if (kind === KIND_PROBLEM) problem = readProblem(text(body.subarray(at + LENGTH_BYTES, end)));
-      if (kind !== KIND_ANSWERS || at + ANSWERS_BYTES > end) continue;
+      if (kind !== KIND_ANSWERS || at + BATCH_HEADER_BYTES > end) continue;
       this.#cluster.recordLeader(this.#fsm, u64(at), endpoint);
-      at += ANSWERS_BYTES;
+      at += BATCH_HEADER_BYTES;
       const last = Math.min(jobs.length, count + view.getUint32(at - LENGTH_BYTES, true));
-      while (count < last && at + ANSWER_BYTES <= end) {
-        const [status, index, start] = [body[at], u64(at + 1), at + ANSWER_BYTES];
+      while (count < last && at + ANSWER_HEADER_BYTES <= end) {
+        const [status, index, start] = [body[at], u64(at + 1), at + ANSWER_HEADER_BYTES];
         at = start + view.getUint32(start - LENGTH_BYTES, true);
         settleJob(jobs[count++], status, { reply: body.subarray(start, at), index });
       }

@@ -71,7 +71,7 @@ export class Queries {
 
   #shouldBatch(query: Query): boolean {
     if (!this.#isDraining && this.#loneQueries < MAX_LONE_QUERIES) return false;
-    // A query that waits for an index would delay its whole batch.
+    // A query that waits for an index is not batched, because it would delay the other queries.
     if (query.minIndex !== undefined || lineBytes(query) > MAX_BATCH_BYTES) return false;
     return this.#queue.length < MAX_QUEUED && performance.now() >= this.#pausedUntil;
   }
@@ -80,7 +80,7 @@ export class Queries {
     // The `/call` route also accepts commands, but rejects them if a consistency is set.
     const headers: Record<string, string> = { "content-type": type, "coracle-consistency": consistency };
     if (minIndex !== undefined) headers["coracle-min-index"] = `${minIndex}`;
-    // A stale query must not depend on a leader.
+    // Route to the fsm's leader, except for a stale query, which must work without one.
     const fsm = consistency === "stale" ? undefined : this.#fsm;
     return { path: fsmPath(this.#fsm) + route, fsm, body: encoder.encode(body), headers, signal, deadline };
   }

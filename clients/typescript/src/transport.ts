@@ -39,14 +39,14 @@ export function transportFor(settings: Settings): Transport {
 
 function fetchTransport(send: typeof fetch, isBrowser: boolean): Transport {
   async function* chunks(body: ReadableStream<Uint8Array> | null): AsyncGenerator<Uint8Array> {
-    // Not all browsers can iterate over a stream.
+    // Use a reader, because not all browsers can iterate over a stream.
     const reader = body?.getReader();
     for (let read = await reader?.read(); read && !read.done; read = await reader?.read()) yield read.value;
   }
   return {
     // `fetch` does not report whether a failed request was sent, so this transport never throws `NotSent`.
     async open({ method, url, headers, body, isHeld, signal }) {
-      // A browser's cache would keep a request back until an earlier one for the same URL is answered.
+      // Bypass the browser's cache, which would delay a request until an earlier one for the same URL is answered.
       const hints = isBrowser && isHeld ? ({ cache: "no-store", priority: "low" } as const) : {};
       const response = await send(url, { method, headers, body, signal, redirect: "error", ...hints });
       const header = (name: string) => response.headers.get(name) ?? undefined;

@@ -12,20 +12,20 @@ const MAX_POLL_DELAY = 4000;
 export class Waiter {
   readonly #cluster: Cluster;
   readonly #fsm: string;
-  readonly #until: number;
+  readonly #waitEnd: number;
   #pollDelay = INITIAL_POLL_DELAY;
 
   constructor(cluster: Cluster, fsm: string, waitMs: number) {
     this.#cluster = cluster;
     this.#fsm = fsm;
-    this.#until = performance.now() + waitMs;
+    this.#waitEnd = performance.now() + waitMs;
   }
 
   /** Retries `call` until it no longer throws `NotYet` or the wait time expires. */
   async run<T>(call: (deadline: number) => Promise<T>, signal?: AbortSignal): Promise<T> {
     for (;;) {
       try {
-        return await call(this.#cluster.deadline(this.#until));
+        return await call(this.#cluster.deadline(this.#waitEnd));
       } catch (error) {
         if (!(error instanceof NotYet && (await this.#waitForEvent(error, signal)))) throw error;
       }
@@ -35,39 +35,43 @@ export class Waiter {
   /** Waits for an event on the topic, and returns whether the call should be retried. */
   async #waitForEvent({ topic, index }: NotYet, signal?: AbortSignal): Promise<boolean> {
     const path = `${fsmPath(this.#fsm)}/wait?topic=${encodeUrlPart(topic)}&index=${index}`;
-    let pause = INITIAL_BACKOFF;
+    let backoff = INITIAL_BACKOFF;
     /** The time at which to retry even without a notification. */
-    let due: number | undefined;
-    for (let startedAt; (startedAt = performance.now()) < this.#until; ) {
-      const deadline = this.#until + this.#cluster.settings.timeoutMs;
-      const response = await this.#cluster.send({ path, fsm: this.#fsm, deadline, until: this.#until, signal });
-      const [woken, { held, isPreempted }, now] = [isWoken(response), response.exchange, performance.now()];
+    let retryAt: number | undefined;
+    for (let startedAt; (startedAt = performance.now()) < this.#waitEnd; ) {
+      const deadline = this.#waitEnd + this.#cluster.settings.timeoutMs;
+      const response = await this.#cluster.send({ path, fsm: this.#fsm, deadline, until: this.#waitEnd, signal });
+      const [woken, { held, isPreempted }, now] = [parseWoken(response), response.exchange, performance.now()];
       signal?.throwIfAborted();
       if (woken || this.#cluster.isClosed) return true;
       if (now >= deadline) return false;
       if (isPreempted) {
-        // An event may have occurred while the request had no browser connection.
-        if (now >= this.#until) return true;
+        // The client aborted the long poll, for example to free one of a browser's few connections (see turns.ts). If
+        // no time remains to poll again, retry the call once, because an event may have been missed.
+        if (now >= this.#waitEnd) return true;
         continue;
       }
+      // The long poll ended without an event, so poll again. A response in less than half of the requested hold time is
+      // treated as a failure instead, to avoid a busy loop.
       if (woken === false && now - startedAt >= held / 2) {
-        due = undefined;
+        retryAt = undefined;
         continue;
       }
       // Wait on another node, which uses the index to detect events that occurred in the meantime.
-      due ??= Math.min(now + this.#pollDelay, this.#until);
-      await sleep(Math.max(0, Math.min(pause, due - now)));
-      if (now + pause >= due) {
+      retryAt ??= Math.min(now + this.#pollDelay, this.#waitEnd);
+      await sleep(Math.max(0, Math.min(backoff, retryAt - now)));
+      if (now + backoff >= retryAt) {
         this.#pollDelay = Math.min(2 * this.#pollDelay, MAX_POLL_DELAY);
         return true;
       }
-      pause = Math.min(2 * pause, MAX_BACKOFF);
+      backoff = Math.min(2 * backoff, MAX_BACKOFF);
     }
-    return due !== undefined;
+    return retryAt !== undefined;
   }
 }
 
-function isWoken({ problem, body }: Response): boolean | undefined {
+/** Returns true if an event occurred, false if the long poll ended without one, and undefined if it failed. */
+function parseWoken({ problem, body }: Response): boolean | undefined {
   try {
     return problem ? undefined : JSON.parse(text(body)).woken;
   } catch {

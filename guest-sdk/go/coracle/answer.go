@@ -52,7 +52,7 @@ func (a Answer) Unknown() bool { return !a.OK() && !a.NotApplied() }
 // durations and maps, and matches a name such as user_id to an untagged field UserID.
 func (a Answer) DecodeResult(into any) error {
 	variable := reflect.ValueOf(into)
-	// Only json.Unmarshal merges into the existing maps and pointers of a variable.
+	// The SDK's decoder cannot merge into existing maps and pointers, so use json.Unmarshal for a non-zero variable.
 	if variable.Kind() != reflect.Pointer || variable.IsNil() || !variable.Elem().IsZero() {
 		return json.Unmarshal(a.Result, into)
 	}

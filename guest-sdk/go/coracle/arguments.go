@@ -274,7 +274,7 @@ func appendCanonical(use use, out []byte, s *scanner) []byte {
 	case err != nil, use == forMessage && max(number, -number) >= hugeFloat:
 		return append(out, text...)
 	case use != forOldTimer && significantDigits(text) > significantDigits(appendFloat(nil, number, 8)):
-		// A json.Number may have more digits than a float.
+		// Copy the digits unchanged, because a json.Number may be more precise than a float.
 		return append(out, text...)
 	case number == 0:
 		return append(out, '0')

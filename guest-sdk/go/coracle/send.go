@@ -129,7 +129,7 @@ func (c Callback) appendTo(list []byte) []byte {
 	}
 	list = append(list, c.when)
 	head := beginMessage(list, m.name)
-	// A plugin in another language may have taken over when the answer arrives.
+	// Use the portable encoding: the fsm may be upgraded to another language before the answer arrives.
 	whole := a.appendGivenFor(forMessage, head)
 	// Some values can be encoded but not decoded. Detect them now, or the answer could never be delivered.
 	if failure := a.read(whole[len(head):], false); failure != nil {

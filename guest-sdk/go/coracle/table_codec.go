@@ -54,7 +54,7 @@ func (t *table) encode(key string, at unsafe.Pointer) []byte {
 	var chunks [][]byte
 	var err error
 	if w := &s.writer; t.isFlat && !t.traits.hasCustomReader {
-		// Such a row needs neither a search for shared objects nor a round-trip check.
+		// A flat row without custom unmarshalling needs neither a search for shared objects nor a round-trip check.
 		w.pass, w.maxRole, w.state, w.typed, w.escapes = treePass, hidden, &s.keeper, true, true
 		w.out = make([]byte, 0, usualRowBytes)
 		if w.value(t.row, at); w.err == nil && !w.marked && w.chunks == nil {

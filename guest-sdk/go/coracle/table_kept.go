@@ -201,7 +201,7 @@ func (s *referenceSearch) walk(v reflect.Value, budget int) {
 	case kind == reflect.Struct:
 		fields := referringFields(v.Type())
 		for _, at := range fields {
-			// Each field of the machine is looked at, however many it has.
+			// Give each field a budget of at least 1, so that no field is skipped.
 			s.walk(v.Field(at), max(budget/len(fields), 1))
 		}
 	case kind == reflect.Array, kind == reflect.Slice && s.enters(v, uintptr(v.Len())*v.Type().Elem().Size()):

@@ -195,7 +195,7 @@ class Compiler {
           bare[name] = readMember(name, readers[at], bare[name]);
           others--;
         } else if (!parts[at].isOptional) {
-          // A schema may have a default.
+          // Read the missing member too, because its schema may supply a default.
           const value = readMember(name, readers[at], undefined);
           if (value !== undefined) define(bare, name, value);
         }

@@ -57,7 +57,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
       const lengths = new DataView(frame.buffer);
       const count = lengths.getUint32(0, true);
       const reachable = count === 1 && Number(host.due()) !== 0 ? timerTargets : commands;
-      // A large count alone would make the frame look as if it were not ASCII.
+      // Zero the command count, whose bytes could otherwise make an ASCII frame fail the ASCII check.
       lengths.setUint32(0, 0);
       // Converting the whole frame at once is cheaper than converting each command. The same holds for the reply.
       const letters = toLetters(frame);

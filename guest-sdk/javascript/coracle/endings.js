@@ -23,7 +23,7 @@ export function checkTopic(topic) {
 export class Refusal extends Error {
   /** @param {string} message */
   constructor(message) {
-    // A refusal is an ordinary answer, and its stack trace would cost more than the whole command.
+    // Capture no stack trace: a refusal is an ordinary answer, and the trace would cost more than the whole command.
     const limit = Error.stackTraceLimit;
     Error.stackTraceLimit = 0;
     super(message);

@@ -23,7 +23,7 @@ export function localeWarning(bundle, map, mainSource) {
   if (mainSource.includes(ACKNOWLEDGEMENT)) return undefined;
   const uses = [...new Set(changedUses(bundle, map))];
   if (uses.length === 0) return undefined;
-  // A bundle ends with the machine's own code, which matters most to the author.
+  // List the last uses, because a bundle has the author's own code after its dependencies.
   const listed = uses.slice(-MAX_LISTED_USES);
   if (uses.length > listed.length) listed.push(`and ${uses.length - listed.length} more`);
   return [

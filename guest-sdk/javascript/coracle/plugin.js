@@ -130,7 +130,7 @@ export function start(Machine, name, version, dispatcher) {
     ...plain,
 
     describe() {
-      // Declaring tables runs the machine's constructor.
+      // Initialize the instance first, because declaring tables runs the machine's constructor.
       if (methods.tables) initInstance();
       try {
         methods.declare();
@@ -316,7 +316,7 @@ function initInstance() {
   for (const [level, line] of buildTimeLog ?? []) write(level, toBytes(line));
   buildTimeLog = undefined;
   takeOver();
-  // QuickJS's own generator has internal state that snapshots do not contain.
+  // Replace QuickJS's generator, whose internal state is not saved in snapshots.
   Math.random = () => {
     const [high, low] = new Uint32Array(environment.random(8).buffer);
     return (high * 2 ** 21 + (low >>> 11)) / 2 ** 53;

@@ -80,7 +80,7 @@ export class Harness {
     this.#definition = definitionOf(Machine);
     this.#config = new Map(Object.entries(config).map(([name, value]) => [name, String(value)]));
     this.#time = BigInt(Math.floor(Number(now))) * MILLISECOND;
-    // A Date lacks the nanoseconds, and the time must not go back in an upgrade.
+    // Keep the exact time across an upgrade. A Date lacks nanoseconds, so using it could move the clock backwards.
     if (from && Number(now) === Number(from.now)) this.#time = from.#time;
     this.#store = from ? from.#store.copy() : new MemoryStore();
     this.#tables = new Tables(this.#store);
@@ -182,7 +182,7 @@ export class Harness {
 
   /** @param {string} command @returns {Steps<void>} */
   *#answer(command) {
-    // Older answers that an upgrade has made due again come first.
+    // First deliver older answers whose callbacks failed and were rescheduled by an upgrade.
     yield* this.#fireThrough(isAnswer);
     yield* this.#runTimersNow(command);
   }

@@ -155,7 +155,7 @@ class Dispatcher(Plugin):
             try:
                 check_output(method.result, result, "result")
             except TypeError as wrong:
-                # Failing the call would break the existing clients that read the value as it is.
+                # Do not fail the call, because existing clients may rely on the mistyped value.
                 self.mistyped.add(method.name)
                 logging.getLogger(__package__).warning("%s: %s", method.name, str(wrong))
 

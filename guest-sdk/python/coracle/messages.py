@@ -165,7 +165,7 @@ def bare(value: Any) -> Any:
 def spelled(key: Any) -> str:
     json = bare(key)
     if type(key) is timedelta and (running.writing == "message" or running.writing == "result" and is_message()):
-        # Go would read a key without a point as nanoseconds.
+        # Add a decimal point, because the Go SDK would read an integer key as nanoseconds.
         json += "" if "." in json else ".0"
     elif type(key) is timedelta and running.writing == "timer" and "." not in json and resembles_nanoseconds(int(json)):
         # The point distinguishes the key from that of a timer which a Go plugin has set.

@@ -122,7 +122,7 @@ def nanoseconds(length: float | timedelta) -> int:
         return max(length * 10**9, 0)
     if isnan(length):
         raise ValueError("the time of a timer is NaN: expected a number of seconds")
-    # A float near today's time has no digits beyond microseconds.
+    # Round to microseconds, which is the precision of a float that holds a current Unix time.
     return round(min(max(length, 0), LAST_SECONDS) * 10**6) * 1000
 
 

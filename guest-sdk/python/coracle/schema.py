@@ -47,7 +47,7 @@ def schema_of(methods: Methods, tables: Json | None = None) -> bytes:
         if tables:
             json["methods"].append({"name": CONVERT.decode(), "kind": "table_conversion"})
             json["tables"] = tables
-        # Most JSON parsers reject lone surrogates.
+        # Replace lone surrogates, which most JSON parsers reject.
         schema = SURROGATE.sub("\ufffd", dumps(json)).encode()
         if len(schema) <= MAX_BYTES:
             break

@@ -225,7 +225,7 @@ class Method:
 
     def timer_names(self, given: dict[str, Any], to_cancel: bool) -> list[bytes]:
         """Returns the name of a timer, followed by other names under which the same timer may have been set."""
-        # SDKs up to 0.3.0 used this name.
+        # SDKs up to 0.3.0 identified a timer by its command without normalising the arguments.
         verbatim = self.command(given)
         if all(type(item) in self.parameters[name].taken for name, item in given.items()):
             return [verbatim]

@@ -97,7 +97,7 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 	if others != "}" {
 		others = "," + others
 	}
-	// Older answers that an upgrade has made due again come first.
+	// First deliver older answers whose callbacks failed and were rescheduled by an upgrade.
 	h.fireThrough(isAnswer)
 	timer := &pendingTimer{
 		command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time,

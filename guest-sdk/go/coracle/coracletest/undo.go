@@ -90,7 +90,7 @@ func (r *recorder) recordElements(elements reflect.Value) {
 	saved := reflect.MakeSlice(elements.Type(), elements.Len(), elements.Len())
 	reflect.Copy(saved, elements)
 	r.undos = append(r.undos, func() {
-		// Unchanged values may be in read-only memory.
+		// Write back only the values that changed, because the others may be in read-only memory.
 		if !bytes.Equal(memoryOf(saved), memoryOf(elements)) {
 			reflect.Copy(elements, saved)
 		}

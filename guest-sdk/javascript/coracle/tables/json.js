@@ -26,7 +26,7 @@ export function isJson(value, type, depth) {
   }
   if (!isPlain(value)) return false;
   for (const name in value) {
-    // Such a name may look like a tag.
+    // A name that starts with "~" may need escaping, to distinguish it from a type tag such as "~#int".
     if (name[0] === "~") return false;
     const field = type?.fields?.get(name);
     if (isJson(value[name], field ? field.type : type?.item, depth + 1)) continue;

@@ -33,9 +33,9 @@ const DRIVE = /^[a-z][:|]$/i;
 /** @type {(value: unknown) => string} */
 const oneLine = (value) => textOf(value).replace(/[\t\n\r]/g, "");
 
-/** @type {(text: string, sign: string) => [string, string | undefined]} */
-function cut(text, sign) {
-  const at = text.indexOf(sign);
+/** @type {(text: string, delimiter: string) => [string, string | undefined]} */
+function cut(text, delimiter) {
+  const at = text.indexOf(delimiter);
   return at < 0 ? [text, undefined] : [text.slice(0, at), text.slice(at + 1)];
 }
 
@@ -49,7 +49,7 @@ function portOf(scheme, digits) {
 }
 
 /** @type {(scheme: string, name: string) => string | undefined} */
-function hostFor(scheme, name) {
+function parseHostForScheme(scheme, name) {
   if (scheme !== "file") return hostOf(name, PORTS.has(scheme));
   const host = name && hostOf(name, true);
   return host === "localhost" ? "" : host;
@@ -89,17 +89,17 @@ function withAuthority(scheme, text) {
   const defaults = { scheme, username: "", password: "", port: "" };
   if (scheme === "file") {
     const isDrive = DRIVE.test(authority);
-    const host = isDrive ? "" : hostFor(scheme, authority);
+    const host = isDrive ? "" : parseHostForScheme(scheme, authority);
     return host === undefined
       ? undefined
       : { ...defaults, host, path: resolveSegments(scheme, [], isDrive ? text : (rest ?? "")) };
   }
-  const sign = authority.lastIndexOf("@");
-  const [username, password] = cut(authority.slice(0, Math.max(sign, 0)), ":").map((part) =>
+  const atIndex = authority.lastIndexOf("@");
+  const [username, password] = cut(authority.slice(0, Math.max(atIndex, 0)), ":").map((part) =>
     escaped(part ?? "", UNSAFE.user),
   );
-  const [name, digits] = cutPort(authority.slice(sign + 1));
-  const [host, port] = [hostFor(scheme, name), portOf(scheme, digits ?? "")];
+  const [name, digits] = cutPort(authority.slice(atIndex + 1));
+  const [host, port] = [parseHostForScheme(scheme, name), portOf(scheme, digits ?? "")];
   if (host === undefined || port === undefined || (name === "" && authority !== "")) return undefined;
   return { scheme, username, password, host, port, path: rest === undefined ? [] : resolveSegments(scheme, [], rest) };
 }
@@ -249,7 +249,7 @@ export class URL {
   #setHost(value, takesPort) {
     const parts = this.#parts;
     const [name, digits] = cutPort(oneLine(value).split(PORTS.has(parts.scheme) ? /[/?#\\]/ : /[/?#]/)[0]);
-    const host = hostFor(parts.scheme, name);
+    const host = parseHostForScheme(parts.scheme, name);
     if (host === undefined || typeof parts.path === "string") return;
     if (digits !== undefined && (!takesPort || name === "" || parts.scheme === "file")) return;
     if (name === "" && (parts.username || parts.password || parts.port)) return;

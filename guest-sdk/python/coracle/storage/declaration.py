@@ -97,7 +97,7 @@ class Fingerprint:
             self.has_hidden_details |= form.key is not STR
             return [self.of(form.key), self.of(form.item)]
         if isinstance(form, Union):
-            # A row names the option where its JSON would be ambiguous.
+            # A stored row names the member type of a union if its JSON would be ambiguous.
             self.has_hidden_details |= len(form.alone) < len(form.options)
             return [*map(self.of, form.options)]
         if isinstance(form, Member):

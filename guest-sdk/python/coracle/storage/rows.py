@@ -55,7 +55,8 @@ class Rows:
 
     def decoded(self, key: bytes, layout: int, value: bytes) -> Any:
         version = self.versions[layout]
-        # Other layouts exist only during a conversion. Within a version, only a rollback meets unknown fields there.
+        # Rows have another layout only during a conversion. If the version is the same, unknown fields can only result
+        # from a rollback to an older row type, so they are dropped.
         drops_unknown = layout != self.layout and version == self.shape.version
         try:
             return self.shape.decode(value, version, drops_unknown)

@@ -113,6 +113,6 @@ def receive(harness: Harness[Any], command: bytes, caller: str) -> tuple[Answer,
 
 def settle(harness: Harness[Any], link: str, given: Answer, result: bytes = b"null") -> None:
     if command := harness._outbox.pop(link).timer(given, result):
-        # Older answers that an upgrade has made due again come first.
+        # First deliver older answers whose callbacks failed and were rescheduled by an upgrade.
         harness._fire_through(is_answer)
         harness._run_timer(Pending.at_once(harness._time)._replace(command=command))

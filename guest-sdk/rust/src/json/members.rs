@@ -57,7 +57,7 @@ impl<'de> Reader<'de, '_> {
     fn unread(&mut self, key: usize, value: usize, name: &str, fields: &[&str]) {
         let text = |at| Scanner::new(self.scanner.text, at).string().ok();
         let key = text(key).unwrap_or_default();
-        // A struct with `#[serde(tag)]` writes its name, and does not read it.
+        // A struct with `#[serde(tag)]` writes its name but never reads it, so that tag is not an unknown field.
         if !fields.contains(&&*key) && text(value).is_none_or(|tag| tag != name) {
             self.findings.unknown(name, &key, value);
         }

@@ -36,7 +36,7 @@ pub(super) fn names<M: Methods>(
         });
     }
     let sorted = timer_names::with_sorted_sets(&verbatim, &spans);
-    // SDKs up to 0.3.0 did not sort sets.
+    // SDKs up to 0.3.0 did not sort sets, so an existing timer may have the unsorted arguments.
     let mut others = vec![verbatim.into_owned()];
     if to_cancel && !spans.decimals.is_empty() {
         let spans = check(method, &sorted)?;

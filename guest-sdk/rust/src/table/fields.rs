@@ -119,7 +119,7 @@ impl<M: Default + Serialize> Tables<M> {
 
     fn named<'m>(&self, machine: &'m mut M) -> Result<Vec<NamedField<'m>>, String> {
         (self.declare)(machine);
-        // Only serde knows what the fields are called in a snapshot.
+        // Serialize a default state to learn the field names in a snapshot, which serde attributes may change.
         let names = Writer::state(&M::default(), &mut std::io::sink())
             .map_err(|error| error.to_string())?
             .tables;

@@ -158,7 +158,7 @@ impl<M: Machine> Harness<M> {
         };
         let (method, arguments) = split(&callback.command);
         let arguments = with_answer(arguments, &answer.into_json(&link, &id));
-        // Older answers that an upgrade has made due again come first.
+        // First deliver older answers whose callbacks failed and were rescheduled by an upgrade.
         self.fire_through(|harness, command| harness.queues.keeps_answer(command));
         self.call_back(link, format!("{method} {arguments}"))
     }
