@@ -296,12 +296,12 @@ impl Writer<'_> {
             let key = quoted(&field.name);
             let value = match self.reader(&field.shape) {
                 Some(reader) if self.may_be_unreadable(&field.shape) => {
-                    format!("_named({key}, {reader})(it[{key}])")
+                    format!("_named({key}, {reader})(data[{key}])")
                 }
-                _ => self.read(&field.shape, &format!("it[{key}]")),
+                _ => self.read(&field.shape, &format!("data[{key}]")),
             };
             read.push(match field.optional {
-                true => format!("{name}={value} if {key} in it else None"),
+                true => format!("{name}={value} if {key} in data else None"),
                 false => format!("{name}={value}"),
             });
         }
@@ -311,7 +311,7 @@ impl Writer<'_> {
         };
         format!(
             "{decorator}@dataclass(frozen=True)\nclass {class}:\n{fields}\n    \
-             @staticmethod\n    def _read(it: Any) -> {class}:\n        return {class}({})\n\n    \
+             @staticmethod\n    def _read(data: Any) -> {class}:\n        return {class}({})\n\n    \
              def _json(self) -> Any:\n        return _json({{{}}})\n",
             read.join(", "),
             sent.join(", "),

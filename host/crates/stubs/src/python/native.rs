@@ -137,16 +137,17 @@ impl Writer<'_> {
             );
             union += &format!("{class} | ");
             cases += &format!(
-                "    if it.topic.startswith({topic}):\n        return {class}(it.topic, {}, it.index, it.time_ms, it.cursor)\n",
-                self.read(shape, "it.data"),
+                "    if event.topic.startswith({topic}):\n        \
+                 return {class}(event.topic, {}, event.index, event.time_ms, event.cursor)\n",
+                self.read(shape, "event.data"),
             );
         }
         format!(
             "{classes}@dataclass(frozen=True)\nclass OtherEvent(Event[Any]):\n    \
              \"\"\"An event on an undeclared topic, with its data as plain JSON.\"\"\"\n\n    kind: None = None\n\n\n\
              AnyEvent = {union}OtherEvent\n\n\n\
-             def _typed(it: coracle_client.Event) -> AnyEvent:\n{cases}    \
-             return OtherEvent(it.topic, it.data, it.index, it.time_ms, it.cursor)\n"
+             def _typed(event: coracle_client.Event) -> AnyEvent:\n{cases}    \
+             return OtherEvent(event.topic, event.data, event.index, event.time_ms, event.cursor)\n"
         )
     }
 }
