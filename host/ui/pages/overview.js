@@ -76,14 +76,14 @@ export function overviewPage(signal) {
 
 /** @param {Health} health */
 function healthSummary({ condition, survives }) {
-  const margin =
+  const tolerance =
     survives > 0
-      ? `tolerates the failure of ${pluralize(survives, "node")}`
-      : `tolerates no ${condition === "healthy" ? "" : "further "}failure`;
+      ? `The cluster tolerates the failure of ${pluralize(survives, "node")}`
+      : `The cluster tolerates no ${condition === "healthy" ? "" : "further "}failure`;
   if (condition === "healthy")
-    return statusBanner("good", "Healthy", `Everything is available. The cluster ${margin}.`);
+    return statusBanner("good", "Healthy", `Everything is available. ${tolerance}.`);
   if (condition === "degraded")
-    return statusBanner("warn", "Degraded", `Something needs attention. The cluster ${margin}.`);
+    return statusBanner("warn", "Degraded", `The problems below need attention. ${tolerance}.`);
   return statusBanner("bad", "Unavailable", "Some or all commands cannot be accepted. See the remedies below.");
 }
 

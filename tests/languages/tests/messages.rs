@@ -170,7 +170,7 @@ fn dev_keeps_its_links_over_a_build_and_a_reset() {
     );
     open(&mut dev);
     dev.enter(transfer, "type `.link savings`");
-    dev.enter(".link savings other", "leads to the machine other");
+    dev.enter(".link savings other", "points to the machine other");
     dev.enter(transfer, "is sent on savings");
     dev.wait_for("answered 1 refused (no such account)");
     dev.enter(".on other open id=bob", "(index");

@@ -45,7 +45,7 @@ pub(super) struct Backup {
     key: Option<PathBuf>,
     #[command(flatten)]
     part: ScopeArgs,
-    /// Check all existing data in LOCATION first, instead of the next 64 MiB, and rewrite damaged files
+    /// Check all existing data in LOCATION first, and rewrite damaged files; by default, each backup checks 64 MiB
     #[arg(long)]
     read_all: bool,
 }
@@ -155,7 +155,7 @@ fn make_key(file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Describes each fsm and each consistent cut that is missing from a backup.
+/// Describes each fsm and each consistent cut (linked fsms saved together) that is missing from a backup.
 fn describe_missing(
     missing: &BTreeMap<String, String>,
     uncut: &BTreeMap<String, String>,

@@ -178,7 +178,7 @@ fn text(report: &Report) -> String {
     }
     let raw = report.fdatasyncs_per_second;
     format!(
-        "{}\nthe disk alone: {raw:.0} fdatasyncs/s of 4 KiB",
+        "{}\nraw disk rate: {raw:.0} fdatasyncs/s of 4 KiB",
         console::table(&rows)
     )
 }

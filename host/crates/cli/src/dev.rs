@@ -41,7 +41,7 @@ call METHOD A=B...   call a method:     call push job='wash the sails'
 NAME = call ...      save the result:   job = call take, then call done ticket=$job.ticket
 .link LINK [PATH]    link a machine:    from this project, another project or a .wasm file
 .link FSM:LINK dev   link it back:      .link savings:bank dev
-.hook LINK [URL]     link a hook:       a built-in request printer, or http://127.0.0.1:8000/charge
+.hook LINK [URL]     link a webhook:    a built-in request printer, or http://127.0.0.1:8000/charge
 .on FSM ...          use that machine:  .on savings call balance id=bob
 .reset               discard the state and restart with the latest build";
 
@@ -234,7 +234,7 @@ impl<'a> Session<'a> {
         self.links.link(sender, link, name).await?;
         let file = self.sources[source].file.display();
         Ok(format!(
-            "the link {link} of {sender} leads to the machine {name} ({file}); call it with `.on {name} call ...`"
+            "the link {link} of {sender} points to the machine {name} ({file}); call it with `.on {name} call ...`"
         ))
     }
 
@@ -242,7 +242,7 @@ impl<'a> Session<'a> {
         let LinkSpec { sender, link, .. } = wanted;
         self.machine_index(sender)?;
         let to = self.links.hook(wanted, self.json).await?;
-        Ok(format!("the link {link} of {sender} leads to {to}"))
+        Ok(format!("the link {link} of {sender} points to {to}"))
     }
 
     /// Starts the receiver of a link and returns its index. Without `path`, the machine runs the main project.

@@ -124,7 +124,7 @@ impl Global {
 
 /// Returns the failure for an fsm without a reachable replica, with the code that retrying would end with.
 pub(super) fn no_replica(fsm: &str) -> Failure {
-    let detail = format!("no node that was asked has a replica of {fsm}");
+    let detail = format!("none of the contacted nodes has a replica of {fsm}");
     let problem = Problem::new(Code::Unavailable, detail);
     let hint =
         format!("set --endpoint to a node with a replica: `coracle fsm show {fsm}` lists them");

@@ -43,7 +43,7 @@ fn refusal(why: &NotApplied) -> String {
         NotApplied::KeyReused => "key-reused".into(),
         NotApplied::Suspended { .. } => "suspended".into(),
         NotApplied::TooLarge { bytes, limit } => {
-            format!("too-large: {bytes} bytes, {limit} are allowed")
+            format!("too-large: {bytes} bytes, the limit is {limit}")
         }
         NotApplied::Unavailable { reason } => format!("unavailable: {reason}"),
         other => format!("{other:?}"),

@@ -107,6 +107,7 @@ async fn follow(
     }
 }
 
+/// Prints one event. `Exact` pairs the decoded event with the JSON that the node sent.
 fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     // Unknown event types from newer nodes also decode as `Lagged`, and are printed as received.
     let is_lagged = matches!(event.what, Happening::Lagged { .. });

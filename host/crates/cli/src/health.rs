@@ -108,7 +108,7 @@ fn text(report: &HealthReport) -> String {
     };
     let (condition, up, all) = (report.condition, report.answering, report.nodes);
     let mut lines = vec![format!(
-        "{condition}: {up} of {all} nodes answer, as n{} sees it{survives}",
+        "{condition}: {up} of {all} nodes respond, according to n{}{survives}",
         report.node
     )];
     if let Some(fsms) = report.fsms.filter(|fsms| fsms.available < fsms.total) {
@@ -116,9 +116,7 @@ fn text(report: &HealthReport) -> String {
     }
     if let Some(age) = report.backup_verified_age_seconds {
         let age = crate::times::span(Duration::from_secs(age));
-        lines.push(format!(
-            "the newest backup that was restored on trial is {age} old"
-        ));
+        lines.push(format!("the newest verified backup is {age} old"));
     }
     for finding in &report.findings {
         lines.push(format!("- {}", printable(&finding.problem)));

@@ -7,7 +7,7 @@ use coracle_client::{Client, LeaderOrder, Leadership, RemainingReplicas, node_id
 
 use super::{Failure, Global, console, display, members, placement, progress};
 
-/// The default timeout for moving the leader of an fsm, which waits up to 30 seconds for requests to hooks.
+/// The default timeout for moving an fsm's leader. The leader first waits up to 30 seconds for webhook requests.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a drain waits for the list of remaining replicas, which needs a leader of the directory.
@@ -56,7 +56,8 @@ pub(super) struct Transfer {
 }
 
 impl GroupArgs {
-    /// Returns the fsm's name, or `None` for the cluster directory, including its names in other output and in metrics.
+    /// Returns the fsm's name, or `None` for the cluster directory. The labels that other output and metrics use for
+    /// the cluster directory also give `None`.
     fn fsm(&self) -> Option<&str> {
         let is_fsm = |name: &&str| !["(system)", "(directory)", "_system"].contains(name);
         self.fsm.as_deref().filter(is_fsm)

@@ -1,6 +1,6 @@
 //! Support for names from earlier releases, which still work but are hidden from the help.
 //!
-//! Each flag of release 461fb13 that became a positional argument is now a hidden option that conflicts with that
+//! Each flag of the first release that became a positional argument is now a hidden option that conflicts with that
 //! argument. The argument is declared as required so that the usage line shows it. clap waives the requirement when a
 //! conflicting option is present.
 

@@ -63,7 +63,7 @@ pub(super) struct Link {
     /// Retry queued messages and dormant answers (whose callback failed) now, without changing the link
     #[arg(long, conflicts_with_all = CHANGES)]
     retry: bool,
-    /// Discard dormant answers (whose callback failed) without changing the link; the sender never receives them
+    /// Discard dormant answers (whose callback failed), so that their callbacks never run; the link does not change
     #[arg(long, conflicts_with_all = CHANGES, conflicts_with = "retry")]
     drop_answers: bool,
 }

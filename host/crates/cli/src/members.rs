@@ -232,8 +232,8 @@ fn summary(list: &MemberList) -> String {
         None => "no leader: a majority of the voters must be up and reach each other".to_owned(),
     };
     let tolerance = match list.tolerance {
-        Some(1) => "1 voter may fail".to_owned(),
-        Some(n) => format!("{n} voters may fail"),
+        Some(1) => "tolerates 1 voter failure".to_owned(),
+        Some(n) => format!("tolerates {n} voter failures"),
         None => "no quorum".to_owned(),
     };
     let pending = match list.pending.as_slice() {
@@ -241,7 +241,7 @@ fn summary(list: &MemberList) -> String {
         groups => format!(" \u{b7} still changing: {}", named(groups)),
     };
     format!(
-        "as n{} sees it \u{b7} {leader} \u{b7} {tolerance} \u{b7} index {}{pending}",
+        "reported by n{} \u{b7} {leader} \u{b7} {tolerance} \u{b7} index {}{pending}",
         list.view, list.index
     )
 }
@@ -337,7 +337,7 @@ fn report(changed: &MemberChanged, global: &Global) -> Result<(), Failure> {
     }
     if let (Some(before), Some(after)) = (changed.tolerance_before, changed.tolerance_after) {
         console::message(&format!(
-            "voters that may fail: {before} before, {after} now"
+            "tolerated voter failures: {before} before, {after} now"
         ));
     }
     let index = changed.index;

@@ -87,7 +87,7 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
         })
         .unwrap_or_default();
     let mut text = format!(
-        "timers of {fsm} that have failed: {}; the last was `{}`, due at {} ({}{reason})",
+        "failed timers of {fsm}: {}; the last was `{}`, due at {} ({}{reason})",
         timers.failed,
         last.method,
         format_timestamp(last.due_ms / 1000),

@@ -139,7 +139,7 @@ fn text(placement: &ClusterPlacement) -> String {
         ]
     }));
     let moving = match placement.moves.as_slice() {
-        [] => "no replica moves".to_owned(),
+        [] => "no replicas are moving".to_owned(),
         all => moves(all),
     };
     let mut parts = vec![rules(placement), console::table(&nodes), moving];

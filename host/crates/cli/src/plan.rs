@@ -92,9 +92,9 @@ fn text(plan: &UpgradePlan) -> String {
         ("values", changed_values(plan.changed_values.as_ref())),
         ("tables", tables.collect()),
         ("limits", or(limits.collect(), "unknown")),
-        ("rehearsal", vec![rehearsal]),
+        ("dry run", vec![rehearsal]),
         ("replay", replay.collect()),
-        ("way back", ways.flat_map(way).collect()),
+        ("rollback", ways.flat_map(way).collect()),
     ])
 }
 
@@ -132,14 +132,14 @@ pub(super) fn plugin(plugin: &PluginName) -> String {
 pub(super) fn way(way: &WayBack) -> Vec<String> {
     let state = match &way.reason {
         Some(why) if way.untried => format!("{} was not tried: {why}", way.way),
-        Some(why) => format!("{} is closed: {why}", way.way),
-        None if way.closes_when.is_empty() => format!("{} is open", way.way),
-        None => format!("{} is open for now, but", way.way),
+        Some(why) => format!("{} is unavailable: {why}", way.way),
+        None if way.closes_when.is_empty() => format!("{} is available", way.way),
+        None => format!("{} is available for now, but", way.way),
     };
     let events = way
         .closes_when
         .iter()
-        .map(|event| format!("  closes when {event}"));
+        .map(|event| format!("  becomes unavailable when {event}"));
     let losses = way.losses.iter().map(|loss| format!("  loss: {loss}"));
     std::iter::once(state).chain(events).chain(losses).collect()
 }
@@ -167,11 +167,11 @@ pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
         ));
     }
     lines.extend(log_end.map(|end| {
-        format!("stopped early, at its time limit: the log goes on to entry {end}, and the rest is not compared")
+        format!("stopped early, at its time limit: the log continues to entry {end}, and the rest is not compared")
     }));
     if *left_out > 0 {
         lines.push(format!(
-            "commands that had failed or waited, and stay without effect: {left_out}"
+            "commands skipped because they originally failed or waited: {left_out}"
         ));
     }
     for (what, found) in [
@@ -248,7 +248,7 @@ mod tests {
             replay_lines(&replay),
             [
                 "entries 1 to 82, commands: 0, answers that differ: 0",
-                "stopped early, at its time limit: the log goes on to entry 184, and the rest is not compared",
+                "stopped early, at its time limit: the log continues to entry 184, and the rest is not compared",
                 "at entry 82 the state would be the same"
             ]
         );

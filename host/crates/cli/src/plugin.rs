@@ -133,7 +133,7 @@ fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
         }));
     }
     let mode = match obstacle {
-        None => "imaged: snapshots, failed commands and queries do not hold it up".to_owned(),
+        None => "imaged: snapshots, failed commands and queries do not block the fsm".to_owned(),
         Some(obstacle) => format!("logical, because {obstacle} (see docs/concepts/images.md)"),
     };
     console::data(&format!(

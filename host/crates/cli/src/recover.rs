@@ -146,7 +146,11 @@ fn text(report: &Report) -> String {
     }
     let mut lines = vec![console::table(&rows), String::new()];
     for folder in &report.folders {
-        lines.push(format!("n{} is {}", folder.node, folder.path.display()));
+        lines.push(format!(
+            "data directory of n{}: {}",
+            folder.node,
+            folder.path.display()
+        ));
     }
     lines.extend(warnings(report));
     lines.join("\n")
@@ -205,7 +209,7 @@ fn warnings(report: &Report) -> Vec<String> {
     }
     for lost in &report.lost {
         lines.push(format!(
-            "LOST: no folder holds fsm {} (g{}): it serves nothing until it is restored",
+            "LOST: no data directory contains fsm {} (g{}): the fsm is unavailable until it is restored",
             lost.fsm, lost.group
         ));
     }
@@ -225,12 +229,12 @@ fn warnings(report: &Report) -> Vec<String> {
     }
     if !report.removed.is_empty() {
         lines.push(format!(
-            "removed for ever: {}; what only they had acknowledged is gone",
+            "permanently removed: {}; commands stored only on those nodes are lost",
             names(&report.removed)
         ));
     }
     lines.push(format!(
-        "the only voters, from term {}: {}; all that is in the logs counts as committed",
+        "the only voters, from term {}: {}; every entry in the logs counts as committed",
         report.term,
         names(&report.survivors)
     ));
@@ -238,7 +242,7 @@ fn warnings(report: &Report) -> Vec<String> {
         report
             .copies
             .iter()
-            .map(|copy| format!("the folder as it was: {}", copy.display())),
+            .map(|copy| format!("copy of the original directory: {}", copy.display())),
     );
     lines
 }
@@ -256,14 +260,11 @@ fn backup_advice(backups: &ScheduleReport) -> String {
     let key = schedule.key_file.as_ref();
     let key = key.map_or_else(String::new, |file| format!(" --key {}", printable(file)));
     format!(
-        "BACKUPS: the schedule continues, but prunes nothing, because a backup may have more than these logs. Once \
+        "BACKUPS: the schedule continues, but prunes nothing, because a backup may be newer than these logs. Once \
          the nodes run, take the ID of the last backup from before the loss. The second command restores the lost \
          fsms and replaces nothing. The third restores a copy to compare with an fsm that may be older than its \
-         backup. The last resumes pruning:\n  \
-         coracle backup list {to}{key}\n  \
-         coracle restore {to}{key} --id ID\n  \
-         coracle restore {to}{key} --id ID --fsm NAME --as COPY\n  \
-         {}",
+         backup. The last resumes pruning:\n  coracle backup list {to}{key}\n  coracle restore {to}{key} --id \
+         ID\n  coracle restore {to}{key} --id ID --fsm NAME --as COPY\n  {}",
         schedule_command(schedule)
     )
 }

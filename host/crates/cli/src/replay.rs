@@ -45,7 +45,8 @@ pub(super) struct Replay {
     /// The name of the fsm, a directory from `coracle log --save`, or a saved snapshot; the last two need no cluster
     #[arg(value_name = "FSM|HISTORY|SNAPSHOT")]
     source: PathBuf,
-    /// The new build: a file, or the digest of an uploaded plugin; not needed for a bundle
+    /// The new build: a file, or the digest of an uploaded plugin. Omit it to replay a diverged replica's diagnostic
+    /// bundle, which contains its own plugin
     #[arg(long, value_name = "FILE")]
     plugin: Option<PathBuf>,
     /// The first log index to replay with the new build [default: the oldest available]

@@ -180,7 +180,9 @@ async fn confirm(plan: &RollbackPlan) -> Result<RollbackRequest, Failure> {
 fn text(plan: &RollbackPlan) -> String {
     let (old, upgrade) = (plugin(&plan.to), plan.upgrade);
     let mut lines = vec![match plan.replay {
-        None => format!("{old} with today's state; what the new code did to it stays"),
+        None => {
+            format!("{old} with the current state, including the changes that the new plugin made")
+        }
         Some(_) => format!(
             "{old} with the state of index {upgrade} and the commands since; watchers are reset"
         ),
@@ -189,7 +191,7 @@ fn text(plan: &RollbackPlan) -> String {
     lines.extend(
         plan.closes_when
             .iter()
-            .map(|event| format!("closes when {event}")),
+            .map(|event| format!("becomes unavailable when {event}")),
     );
     lines.extend(plan::changed_values(plan.changed_values.as_ref()));
     lines.extend(plan.replay.iter().flat_map(replay_lines));
@@ -228,7 +230,7 @@ pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Resu
         )
     });
     let ways = history.ways.iter().flat_map(plan::way);
-    let below = sections(&[("kept", kept.collect()), ("ways back", ways.collect())]);
+    let below = sections(&[("kept", kept.collect()), ("rollback", ways.collect())]);
     console::data(&format!("{}\n\n{below}", console::table(&rows)))
 }
 

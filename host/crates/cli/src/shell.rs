@@ -147,8 +147,8 @@ impl<'a> Shell<'a> {
             let running = self.cluster.running();
             let all = self.cluster.files().count();
             let text = format!(
-                "n{node} is killed; {running} of {all} nodes run, which is no majority: nothing is \
-                 applied until one comes back (.restart n{node})"
+                "n{node} is killed; {running} of {all} nodes are running, so there is no majority: nothing is \
+                 applied until a node restarts (.restart n{node})"
             );
             return Ok(output(
                 text,
@@ -162,7 +162,7 @@ impl<'a> Shell<'a> {
         });
         let leader = leader.await?;
         let text = if before == Some(leader) {
-            format!("n{node} is killed; n{leader} goes on leading {fsm}")
+            format!("n{node} is killed; n{leader} still leads {fsm}")
         } else {
             let time = millis(started);
             format!("n{node} is killed; n{leader} leads {fsm} after {time}")
@@ -175,7 +175,7 @@ impl<'a> Shell<'a> {
         let started = Instant::now();
         self.cluster.start_node(node).await?;
         if !self.cluster.has_majority() {
-            let text = format!("n{node} runs again; still no majority");
+            let text = format!("n{node} has restarted; still no majority");
             return Ok(output(text, &[("restarted", node.into())]));
         }
         let fsm = self.fsm;
@@ -189,7 +189,7 @@ impl<'a> Shell<'a> {
         });
         let index = caught_up.await?;
         let time = millis(started);
-        let text = format!("n{node} is back and has applied {index} after {time}");
+        let text = format!("n{node} is back and has applied index {index} after {time}");
         let members = [("restarted", node.into()), ("applied_index", index.into())];
         Ok(output(text, &members))
     }

@@ -131,7 +131,7 @@ async fn take(global: &Global, fsm: &str) -> Result<(), Failure> {
     if global.json() {
         console::json(&taken)
     } else {
-        console::index(taken.index, &format!("the snapshot holds {fsm} up to"))
+        console::index(taken.index, &format!("the snapshot contains {fsm} up to"))
     }
 }
 
@@ -185,7 +185,7 @@ impl Save {
             return console::json(&checked);
         }
         console::message(&format!(
-            "{} holds {} up to log index {}, {}",
+            "{} contains {} up to log index {}, {}",
             file.display(),
             self.fsm,
             wanted.index,

@@ -297,7 +297,7 @@ pub(super) fn text(views: &[NodeView]) -> String {
         for finding in &report.unexportable {
             let (fsm, node, index) = (&finding.fsm, report.node, finding.index);
             let line = format!(
-                "{fsm} cannot be exported, as n{node} has found at log index {index}: {}",
+                "{fsm} cannot be exported, as n{node} found at log index {index}: {}",
                 finding.reason
             );
             text = format!("{text}\nwarning: {}", printable(&line));

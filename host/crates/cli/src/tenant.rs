@@ -183,7 +183,7 @@ fn list(list: TenantList, global: &Global) -> Result<(), Failure> {
             .collect();
         let fsms = tenant.used.get("fsms").copied().unwrap_or_default();
         let quotas = match quotas.is_empty() {
-            true => "as much as there is".to_owned(),
+            true => "unlimited".to_owned(),
             false => quotas.join(" "),
         };
         vec![tenant.name.clone(), fsms.to_string(), quotas]

@@ -74,7 +74,7 @@ async fn preview_rewind(global: &Global) -> Result<(), Failure> {
             reports().map(|report| serde_json::json!({"node": report.node, "clock": report.clock}));
         console::json(&serde_json::json!({"nodes": Vec::from_iter(clocks)}))?;
     } else if reports().all(|report| report.clock.is_none()) {
-        console::data("no time is ahead on the nodes that were asked")?;
+        console::data("no fsm's time is ahead of the clocks on the contacted nodes")?;
     } else {
         console::data(&Vec::from_iter(reports().flat_map(warnings)).join("\n"))?;
     }
@@ -93,7 +93,7 @@ async fn rewind(global: &Global) -> Result<(), Failure> {
     } else {
         for group in &done.groups {
             let (name, by) = (name(group), by(group));
-            console::data(&format!("the time of {name} is brought back by {by}"))?;
+            console::data(&format!("the time of {name} was rewound by {by}"))?;
         }
     }
     console::message(match done.groups.is_empty() {
@@ -123,8 +123,8 @@ pub(super) fn warnings(report: &StatusReport) -> Vec<String> {
         let more = clock.ahead.len() - names.len();
         names.extend((more > 0).then(|| format!("{more} more")));
         lines.push(format!(
-            "n{node} finds the time of {} up to {} ahead of the clocks, so that it stands still; see \
-             `coracle time rewind`",
+            "n{node} finds the time of {} up to {} ahead of the clocks, so that time is paused until the clocks \
+             catch up; see `coracle time rewind`",
             names.join(", "),
             by(furthest)
         ));

@@ -20,7 +20,7 @@ pub(super) enum Token {
     /// Create an access token
     #[command(subcommand)]
     Create(Create),
-    /// Permanently enable access tokens in a cluster that was migrated from release 461fb13
+    /// Permanently enable access tokens in a cluster that was migrated from the first release, which had none
     Enable(enable::Enable),
     /// Create a new admin token after the last one was lost; requires access to a node's directory
     Recover(recover::Recover),
@@ -104,7 +104,7 @@ impl Access {
         wanted.csr = self.csr.as_deref().map(read).transpose()?;
         let client = global.client()?;
         let made = client.grant(&wanted).await?;
-        // A token may be created before its fsm, but a typo is more likely.
+        // Warn if the fsm does not exist. Creating the token first is allowed, but a typo is more likely.
         if let Some(fsm) = &self.fsm
             && let Err(error) = client.get_fsm(fsm).await
             && error.code() == Some(Code::NotFound)

@@ -90,7 +90,7 @@ pub struct FsmToCreate {
     pub index_above: u64,
     /// The preferred number of replicas.
     pub replicas: Option<u8>,
-    /// Refuse if the cluster does not allow that number, instead of choosing another.
+    /// Fail if the cluster does not allow the count in `replicas`, instead of choosing another count.
     #[serde(default)]
     pub exact_replicas: bool,
     /// The preferred nodes, which override `replicas` if they can run the fsm. Requires the cluster's admin.

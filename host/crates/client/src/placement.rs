@@ -100,7 +100,7 @@ pub struct RemainingReplicas {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FsmReplicas {
-    /// The target replica count. Absent if the fsm runs on all nodes or on explicitly named nodes.
+    /// The target replica count. Absent if the fsm runs on all nodes or is pinned to specific nodes.
     pub replicas: Option<u8>,
     /// The nodes that currently have a replica with the fsm's state, in ascending order.
     pub nodes: Vec<u64>,

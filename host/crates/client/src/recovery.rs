@@ -28,7 +28,8 @@ pub struct FsmRecovery {
     pub held_links: Vec<(String, String)>,
     /// The other fsms that have no majority without the lost nodes.
     pub other_fsms: Vec<String>,
-    /// The fsms whose replicas are all on lost nodes. Only those nodes' data directorys and backups hold their data.
+    /// The fsms whose replicas are all on lost nodes. Their data exists only in those nodes' data directories and in
+    /// backups.
     pub fsms_without_survivor: Vec<String>,
     /// Whether a backup schedule stops pruning until it is set again.
     pub suspends_pruning: bool,

@@ -34,7 +34,7 @@ pub struct PendingUpgrade {
     pub rows_done: u64,
     /// The sum of `rows_done` and the remaining rows. Concurrent commands change this number.
     pub rows_total: u64,
-    /// The estimated time until the switch. Absent until the leader has measured a rate.
+    /// The estimated time until the fsm switches plugins. Absent until the leader has measured the conversion rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_ms: Option<u64>,
 }
@@ -125,16 +125,16 @@ impl UpgradeStatus {
         ) {
             (Some(aborted), _) if aborted.cancelled => (
                 Code::Conflict,
-                "was cancelled, and has changed nothing".to_owned(),
+                "was cancelled without making any changes".to_owned(),
             ),
             (Some(aborted), _) => {
                 let reason = aborted
                     .reason
                     .as_deref()
-                    .unwrap_or("the reason requires the role `deploy`");
+                    .unwrap_or("viewing the reason requires the role `deploy`");
                 (
                     failed,
-                    format!("was aborted, and has changed nothing: {reason}"),
+                    format!("was aborted without making any changes: {reason}"),
                 )
             }
             (None, Some(switch)) => return Ok(Some(switch.index)),

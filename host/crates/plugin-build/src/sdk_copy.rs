@@ -41,7 +41,7 @@ impl Project {
     pub(crate) fn sdk_warning(&self) -> Result<Option<String>, SdkError> {
         match self.plan_sdk_update() {
             Ok(update) => update.build_warning(),
-            // The compiler does not need the lock file, and reports unreadable sources itself.
+            // Only warn, because the compiler does not need the lock file, and reports unreadable sources itself.
             Err(error) => Ok(Some(format!("cannot check the project's SDK: {error}"))),
         }
     }

@@ -274,7 +274,7 @@ fn time_that_has_run_ahead_is_brought_back_and_no_token_or_ticket_with_it() {
     assert!(String::from_utf8_lossy(&shown.stderr).contains("run backwards"));
     assert_eq!(clocks.read(), YEAR);
     let done = clocks.cluster.coracle_ok(&["time", "rewind", "--yes"]);
-    assert!(done.contains("the time of h is brought back"), "{done}");
+    assert!(done.contains("the time of h was rewound"), "{done}");
 
     assert_eq!(clocks.commanded(1), 0);
     assert!(!clocks.lets_in(&ended));

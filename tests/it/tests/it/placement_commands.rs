@@ -168,7 +168,7 @@ fn a_token_that_cannot_list_the_nodes_is_told_what_would_help() {
         "snapshot list shop/kv",
         "snapshot save shop/kv saved",
     ] {
-        has(&there(line, 7), "no node that was asked has a replica");
+        has(&there(line, 7), "none of the contacted nodes has a replica");
     }
     for line in ["placement set --max 1", "fsm place shop/kv --node n1"] {
         has(&there(line, 4), "role admin");

@@ -154,12 +154,12 @@ fn a_replay_gives_the_right_value_after_snapshots_and_restarts() {
         &cluster,
         "fsm history s",
         0,
-        &["admin", "code is open", "replay is open"],
+        &["admin", "code is available", "replay is available"],
     );
     let losses = [
         "/players/*/games is dropped",
         "8 of 9 acknowledged answers",
-        "without effect: 1",
+        "failed or waited: 1",
         "`/players/ann/points` was `7`, would be `13`",
         "values of the state would differ",
     ];
@@ -224,7 +224,7 @@ fn the_old_code_drops_fields_and_timers_only_when_told_to() {
         &cluster,
         "upgrade probe @probe --plan",
         0,
-        &["+ timer ring(", "+ /total", "code is open"],
+        &["+ timer ring(", "+ /total", "code is available"],
     );
     ok(&cluster, "upgrade probe @probe");
     call(&cluster, "put", json!({"key": "total", "value": "kept"}));
@@ -243,7 +243,7 @@ fn the_old_code_drops_fields_and_timers_only_when_told_to() {
         &cluster,
         "fsm history probe",
         0,
-        &["rollback --code", "timers of ring", "code is closed"],
+        &["rollback --code", "timers of ring", "code is unavailable"],
     );
     ok(&cluster, "fsm rollback probe --replay --yes");
     expect(&cluster, r#"query probe get {"key":"total"}"#, 0, &["kept"]);
@@ -310,7 +310,7 @@ fn a_plan_shows_fields_limits_and_other_answers_and_changes_nothing() {
         let parts = [
             "+ /players/ann/games",
             "snapshot_bytes: needs 32 -> 42",
-            "rehearsal  verified",
+            "dry run    verified",
             replay,
         ];
         expect(&cluster, "upgrade s @scores-flawed --plan", 0, &parts);

@@ -110,7 +110,7 @@ fn a_timer_that_fails_shows_in_the_status_and_stops_nothing() {
     eventually("the status to say so", || {
         let output = cluster.coracle(&["status"]);
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        said.contains("timers of probe that have failed: 2")
+        said.contains("failed timers of probe: 2")
             .then_some(())
             .ok_or(said)
     });

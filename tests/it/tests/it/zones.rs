@@ -32,7 +32,7 @@ fn status_says(cluster: &Cluster, words: &str) {
 fn without_a_second_zone_nothing_is_acknowledged_until_an_operator_ends_the_rule() {
     let mut cluster = two_zones();
     status_says(&cluster, "voters: n1 in a, n2 in a, n3 in b");
-    status_says(&cluster, "all voters keep this rule");
+    status_says(&cluster, "all voters enforce this rule");
 
     cluster.kill(3);
     status_says(&cluster, "too few zones to commit for the directory, kv");
@@ -63,13 +63,13 @@ fn without_a_second_zone_nothing_is_acknowledged_until_an_operator_ends_the_rule
     cluster.coracle_ok(&["apply", "kv", "put a 3", "--timeout", "30s"]);
 
     cluster.start_node(3);
-    status_says(&cluster, "not under the lead of n1, n2");
+    status_says(&cluster, "not in groups led by n1, n2");
 }
 
 #[test]
 fn the_last_voter_of_the_second_zone_is_not_taken_away() {
     let cluster = two_zones();
-    status_says(&cluster, "all voters keep this rule");
+    status_says(&cluster, "all voters enforce this rule");
     let changes: [&[&str]; 3] = [
         &["members", "demote", "n3"],
         &["members", "remove", "n3", "--force"],
@@ -86,7 +86,7 @@ fn the_last_voter_of_the_second_zone_is_not_taken_away() {
 #[test]
 fn a_lower_number_keeps_the_replica_of_the_second_zone_although_its_node_is_drained() {
     let cluster = two_zones();
-    status_says(&cluster, "all voters keep this rule");
+    status_says(&cluster, "all voters enforce this rule");
     cluster.coracle_ok(&["node", "drain", "--endpoint", cluster.http(3)]);
     cluster.coracle_ok(&["fsm", "place", "kv", "--replicas", "2"]);
     let client = cluster.client();
@@ -103,7 +103,7 @@ fn a_lower_number_keeps_the_replica_of_the_second_zone_although_its_node_is_drai
 #[test]
 fn the_rule_is_refused_while_it_would_stop_an_fsm() {
     let cluster = two_zones();
-    status_says(&cluster, "all voters keep this rule");
+    status_says(&cluster, "all voters enforce this rule");
     let reload = |id, from: &str, to: &str, expected: &str| {
         let text = std::fs::read_to_string(cluster.config(id)).unwrap();
         std::fs::write(cluster.config(id), text.replace(from, to)).unwrap();
@@ -126,6 +126,6 @@ fn the_rule_is_refused_while_it_would_stop_an_fsm() {
 
     ok(&cluster, "fsm place kv --node n1,n3");
     ok(&cluster, enable);
-    status_says(&cluster, "all voters keep this rule");
+    status_says(&cluster, "all voters enforce this rule");
     ok(&cluster, "apply kv put a 3");
 }

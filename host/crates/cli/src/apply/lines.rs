@@ -89,8 +89,11 @@ impl Summary {
         );
         for (count, what) in [
             (self.failed, "failed"),
-            (self.earlier, "were done before"),
-            (self.forgotten, "had their turn before, and may have failed"),
+            (self.earlier, "were processed earlier"),
+            (
+                self.forgotten,
+                "were processed earlier with unknown results",
+            ),
         ] {
             if count > 0 {
                 text += &format!("; {count} {what}");

@@ -155,7 +155,8 @@ impl Prune {
             let ancestors = contents.catalog.ancestors(&backup.owner);
             ancestors.iter().any(|ancestor| ancestor.0 == first.owner)
         };
-        // After a restore drill, the ancestor is the production cluster, so its backups need extra protection.
+        // The ancestor is the cluster from which another was restored. After a restore drill that is the production
+        // cluster, so removing all of its backups requires `--ancestor`.
         if self.all
             && !self.ancestor
             && let Some(successor) = contents.catalog.backups().iter().find(is_successor)

@@ -111,7 +111,7 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     let key = schedule.key_file.as_ref();
     let key = key.map_or_else(
         || "not encrypted".to_owned(),
-        |file| format!("with the key in {file}"),
+        |file| format!("encrypted with the key in {file}"),
     );
     console::data(&printable(&format!(
         "to {to} every {every}, keeping {keep}, {key}"
@@ -120,9 +120,9 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
         .age_seconds
         .map(|age| format!("the last good backup is {} old", seconds(age)));
     let next = match status.running_on {
-        Some(node) => format!("n{node} takes one now"),
+        Some(node) => format!("n{node} is taking a backup now"),
         None => format!(
-            "the next is due at {}",
+            "the next backup is due at {}",
             format_timestamp(status.next.unwrap_or_default())
         ),
     };
@@ -133,35 +133,37 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     if let Some(every) = schedule.verify_every_seconds {
         let newest = status
             .verified_age_seconds
-            .map(|age| format!("the newest that has restored is {} old", seconds(age)));
-        let newest = newest.as_deref().unwrap_or("none has restored yet");
+            .map(|age| format!("the newest verified backup is {} old", seconds(age)));
+        let newest = newest
+            .as_deref()
+            .unwrap_or("no backup has been verified yet");
         console::data(&format!(
-            "one is verified every {}; {newest}",
+            "a backup is verified every {}; {newest}",
             seconds(every)
         ))?;
     }
     if status.hurt > 0 {
         console::data(&format!(
-            "hurt backups: {}; `coracle backup verify --all` says which",
+            "damaged backups: {}; `coracle backup verify --all` lists them",
             status.hurt
         ))?;
     }
     if status.pruning_suspended {
         console::data(&format!(
-            "pruning is suspended since a recovery or the removal of an unavailable fsm; \
-             once you need nothing from older backups, run `{}`",
+            "pruning is suspended because of a recovery or the removal of an unavailable fsm; once you need \
+             nothing from older backups, run `{}`",
             schedule_command(schedule)
         ))?;
     }
     if status.may_not_delete {
-        console::data("nothing is pruned, since the credentials may not delete")?;
+        console::data("nothing is pruned, because the credentials lack permission to delete")?;
     }
     let Some(newest) = status.runs.first() else {
         return Ok(());
     };
     if let Some(error) = &newest.error {
         console::data(&format!(
-            "the last run has failed on n{}: {}",
+            "the last run failed on n{}: {}",
             newest.node,
             printable(error)
         ))?;

@@ -44,8 +44,7 @@ Examples:
 pub(super) struct Verify {
     #[command(flatten)]
     choice: BackupSelector,
-    /// Check the files of all backups, restore each backup that is not verified yet, and report damaged (`hurt`)
-    /// backups
+    /// Check the files of all backups, restore each backup that is not verified yet, and report damaged backups
     #[arg(long, conflicts_with_all = ["id", "tenant", "fsm"])]
     all: bool,
 }
@@ -90,7 +89,7 @@ impl Verify {
         } else {
             let rows = fsms.into_iter().map(|(name, found)| {
                 let result = found.unverified.map(|why| format!("not compared: {why}"));
-                let result = result.unwrap_or_else(|| "restored, and the same".into());
+                let result = result.unwrap_or_else(|| "restored and verified".into());
                 vec![name, found.index.to_string(), result]
             });
             let head = ["FSM", "INDEX", "RESULT"].map(str::to_owned).to_vec();
@@ -197,7 +196,7 @@ fn show_all(
         console::json(&json!({ "backups": backups }))?;
     } else {
         let rows = results.iter().map(|(id, why)| {
-            let result = why.as_ref().map(|why| format!("hurt: {why}"));
+            let result = why.as_ref().map(|why| format!("damaged: {why}"));
             vec![id.clone(), result.unwrap_or_else(|| "sound".into())]
         });
         let head = ["ID", "RESULT"].map(str::to_owned).to_vec();

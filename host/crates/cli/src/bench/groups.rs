@@ -93,7 +93,7 @@ impl Groups {
         }));
         console::data(&console::table(&rows))?;
         console::data(&format!(
-            "{}, created at {:.1}/s; {:.0} commands/s over all, {}",
+            "{}, created at {:.1}/s; {:.0} commands/s in total, {}",
             display::count(report.groups, "group"),
             report.created_per_second,
             report.commands_per_second,

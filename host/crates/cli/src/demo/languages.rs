@@ -50,7 +50,7 @@ pub(super) async fn upgrade_through_languages(
             continue;
         }
         console::data(&format!(
-            "{:<10} {:>6} KiB, took over in {seconds:.1} s, knows {}; all nodes agree on {}",
+            "{:<10} {:>6} KiB, took over in {seconds:.1} s, has the keys {}; all nodes agree on {}",
             language.name,
             size.div_ceil(1024),
             written.join(" "),

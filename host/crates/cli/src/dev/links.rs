@@ -108,7 +108,7 @@ impl Links {
         self.make(&wanted.sender, &wanted.link, set).await?;
         Ok(match wanted.to {
             Some(_) => format!("{}, signed with {}", server.url, hook::secret()),
-            None => "a hook that prints each request and answers 200".to_owned(),
+            None => "a webhook that prints each request and answers 200".to_owned(),
         })
     }
 

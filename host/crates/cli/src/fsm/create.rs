@@ -195,7 +195,7 @@ impl Create {
         Ok(info)
     }
 
-    /// Creates and restores the fsm in one operation. Returns false if the cluster has no operations.
+    /// Creates and restores the fsm atomically. Returns false if the cluster lacks the feature `operations`.
     async fn create_atomically(
         &self,
         client: &Client,
@@ -217,7 +217,8 @@ impl Create {
         })
     }
 
-    /// Creates and restores the fsm. Uses separate steps only if the fsm exists or the cluster has no operations.
+    /// Creates and restores the fsm. Uses separate steps only if the fsm exists or the cluster lacks the feature
+    /// `operations`, which provides atomic restores.
     async fn create_and_restore(
         &self,
         client: &Client,
@@ -316,7 +317,7 @@ async fn clean_up(
             Ok(false) | Err(_) => with_fsm_kept_hint(failure, name),
         };
     }
-    // An outage says nothing about the fsm, so it is no reason to offer to replace its state.
+    // Do not suggest overwriting the fsm after an outage, which reveals nothing about its state.
     if failure.is_outage() {
         return failure;
     }

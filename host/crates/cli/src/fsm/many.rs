@@ -172,7 +172,10 @@ impl CreationResults {
                 };
                 failure.at(&printable(&which)).print(false);
             }
-            console::value(created, &format!("{created} of {total} fsms serve"))?;
+            console::value(
+                created,
+                &format!("{created} of {total} fsms are serving requests"),
+            )?;
         }
         let Some(exit) = exit else {
             return Ok(());

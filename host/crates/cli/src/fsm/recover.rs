@@ -90,7 +90,7 @@ fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
         lines.push(replay_warning(name));
     }
     if !lost.is_empty() {
-        lines.push(format!("removed for good: {lost}"));
+        lines.push(format!("permanently removed: {lost}"));
     }
     if !recovery.other_fsms.is_empty() {
         let others = recovery.other_fsms.join(", ");

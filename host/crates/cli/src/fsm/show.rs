@@ -42,7 +42,7 @@ pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result
     let info = client.exact().get_fsm(name).await?;
     if awaiting::is_awaiting(&info) {
         console::message(&format!(
-            "{name} waits for a restore to give it its state; if that was interrupted, run it again"
+            "{name} waits for a restore and has no state yet; if the restore was interrupted, run it again"
         ));
     }
     let info = info.into_known();
@@ -65,7 +65,7 @@ pub(super) async fn show(client: &Client, name: &str, global: &Global) -> Result
         .filter(|replicas| replicas.replicas.is_some() || info.state == FsmState::Elsewhere);
     let lines = details.lines(name);
     if let Some(explanation) = availability::explanation(&found) {
-        // Scripts read the last line of an fsm that has no methods and runs on every node.
+        // Use stderr if the fsm has no methods and runs on every node, because scripts then parse stdout's last line.
         if placed.is_none() && lines.is_empty() {
             console::message(&format!("availability: {explanation}"));
         } else {
@@ -133,7 +133,7 @@ impl Details {
         let reason = match tokio::time::timeout(PART_TIMEOUT, request).await {
             Ok(Ok(value)) => return Some(value),
             Ok(Err(error)) if error.exact_code() == Some(exact_code::NO_METHODS) => return None,
-            // A release without the route does not have the feature either.
+            // An older node lacks this route and the feature behind it, so the part is absent rather than unknown.
             Ok(Err(error)) if error.code() == Some(Code::NotFound) => return None,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer within {} s", PART_TIMEOUT.as_secs()),

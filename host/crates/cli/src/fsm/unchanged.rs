@@ -30,7 +30,7 @@ pub(super) async fn resolve_against(
     given: &Path,
     running: Option<DigestHex>,
 ) -> Result<DigestHex, Failure> {
-    // A pipe can be read only once, so it is left to the upload.
+    // Compare only regular files. A pipe can be read only once, and the upload needs its contents.
     if let Some(running) = running
         && given.is_file()
         && is_rebuild(client, given, running).await?
@@ -54,7 +54,7 @@ async fn is_rebuild(client: &Client, file: &Path, running: DigestHex) -> Result<
     match client.plugin_file(running).await.map_err(Failure::from) {
         Ok(running) => Ok(SourceDigest::of(&running) == source),
         Err(failure) if failure.is_outage() => Err(failure),
-        // A tenant may replace a shared plugin, although it may not download that plugin.
+        // Only warn, because a tenant is allowed to replace a shared plugin but not to download it.
         Err(failure) => {
             console::message(&format!(
                 "warning: {} counts as a new version, because the running plugin cannot be read: {}",

@@ -172,8 +172,8 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["scale", "fsm scale", "fsm move", "fsm replicas"],
-        "`coracle fsm place` chooses the nodes of an fsm or their number, \
-         and `coracle ticket create` lets a new node join",
+        "`coracle fsm place` sets an fsm's nodes or its replica count, and `coracle ticket create` lets a new \
+         node join",
     ),
     (
         &["balance", "rebalance", "placement rebalance"],

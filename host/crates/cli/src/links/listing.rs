@@ -135,9 +135,10 @@ fn outgoing_notes(fsm: &str, link: &OutgoingLink) -> Vec<String> {
     let warnings = [
         (link.state == LinkState::Held).then(|| format!("is held{why}; {remedy}")),
         link.full.then(|| "has a full queue, so commands that send on it have to wait".into()),
-        link.last_error.as_ref().map(|error| format!("has failed at its last try: {error}")),
+        link.last_error.as_ref().map(|error| format!("failed its last delivery attempt: {error}")),
         (dormant > 0).then(|| {
-            format!("has dormant answers: {dormant}; `coracle fsm link {fsm} {name} --retry` tries them again")
+            format!("has dormant answers (their callback failed): {dormant}; `coracle fsm link {fsm} {name} \
+                 --retry` retries them")
         }),
     ];
     let warnings = warnings.into_iter().flatten();
@@ -182,7 +183,7 @@ mod tests {
             of_fsm(&failing("x\n\u{1b}[2J")).unwrap(),
             "SENDER  LINK  TO  STATE  SENT  BACKLOG  BYTES     AGE    ANSWERS\n\
              a       out   b   open   9     2        600/1024  1m 1s  0\n\n\
-             warning: link out of a has failed at its last try: x\\n\\u{1b}[2J"
+             warning: link out of a failed its last delivery attempt: x\\n\\u{1b}[2J"
         );
     }
 

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_one_secret_is_refused_and_not_shown() {
+    fn invalid_secret_is_rejected_without_being_printed() {
         for file in ["", "sesame", &format!("{SECRET}\n{SECRET}\n")] {
             let error = parse(file.as_bytes()).unwrap_err();
             assert!(!error.to_string().contains("sesame"), "{error}");

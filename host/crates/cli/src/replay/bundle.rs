@@ -112,7 +112,7 @@ impl ReplayReport {
         }
         match self.differs_at {
             Some(index) => lines.push(format!(
-                "they differ at entry {index}, which gives this here:"
+                "they differ at entry {index}, where this machine produces:"
             )),
             None if self.begins_with_snapshot => lines.push(SNAPSHOT_CAVEAT.to_owned()),
             None => {}

@@ -177,7 +177,8 @@ impl CutRestorer<'_> {
         Ok(target)
     }
 
-    /// Places an fsm that no operation has placed, and warns of what could not be restored.
+    /// Sets an fsm's placement unless the atomic restore has done so, and warns about properties that were not
+    /// restored.
     async fn finish(&self, job: &mut Job<'_>) -> Result<(), Failure> {
         let (name, saved_at) = (job.fsm, job.saved.header.last.index);
         if let Some(index) = job.index.filter(|index| *index <= saved_at) {

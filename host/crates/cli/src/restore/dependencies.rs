@@ -127,8 +127,8 @@ impl<'a> Dependencies<'a> {
         let mut saved = RestoreTenant::default();
         (saved.id, saved.created) = (tenant.id.map(|id| DigestHex(id.0)), tenant.created);
         match self.client.restore_tenant(name, &saved).await {
-            // A node that is down or runs an earlier release must not block the restore. A concurrently created tenant
-            // with the same name must.
+            // Continue if a node is down or runs an earlier release. Fail if another tenant with the same name was
+            // created concurrently.
             Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
                 let tenants = self.client.list_tenants().await?.tenants;
                 if tenants.iter().any(|present| present.name == name) {

@@ -29,7 +29,8 @@ An fsm that reverted to an earlier state has lost the messages that it received 
 Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which discards it as `unknown`.
 If `coracle fsm links` shows no receiver, as for a copied fsm, specify the receiver with `--to`.";
 
-/// Returns the links to resume in the cuts that are fully restored. `fsms` lists the fsms that exist in the cluster.
+/// Returns the links to resume in each cut (set of linked fsms) that is fully restored. `fsms` lists the fsms that
+/// exist in the cluster.
 ///
 /// The decision uses the link states at both ends, so it also finds links left by an interrupted restore.
 pub(super) async fn waiting<'a>(

@@ -67,7 +67,7 @@ fn hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
         .catalog
         .newest(|backup| has_state(backup) && is_sound(backup))
     {
-        // The damage in a backup may be in the state of another fsm.
+        // Suggest a damaged backup as a last resort, because the damage may affect only other fsms.
         Ok(None) => contents.catalog.newest(has_state),
         sound => sound,
     };

@@ -66,8 +66,8 @@ pub(super) async fn wait_for_earlier(
             console::message(&printable(&format!("waiting, because {operation}")));
             let ended = client.wait_for_operation(operation.id, 0);
             if replace && operation.phase == "committed" {
-                // The operation may wait for a halted fsm, which this restore replaces.
-                // Otherwise its locks still apply.
+                // Limit the wait, because the earlier operation may be blocked by a halted fsm that this restore
+                // replaces. Continuing is safe, because the operation's locks still apply in all other cases.
                 tokio::time::timeout(COMMIT_WAIT, ended)
                     .await
                     .ok()

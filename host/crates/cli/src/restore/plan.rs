@@ -90,7 +90,7 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// Returns the jobs, and a failure for each fsm that does not answer. Such an fsm stops only the rest of its cut.
+    /// Returns the jobs, and a failure for each fsm that does not respond. Such an fsm blocks only its linked fsms.
     pub(super) async fn plan(&self) -> Result<(Vec<Job<'a>>, Vec<Failure>), Failure> {
         let (mut jobs, mut failures) = (Vec::new(), Vec::new());
         for (saved_as, saved) in &self.saved.fsms {
@@ -217,7 +217,8 @@ async fn is_just_restored(client: &Client, fsm: &str) -> bool {
     log.is_some_and(|log| log.iter().any(is_restore))
 }
 
-/// Returns whether an fsm needs explicit placement: it ran on named nodes, or on all nodes despite a placement rule.
+/// Returns whether an fsm needs explicit placement: it was pinned to specific nodes, or ran on all nodes despite a
+/// placement rule.
 fn needs_explicit_placement(saved: &Saved, name: &str) -> bool {
     saved.placed(name).is_some()
         || saved.inventory.placement.is_some() && saved.replicas(name).is_none()

@@ -46,7 +46,7 @@ impl Options {
         saved: &Arc<Saved>,
         tenant_ids: TenantIds,
     ) -> Result<(), Failure> {
-        // Only a node with a replica can say whether an fsm is unused.
+        // Discover all members, because only a node with a replica can report whether an fsm is unused.
         let client = &global.discovering_client().await?;
         let mut dependencies = Dependencies::new(client, saved, self.data_only).await?;
         let (new_name, replace) = (self.name.as_ref(), self.replace);
@@ -118,7 +118,7 @@ impl Options {
         links::waiting(client, saved, &restored_jobs.map(|job| job.fsm).collect()).await
     }
 
-    /// Resumes the links of cuts that were restored in several steps, and reports the links that stay held.
+    /// Resumes the links between fsms that were restored one at a time, and reports the links that stay held (paused).
     async fn resume_links(
         &self,
         client: &Client,
@@ -245,11 +245,11 @@ fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failur
             Step::Created | Step::Filled => "restored",
             Step::Placed => "exists; placed as in the backup",
             Step::Replaced => "state replaced",
-            Step::Kept => "exists, and was left alone",
+            Step::Kept => "already exists; not changed",
             Step::Failed => "failed",
         };
         let result = match job.stopped_by {
-            Some(other) => format!("left alone, since it is linked with {other}, which has failed"),
+            Some(other) => format!("skipped, because the restore of the linked fsm {other} failed"),
             None => result.to_owned(),
         };
         let index = job.index.map(|index| index.to_string()).unwrap_or_default();

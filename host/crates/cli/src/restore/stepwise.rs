@@ -1,4 +1,5 @@
-//! Restores a cut one fsm at a time, in a cluster that cannot enable the feature `operations`.
+//! Restores a cut (a set of linked fsms) one fsm at a time. This is the fallback for a cluster that cannot enable the
+//! feature `operations`, which provides atomic restores.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::trial;
 use super::upload::Uploads;
 use crate::{Failure, console, progress};
 
-/// Restores the fsms of a cut, whose states are all uploaded. `reason` says why there are no operations.
+/// Restores the fsms of a cut, whose states are all uploaded. `reason` explains why an atomic restore is impossible.
 pub(super) async fn restore(
     client: &Client,
     saved: &Arc<Saved>,
@@ -46,7 +47,7 @@ pub(super) async fn restore(
         for (hook, options) in saved.hooks(job.saved_as) {
             let order = if options.ordered { " --ordered" } else { "" };
             console::message(&format!(
-                "warning: give `--queue-bytes {}{order}` when you link the hook {hook} of {} again",
+                "warning: give `--queue-bytes {}{order}` when you link the webhook {hook} of {} again",
                 options.queue_bytes, job.fsm
             ));
         }

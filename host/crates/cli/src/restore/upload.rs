@@ -84,7 +84,7 @@ impl<'a> Uploads<'a> {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
             for upload in self.0.values() {
                 if upload.is_staged.load(Ordering::Relaxed) {
-                    // An upload that is gone is sent again before its restore.
+                    // Ignore errors, because an expired upload is sent again before its restore.
                     let _renewed = client.finish_upload(upload.digest).await;
                 }
             }

@@ -41,10 +41,10 @@ pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
         let lacking: Vec<String> = lacking.map(|id| format!("n{id}")).collect();
         match (feature.in_use, lacking.is_empty()) {
             (true, _) => Some(format!(
-                "feature {name} is in use: no node can go back to a release without it"
+                "feature {name} is in use: no node can be downgraded to a release without it"
             )),
             (false, false) => Some(format!(
-                "feature {name} is not in use, and not named by {}",
+                "feature {name} is not in use, and support is not reported by {}",
                 lacking.join(", ")
             )),
             (false, true) => None,
@@ -80,8 +80,8 @@ mod tests {
             lines(&releases, &[1]),
             [
                 "n2 runs version 0.1.0",
-                "feature backups is in use: no node can go back to a release without it",
-                "feature timers is not in use, and not named by n2",
+                "feature backups is in use: no node can be downgraded to a release without it",
+                "feature timers is not in use, and support is not reported by n2",
             ]
         );
     }

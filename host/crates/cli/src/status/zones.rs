@@ -63,7 +63,8 @@ fn rule(needed: u64, mut unreported: BTreeSet<u64>, reports: &[&StatusReport]) -
     let mut lines = Vec::new();
     if !noncompliant.is_empty() {
         lines.push(format!(
-            "warning: {rule}, but not under the lead of {}: set raft.commit_zones there, after an upgrade if need be",
+            "warning: {rule}, but not in groups led by {}: set raft.commit_zones there, after an upgrade if \
+             necessary",
             names(&noncompliant)
         ));
     }
@@ -74,7 +75,7 @@ fn rule(needed: u64, mut unreported: BTreeSet<u64>, reports: &[&StatusReport]) -
         ));
     }
     if lines.is_empty() {
-        lines.push(format!("{rule}: all voters keep this rule"));
+        lines.push(format!("{rule}: all voters enforce this rule"));
     }
     lines
 }
@@ -128,11 +129,11 @@ mod tests {
             lines(&[&one, &two, &three]),
             [
                 "voters: n1 in a, n2 in b, n3 in no known zone",
-                "commits wait for 2 zones: all voters keep this rule"
+                "commits wait for 2 zones: all voters enforce this rule"
             ]
         );
         assert!(lines(&[&one, &two])[1].ends_with("holds for n3 (no answer)"));
         let (off, older) = (report(2, &zones(0)), report(3, &Value::Null));
-        assert!(lines(&[&one, &off, &older])[1].contains("not under the lead of n2, n3"));
+        assert!(lines(&[&one, &off, &older])[1].contains("not in groups led by n2, n3"));
     }
 }

@@ -10,7 +10,7 @@ use coracle_node::access;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A cluster that was migrated from release 461fb13 accepts requests without a token from programs on a node's
+A cluster that was migrated from the first release (461fb13) accepts requests without a token from programs on a node's
 own machine. This command makes all nodes require tokens, and cannot be undone. Run it on a node's machine.
 
 Prints the first admin's token, which is taken from CORACLE_TOKEN or generated. The token is saved in a

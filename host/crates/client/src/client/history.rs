@@ -49,8 +49,9 @@ impl Client {
             .await
     }
 
-    /// Returns the parts of a [plan](Self::plan_upgrade) that follow from the plugins' declarations, without a
-    /// dry run: methods, table work, and the events that prevent a rollback.
+    /// Returns the parts of a [plan](Self::plan_upgrade) that follow from the plugins' declarations, without a dry run:
+    /// the changed methods, the row conversions and index builds, and the conditions that would prevent a rollback,
+    /// such as a write to a converted table.
     ///
     /// # Errors
     ///
@@ -80,7 +81,8 @@ impl Client {
         self.send_upgrade(fsm, plugin, path, &body).await
     }
 
-    /// Returns what a rollback of the last upgrade would lose.
+    /// Returns what a rollback of the last upgrade would lose. `way` is the rollback option: `Code` runs the old plugin
+    /// on the current state, and `Replay` replays the commands since the upgrade with the old plugin.
     ///
     /// # Errors
     ///
@@ -104,6 +106,7 @@ impl Client {
         let (limit, path) = (self.inner.admin_timeout, fsm_path(fsm, "/rollback")?);
         let sent = self.send_json_within(limit, Method::POST, path, rollback);
         match sent.await {
+            // A code rollback that converts tables can outlast its request. In that case, wait for its result.
             Err(error) if rollback.way == Way::Code => self.follow_rollback(fsm, error).await,
             result => result,
         }

@@ -38,7 +38,7 @@ pub(super) fn tls(
     }
     #[expect(
         deprecated,
-        reason = "ring has no post-quantum key exchange, but the alternative provider requires a large C build"
+        reason = "TLS uses ring despite its lack of post-quantum key exchange, because aws-lc-rs is slow to build"
     )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = ClientConfig::builder_with_provider(provider)

@@ -34,7 +34,7 @@ impl Client {
         self.send(&call).await?.json()
     }
 
-    /// Sends an upgrade request, and waits for the switch even if the request ends earlier.
+    /// Sends an upgrade request, and waits until the fsm switches to the new plugin, even if the request ends earlier.
     pub(super) async fn send_upgrade(
         &self,
         fsm: &str,
@@ -119,7 +119,7 @@ impl Client {
     ) -> Result<u64, ClientError> {
         let (mut rows_done, mut progressed) = (None, Instant::now());
         loop {
-            // An election or a restart makes the status unavailable for a while.
+            // Ignore errors, because an election or a restart makes the status temporarily unavailable.
             if let Ok(status) = self.upgrade_status(fsm).await {
                 if let Some(index) = status.outcome(id, change).map_err(ClientError::Problem)? {
                     return Ok(index);

@@ -23,7 +23,8 @@ static COMPONENTIZE: Tool = Tool {
 /// A script that quickly checks a project with the system's Python. It exits with `FOUND` for a definite error.
 const CHECK: &str = include_str!("../../sdk/python/check.py");
 const FOUND: i32 = 3;
-/// The exit code of `CHECK` for an error that the plugin's Python may not have.
+/// The exit code of `CHECK` for an error that may occur only with the system's Python. The plugin embeds its own
+/// interpreter, whose version may differ, so the build continues.
 const SUSPECTED: i32 = 4;
 
 /// The project files and toolchain for Python.
@@ -120,7 +121,7 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
             &["@command", "@query", "@coracle.command", "@coracle.query"],
         )?;
     let has_store = has_methods && has_tables(folder)?;
-    // A project may have a copy of an SDK from before the interface `rows`.
+    // Import the interface `rows` only if the project's copy of the SDK is new enough to use it.
     let bindings = std::fs::read_to_string(folder.join("coracle/host.py")).unwrap_or_default();
     let contract = contract(&[
         ("caller", mentions(folder, &["caller"])?),
@@ -211,18 +212,18 @@ fn venv_packages(folder: &Path) -> Vec<PathBuf> {
 fn extract_plugin_error(printed: &str) -> String {
     let within = printed.split_once("\nAssertionError: ");
     let within = within.and_then(|(_, rest)| rest.rsplit_once("\n\nCaused by:"));
-    match within.filter(|(program, _)| program.ends_with('\n')) {
-        Some((program, _)) => with_remedy(program),
+    match within.filter(|(traceback, _)| traceback.ends_with('\n')) {
+        Some((traceback, _)) => with_remedy(traceback),
         None => printed.to_owned(),
     }
 }
 
 /// Appends a hint to the plugin's error output if a module is missing.
-fn with_remedy(program: &str) -> String {
-    let missing = program.rsplit_once("ModuleNotFoundError: No module named '");
+fn with_remedy(traceback: &str) -> String {
+    let missing = traceback.rsplit_once("ModuleNotFoundError: No module named '");
     match missing.and_then(|(_, rest)| rest.split(['\'', '.']).next()) {
-        Some(module) => format!("{program}{}\n", remedy_for_missing(module)),
-        None => program.to_owned(),
+        Some(module) => format!("{traceback}{}\n", remedy_for_missing(module)),
+        None => traceback.to_owned(),
     }
 }
 

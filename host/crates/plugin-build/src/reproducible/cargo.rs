@@ -17,7 +17,7 @@ const WRAPPER: &str = include_str!("rustc-wrapper.sh");
 
 /// Adds the profile and the wrapper to a `cargo build` command.
 pub(crate) fn configure(cargo: &mut Command, project: &Path) -> Result<(), BuildError> {
-    // The system's temporary directory may forbid running programs.
+    // Install the wrapper in the project, because the system's temporary directory may forbid running programs.
     let folder = project.join("target");
     let wrapper = folder.join("coracle-rustc");
     install(&folder, &wrapper).map_err(BuildError::file("write", &wrapper))?;
@@ -25,7 +25,7 @@ pub(crate) fn configure(cargo: &mut Command, project: &Path) -> Result<(), Build
     cargo
         .env("CORACLE_INNER_WRAPPER", inner)
         .env("RUSTC_WRAPPER", wrapper);
-    // The wrapper takes these as a description of the crate that is being compiled.
+    // Remove inherited variables that the wrapper would mistake for a description of the crate being compiled.
     cargo.env_remove("CARGO_CRATE_NAME").env_remove("OUT_DIR");
     // Cargo does not rebuild when the wrapper changes, so the artifacts of `cargo build --release` must stay separate.
     cargo.args([

@@ -44,7 +44,7 @@ impl Recorder {
             return Ok(component);
         }
         let mut inputs = [toolchain, &[RECORDER]].concat();
-        // The order and number of accesses depend on the hash seed and the search path.
+        // Sort and deduplicate the accesses, whose order and number depend on the hash seed and the search path.
         inputs.extend(BTreeSet::from_iter(record.lines()));
         source_digest::append(component, &inputs)
     }

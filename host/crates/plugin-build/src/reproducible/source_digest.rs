@@ -41,7 +41,7 @@ pub(crate) fn append(mut component: Vec<u8>, inputs: &[&str]) -> Result<Vec<u8>,
     for input in inputs {
         hasher.update(Sha256::digest(input));
     }
-    // The code is reproducible. It identifies the interpreter, including the patches that the build has applied.
+    // Hash the code too. It is reproducible, and identifies the interpreter and the patches applied to it.
     for payload in Parser::new(0).parse_all(&component) {
         let payload = payload.map_err(|error| BuildError::Component(error.to_string()))?;
         if let Payload::CodeSectionEntry(body) = payload {

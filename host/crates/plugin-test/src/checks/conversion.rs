@@ -53,7 +53,7 @@ impl<'a> Conversion<'a> {
     fn repeat(&self, number: u8) -> Result<Subject, Fault> {
         let mut at = self.at;
         if self.has_rows() {
-            // With the seed of the previous command, a migration would draw that command's identifiers again.
+            // Change the seed. Otherwise, a migration would generate the same random ids as the previous command.
             let [.., last] = &mut at.seed;
             *last ^= number + 1;
             at.time = at.time.saturating_add(u64::from(number) * REPEAT_INTERVAL);

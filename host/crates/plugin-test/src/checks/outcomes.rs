@@ -151,7 +151,7 @@ impl Case {
             MessageOutcome::Ok if is_hook => response(200, Vec::new()),
             MessageOutcome::Refused if is_hook => response(400, Vec::new()),
             MessageOutcome::Ok => MessageAnswer::ok(b"null"),
-            _ => MessageAnswer::because(outcome, "the test has made it up"),
+            _ => MessageAnswer::because(outcome, "simulated by the test"),
         })
     }
 }

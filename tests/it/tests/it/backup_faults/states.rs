@@ -35,7 +35,7 @@ fn a_logical_fsm_comes_back() {
     let verified = round_trip(&old, "{kayak}", |cluster, fsm| {
         check_note(cluster, fsm, "dinghy")
     });
-    has(&verified, "restored, and the same");
+    has(&verified, "restored and verified");
 }
 
 #[test]
@@ -47,5 +47,5 @@ fn an_fsm_comes_back_from_right_after_its_upgrade() {
     let verified = round_trip(&old, "put boat kayak", |cluster, fsm| {
         assert_eq!(ok(cluster, &format!("query {fsm} get boat")), "dinghy");
     });
-    has(&verified, "restored, and the same");
+    has(&verified, "restored and verified");
 }

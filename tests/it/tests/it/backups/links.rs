@@ -267,7 +267,7 @@ fn an_fsm_that_does_not_answer_the_plan_stops_the_rest_of_its_cut() {
 
     let told = refused(&new, &format!("--timeout 8s {restore}"));
 
-    has(&told, "left alone, since it is linked with savings");
+    has(&told, "the restore of the linked fsm savings failed");
     let listed = new.run(new.client().list_fsms()).unwrap().fsms;
     let mut names = Vec::from_iter(listed.iter().map(|fsm| fsm.name.as_str()));
     names.sort_unstable();

@@ -33,7 +33,7 @@ fn old_clients_go_on_with_their_tokens_and_their_certificate() {
     }
     has(
         &ok(&old, "backup verify saved --key key"),
-        "restored, and the same",
+        "restored and verified",
     );
     let last = json(&old, "apply blog/posts put late 1")["index"]
         .as_u64()
@@ -176,7 +176,7 @@ fn a_backup_of_format_1_restores() {
     tar(&empty, "-xzf");
     has(
         &ok(&empty, "backup verify saved --key key"),
-        "restored, and the same",
+        "restored and verified",
     );
     let (new, _) = restored(&empty, "@saved --key @key");
     let token = std::fs::read_to_string(empty.folder().join("token")).unwrap();

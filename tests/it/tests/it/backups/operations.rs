@@ -38,7 +38,7 @@ fn check_refusal_changes_nothing(cluster: &Cluster) -> String {
         let answer = http(cluster, 1, &format!("POST /v1/fsms/{fsm}/call/total"), "{}");
         assert_eq!(answer.status, 200, "{answer:?}");
     }
-    has(&told, "left alone, since it is linked with savings");
+    has(&told, "the restore of the linked fsm savings failed");
     assert_eq!(total(cluster, "savings"), 1);
     check_money(cluster);
     ok(cluster, "fsm limits savings memory_bytes=268435456");

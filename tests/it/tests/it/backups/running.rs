@@ -160,7 +160,7 @@ fn a_second_backup_writes_what_has_changed_whatever_the_layers() {
     assert!(of_a_layer < first / 8, "{of_a_layer} of {first}");
     has(
         &ok(&cluster, "backup verify saved"),
-        "restored, and the same",
+        "restored and verified",
     );
     // An export writes the same pages into one whole file.
     ok(&cluster, "snapshot save kv export");

@@ -79,7 +79,10 @@ fn it_runs_once_prunes_its_own_outlives_its_node_and_shows_its_failures() {
     let first = after_runs(&cluster, 1, 1).runs.remove(0);
     assert_eq!(ids(&cluster), [by_hand.clone(), first.backup.unwrap()]);
 
-    has(&ok(&cluster, "health --wait 1m"), "restored on trial is");
+    has(
+        &ok(&cluster, "health --wait 1m"),
+        "newest verified backup is",
+    );
     let interval = metric(&cluster, 1, "coracle_backup_verify_interval_seconds");
     assert_eq!(interval, 86_400.0);
     assert!(json(&cluster, "backup status")["verified_age_seconds"].is_u64());

@@ -40,12 +40,17 @@ fn a_way_is_open_only_if_it_was_tried_also_through_a_node_without_the_fsm() {
         );
     }
     let words = "cannot take today's state";
-    expect(&cluster, "fsm history kv", 0, &["code is closed", words]);
+    expect(
+        &cluster,
+        "fsm history kv",
+        0,
+        &["code is unavailable", words],
+    );
     expect(&cluster, "fsm rollback kv --code --yes", CONFLICT, &[words]);
     let reader = cluster.coracle_ok(&["token", "create", "access", "rita", "--role", "read"]);
     let shown = String::from_utf8(run_as(&cluster, &reader, "fsm history kv").stdout).unwrap();
     assert!(
-        shown.contains("code is closed") && !shown.contains(words),
+        shown.contains("code is unavailable") && !shown.contains(words),
         "{shown}"
     );
 }

@@ -116,7 +116,7 @@ fn a_backup_during_an_upgrade_restores_the_old_plugin_and_all_rows() {
     ok(&cluster, "backup saved");
     has(
         &ok(&cluster, "backup verify saved"),
-        "restored, and the same",
+        "restored and verified",
     );
 
     expect(

@@ -113,7 +113,7 @@ fn a_duplicate_aborts_the_upgrade_and_only_deployers_see_its_key() {
         "upgrade shop/depot @depot-v2 --force",
         REFUSED,
         &[
-            "error: the upgrade was aborted, and has changed nothing: parcels[",
+            "error: the upgrade was aborted without making any changes: parcels[",
             KEY,
         ],
     );
@@ -151,7 +151,7 @@ fn without_a_history_an_upgrade_succeeds_and_releases_the_old_rows() {
         &cluster,
         "upgrade shop/depot @depot-v2 --plan",
         0,
-        &["code is closed", "replay is closed"],
+        &["code is unavailable", "replay is unavailable"],
     );
     expect(&cluster, "upgrade shop/depot @depot-v2", 0, &[]);
     coracle_it::eventually("the release of the old rows", || {

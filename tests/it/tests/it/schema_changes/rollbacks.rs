@@ -62,7 +62,7 @@ fn a_new_row_version_closes_the_code_rollback_at_the_first_write_as_announced() 
         &cluster,
         &format!("{upgrade} --plan"),
         0,
-        &[EVENT, "replay is open"],
+        &[EVENT, "replay is available"],
     );
     expect(&cluster, upgrade, 0, &[]);
     history_when(&cluster, FSM, |history| {

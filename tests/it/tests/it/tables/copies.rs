@@ -97,7 +97,7 @@ fn a_second_backup_stores_little_and_restores_all_rows() {
     assert!(added < first / 3, "{added} after {first}");
     has(
         &ok(&cluster, "backup verify saved"),
-        "restored, and the same",
+        "restored and verified",
     );
 
     remove(&cluster, 0..500);

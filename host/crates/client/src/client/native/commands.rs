@@ -244,7 +244,8 @@ impl Commands {
                 Err(Failed::Problem(problem)) if is_first && problem.code == Code::OutOfOrder => {}
                 Err(mut failed) => {
                     if let Failed::Problem(problem) = &mut failed {
-                        // The suspension ends with a checkpoint that is already in progress.
+                        // An ordered session retries, because a checkpoint that is already in progress will end the
+                        // suspension.
                         problem.retryable |= self.ordered && problem.code == Code::Suspended;
                     }
                     self.leader = None;

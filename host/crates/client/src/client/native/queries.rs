@@ -1,4 +1,5 @@
-//! The background task (lane) that batches the queries of one fsm. Queries in the same frame share a read point.
+//! The background task (lane) that batches the queries of one fsm. Queries in the same frame share one consistency
+//! check.
 
 use std::sync::Arc;
 
