@@ -149,7 +149,7 @@ fn a_build_names_all_faults_with_their_lines_and_no_traceback() {
         "main.py, line 8: Counter.seen",
         "register(WeakSet, save=list, load=WeakSet)",
         // And not the compiler.
-        "error: Python has found",
+        "error: Python failed",
     ] {
         assert!(told.contains(part), "{part}: {told}");
     }
