@@ -57,6 +57,6 @@ pub fn read(bytes: &[u8]) -> [bool; 6] {
         encoding::header(bytes).is_some(),
         encoding::command(bytes).is_some(),
         encoding::state(bytes).is_some(),
-        encoding::remembered(bytes).is_some(),
+        encoding::idempotency_record(bytes).is_some(),
     ]
 }

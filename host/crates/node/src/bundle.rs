@@ -1,4 +1,7 @@
 //! The files of a saved history, and the report added to them in the bundle (diagnostic dump) of a diverged replica.
+//!
+//! Each replica keeps an *outcome chain*, a running hash of its commands' results. Replicas have *diverged* if their
+//! hashes (*heads*) differ at the same log index.
 
 use std::collections::BTreeMap;
 

@@ -7,6 +7,9 @@
 //! Nodes migrate independently, with snapshots at different indexes. Each entry must therefore convert to the same
 //! bytes on every node and keep its original effect. Engine epoch 1 ensures the latter for fsms, and `directory.rs` for
 //! the cluster directory.
+//!
+//! 461fb13 is Coracle's first release, which is named by its commit. An *engine epoch* is a version of the rules for
+//! running plugins.
 
 mod directory;
 mod encoding;

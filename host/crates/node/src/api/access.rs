@@ -1,4 +1,6 @@
 //! The service interface for authentication, access tokens and auditing.
+//!
+//! A token's *principal* is the name of its user. A *deed*, in method names, is an audit record.
 
 use std::sync::Arc;
 

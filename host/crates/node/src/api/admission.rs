@@ -1,5 +1,8 @@
 //! Admission control: authentication, authorization and concurrency limits. HTTP requests, the runs of a batch and
 //! native protocol frames all get their [`Permit`] from [`Admission::admit`].
+//!
+//! A *slot* is a unit of a concurrency limit, held while a request is in progress. A *run* is a group of consecutive
+//! commands from a batch that are submitted together.
 
 mod caller;
 pub(crate) mod clients;

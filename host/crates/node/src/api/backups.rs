@@ -1,4 +1,8 @@
 //! The service interface for backups.
+//!
+//! The *inventory* is a backup's metadata. States are streamed in chunks called *pieces*. A *cut* is a set of states of
+//! fsms that exchange messages. It is *consistent* if restoring the states together neither loses nor duplicates a
+//! message.
 
 use std::sync::Arc;
 

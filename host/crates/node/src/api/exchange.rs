@@ -1,4 +1,7 @@
 //! Serves one native protocol request. The runs of an HTTP batch use the same path.
+//!
+//! The native protocol is the binary alternative to HTTP. A *run* is a group of consecutive commands from a batch that
+//! are submitted together.
 
 use std::future::ready;
 

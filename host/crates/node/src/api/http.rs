@@ -1,4 +1,4 @@
-//! HTTP over a [`Service`]: paths, headers, bodies, bounds.
+//! The HTTP API: routes requests to a [`Service`], and enforces limits on their headers and bodies.
 
 mod access;
 mod apply;

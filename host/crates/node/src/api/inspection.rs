@@ -1,4 +1,6 @@
 //! Requests to read the rows or timers of an fsm. These types also travel between nodes, so their layout is fixed.
+//!
+//! A *view* is a copy of the rows at one log index, which a node keeps so that successive pages are consistent.
 
 use coracle_driver::fsm::TimerPosition;
 use coracle_proto::NodeId;

@@ -1,4 +1,7 @@
 //! The service interface for links and hooks.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *hook* is a link to a webhook. A *dormant
+//! answer* is a delivery result that is kept because the sender's callback failed.
 
 use std::sync::Arc;
 

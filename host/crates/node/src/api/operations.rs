@@ -1,4 +1,7 @@
 //! The service interface for replicated operations.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! The service interface for snapshots.
+//!
+//! Here, an *image* is a snapshot file that a user has uploaded for a restore.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! A repository as the driver's [`Catalog`] sees it, and the choice of a backup from it.
+//!
+//! A *repository* is the location that stores backups. A cluster that was restored from a backup is a *successor* of
+//! the original cluster, its *ancestor*. A *drill* is a practice restore while the original still runs.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,6 @@
 //! Builds the cluster directory for a restored cluster. It applies ordinary commands, so that all invariants hold.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -247,8 +249,8 @@ impl<'a> Founding<'a> {
     fn restrict_tenants(&mut self) -> Result<(), BackupError> {
         let saved = self.saved;
         for (name, tenant) in &saved.inventory.tenants {
-            let quotas = tenant.quotas.iter().map(|(word, most)| {
-                let quota = Quota::from_word(word).map(|quota| (quota, *most));
+            let quotas = tenant.quotas.iter().map(|(word, quota_limit)| {
+                let quota = Quota::from_word(word).map(|quota| (quota, *quota_limit));
                 quota.ok_or_else(|| saved.unusable(format!("it uses the unknown quota {word}")))
             });
             let quotas: Quotas = quotas.collect::<Result<_, _>>()?;

@@ -2,6 +2,8 @@
 //!
 //! Every group gets one snapshot, and every fsm also gets the entry that triggers `on_start`. This happens offline, so
 //! no client can interfere and no token passes through a running cluster.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

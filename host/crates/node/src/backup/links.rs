@@ -1,5 +1,9 @@
 //! Which fsms a backup has to take together, and whether their states form a consistent cut
 //! (docs/operators/backups-links.md).
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *cut* is a set of states of fsms that exchange
+//! messages. It is *consistent* if restoring the states together neither loses nor duplicates a message. A *held* link
+//! is paused until an operator resumes it, because one side may have reverted to an earlier state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

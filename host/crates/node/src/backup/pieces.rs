@@ -112,9 +112,9 @@ fn emit_pieces(
     kind: Kind,
     emit: PieceSink<'_>,
 ) -> anyhow::Result<()> {
-    let (least, usual, most) = PIECE_SIZES;
+    let (min_size, average_size, max_size) = PIECE_SIZES;
     while window.len() > left {
-        let first = FastCDC::new(window, least, usual, most).next();
+        let first = FastCDC::new(window, min_size, average_size, max_size).next();
         let length = first.map_or(window.len(), |chunk| chunk.length);
         emit(kind.encode(window.drain(..length).as_slice()))?;
     }

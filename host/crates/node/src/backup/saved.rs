@@ -1,4 +1,7 @@
 //! Reads a stored backup, which is treated as untrusted input.
+//!
+//! A *cut* is a set of states of fsms that exchange messages. It is *consistent* if restoring the states together
+//! neither loses nor duplicates a message.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};

@@ -1,4 +1,7 @@
 //! Tracks the sets of linked fsms that a backup must still save, while links and fsms change concurrently.
+//!
+//! Fsms that exchange messages, directly or indirectly, form a set and must be saved together. The *inventory* is the
+//! cluster's metadata, which is read repeatedly during a backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Takes one backup: the plugins, each state or set of linked states in turn, and last the directory.
+//!
+//! The *inventory* is the cluster's metadata, and *pieces* are the chunks in which a node streams a state. A *cut* is a
+//! set of states of fsms that exchange messages. It is *consistent* if restoring the states together neither loses nor
+//! duplicates a message.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -86,15 +90,15 @@ impl Taken {
     /// Describes what the backup lacks, if anything.
     pub fn lacks(&self) -> Option<String> {
         let (id, missing) = (&self.id, &self.manifest.missing);
-        let Some((name, why)) = missing.first_key_value() else {
-            let (name, why) = self.manifest.uncut.first_key_value()?;
+        let Some((name, cause)) = missing.first_key_value() else {
+            let (name, cause) = self.manifest.uncut.first_key_value()?;
             return Some(format!(
-                "backup {id} lacks a consistent cut of {name} and the fsms linked with it: {why}"
+                "backup {id} lacks a consistent cut of {name} and the fsms linked with it: {cause}"
             ));
         };
         Some(match missing.len() {
-            1 => format!("backup {id} lacks {name}: {why}"),
-            all => format!("backup {id} lacks {all} fsms, first {name}: {why}"),
+            1 => format!("backup {id} lacks {name}: {cause}"),
+            all => format!("backup {id} lacks {all} fsms, first {name}: {cause}"),
         })
     }
 }
@@ -302,11 +306,11 @@ impl<S: Source> BackupJob<'_, S> {
                 .as_ref()
                 .is_none_or(|sender| !set.contains_key(sender))
         });
-        let mut why = String::new();
+        let mut cause = String::new();
         for _ in 0..MAX_TRIES {
             match self.save_cut(set).await {
                 Ok(()) => return Ok(()),
-                Err(TakeError::Source(reason)) => why = reason,
+                Err(TakeError::Source(reason)) => cause = reason,
                 Err(TakeError::Repository(error)) => return Err(error.into()),
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -315,7 +319,7 @@ impl<S: Source> BackupJob<'_, S> {
         // Fall back to separate states, so that one stalled fsm does not leave its linked fsms without a backup.
         for name in set.keys() {
             self.manifest.states.remove(name);
-            self.manifest.uncut.insert(name.clone(), why.clone());
+            self.manifest.uncut.insert(name.clone(), cause.clone());
             self.save_fsm(name).await?;
         }
         Ok(())
@@ -353,7 +357,9 @@ impl<S: Source> BackupJob<'_, S> {
                     self.manifest.states.insert(name.to_owned(), state);
                     break;
                 }
-                Err(TakeError::Source(why)) => self.manifest.missing.insert(name.to_owned(), why),
+                Err(TakeError::Source(cause)) => {
+                    self.manifest.missing.insert(name.to_owned(), cause)
+                }
                 Err(TakeError::Repository(error)) => return Err(error.into()),
             };
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -426,7 +432,7 @@ async fn next_piece(
 ) -> Result<(Kind, Bytes), TakeError<String>> {
     loop {
         match pieces::decode(arrived).map_err(unsaved)? {
-            Some((Kind::Failed, why)) => return Err(unsaved(String::from_utf8_lossy(&why))),
+            Some((Kind::Failed, cause)) => return Err(unsaved(String::from_utf8_lossy(&cause))),
             Some((Kind::Waiting, _)) => continue,
             Some(piece) => return Ok(piece),
             None => {}
@@ -436,6 +442,6 @@ async fn next_piece(
     }
 }
 
-fn unsaved(why: impl Display) -> TakeError<String> {
-    TakeError::Source(why.to_string())
+fn unsaved(cause: impl Display) -> TakeError<String> {
+    TakeError::Source(cause.to_string())
 }

@@ -1,6 +1,9 @@
 //! Verifies a backup by test-restoring one fsm at a time, and records the result in the repository.
 //!
 //! No entry is applied, so no timer fires and there are no external effects.
+//!
+//! A *cut* is a set of states of fsms that exchange messages. It is *consistent* if restoring the states together
+//! neither loses nor duplicates a message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -211,7 +214,9 @@ impl Verifier<'_> {
             .map(|file| self.scratch.machines(fsm, file))
             .transpose();
         inconclusive.is_local = machines.is_err();
-        let why = match machines.map_err(|error| saved.unusable(format!("{}: {error}", fsm.0)))? {
+        let explanation = match machines
+            .map_err(|error| saved.unusable(format!("{}: {error}", fsm.0)))?
+        {
             Some(Some(machines)) => {
                 let compare = |reader: &mut dyn SnapshotReader| {
                     let compared = restore_and_compare(&*machines, reader);
@@ -221,7 +226,7 @@ impl Verifier<'_> {
                     compared
                 };
                 let compared = saved.read(fsm, self.runtime, self.progress, compare)?;
-                return Ok(compared.map(|why| why.to_string()));
+                return Ok(compared.map(|explanation| explanation.to_string()));
             }
             Some(None) => {
                 inconclusive.lacks_memory = true;
@@ -235,7 +240,7 @@ impl Verifier<'_> {
             None => "the data is intact, but the fsm's plugin is not in the backup",
         };
         saved.read(fsm, self.runtime, self.progress, read_through)?;
-        Ok(Some(why.to_owned()))
+        Ok(Some(explanation.to_owned()))
     }
 }
 

@@ -1,4 +1,7 @@
 //! A node's snapshot in the form in which it leaves the cluster: one layer, with plain rows.
+//!
+//! On a node, a snapshot may consist of incremental *layers*, and refers to separate table files. This module merges
+//! the layers and writes the rows inline (*plain*), so that the result is self-contained.
 
 use std::io::Write;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Answers the nodes whose directory is empty.
+//! Serves bootstrap requests from nodes with an empty data directory. A running member responds with a ticket (join
+//! token).
 
 use std::io;
 use std::sync::{Arc, Weak};

@@ -118,7 +118,7 @@ impl Newcomer<'_> {
         self.answerer.set(Standing::Empty(first.clone()));
         let reason = match self.ask(peer).await {
             Ok(Answer::Empty(their_first)) if their_first == first.to_string() => return Ok(None),
-            // Both might found a cluster.
+            // The peers disagree about who creates the cluster, so wait. Otherwise each might create its own.
             Ok(Answer::Empty(their_first)) => {
                 format!(
                     "its list of peers begins with {their_first}, but this node's list begins with {first}"
@@ -139,8 +139,8 @@ impl Newcomer<'_> {
                 "the cluster is removing n{node}, which previously had this \
                  node's address"
             ),
-            Ok(Answer::Unavailable(why)) => {
-                format!("{why} (if most nodes are lost, see `coracle recover`)")
+            Ok(Answer::Unavailable(cause)) => {
+                format!("{cause} (if most nodes are lost, see `coracle recover`)")
             }
             Err(error) => error.to_string(),
         };

@@ -48,7 +48,7 @@ impl Settings {
         };
         let text = self.over(&text::read(path).map_err(failed)?)?;
         let copy = path.with_file_name(EFFECTIVE);
-        // A node must start on a full disk too.
+        // Write only if the contents have changed, so that a node can also start on a full disk.
         if text::read(&copy).ok().as_ref() != Some(&text) {
             replace(&copy, &text, PUBLIC_FILE).map_err(failed)?;
         }

@@ -169,8 +169,8 @@ fn peers(config: &Config) -> Result<(), InvalidSetting> {
 fn timing(config: &Config) -> Result<(), InvalidSetting> {
     let offset = config.clock.max_offset_ms;
     if !CLOCK_OFFSET_MS.contains(&offset) {
-        let (least, most) = CLOCK_OFFSET_MS.into_inner();
-        let reason = format!("{offset} ms is not between {least} and {most} ms");
+        let (minimum, maximum) = CLOCK_OFFSET_MS.into_inner();
+        let reason = format!("{offset} ms is not between {minimum} and {maximum} ms");
         return invalid("clock.max_offset_ms", reason);
     }
     let raft = &config.raft;
@@ -266,8 +266,8 @@ fn limits(config: &Config) -> Result<(), InvalidSetting> {
     }
     let flush = config.store.flush_bytes;
     if !FLUSH_BYTES.contains(&flush) {
-        let (least, most) = FLUSH_BYTES.into_inner();
-        let reason = format!("{flush} is not between {least} and {most}");
+        let (minimum, maximum) = FLUSH_BYTES.into_inner();
+        let reason = format!("{flush} is not between {minimum} and {maximum}");
         return invalid("store.flush_bytes", reason);
     }
     if config.storage.ballast_bytes > MAX_BALLAST_BYTES {

@@ -1,4 +1,4 @@
-//! HTTP and forwarding.
+//! Metrics for HTTP requests, and for calls forwarded to leaders.
 
 use std::borrow::Cow;
 use std::time::Instant;

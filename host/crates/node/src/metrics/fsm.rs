@@ -1,4 +1,4 @@
-//! State machines and their plugins.
+//! Metrics for state machines and their plugins.
 
 use std::collections::BTreeMap;
 

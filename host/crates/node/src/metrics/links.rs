@@ -1,4 +1,7 @@
 //! The links of the fsms that this node leads. A follower that lags would show backlogs that are long gone.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. Its *backlog* is the messages whose delivery
+//! result is not known yet.
 
 use coracle_client::{FsmLinks, LinkState, OutgoingLink};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -32,7 +35,7 @@ const GAUGES: [(&str, &str, Fold); 7] = [
     (
         "link_backlog_age_seconds",
         "Age of the oldest message in the backlog",
-        |most, link| most.max(link.age_ms.unwrap_or(0) / 1000),
+        |oldest, link| oldest.max(link.age_ms.unwrap_or(0) / 1000),
     ),
     (
         "link_full",

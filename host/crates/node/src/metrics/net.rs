@@ -1,4 +1,4 @@
-//! Connections to peers.
+//! Metrics for connections to peers.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! The process, as the system sees it.
+//! Metrics for the node's process: CPU time, memory, threads and open files.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -30,7 +30,10 @@ pub(crate) struct Process {
 impl Process {
     pub(super) fn new(c: &mut Catalogue) -> Self {
         Self {
-            build: c.gauges("build_info", "Always 1; the labels identify the running version"),
+            build: c.gauges(
+                "build_info",
+                "Always 1; the labels identify the running version",
+            ),
             cpu: c.seconds_counter("process_cpu_seconds", "CPU time of the process"),
             memory: c.gauge(
                 "process_resident_memory_bytes",

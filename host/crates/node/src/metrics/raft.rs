@@ -1,4 +1,4 @@
-//! Consensus.
+//! Metrics for Raft consensus.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

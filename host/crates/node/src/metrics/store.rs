@@ -1,4 +1,4 @@
-//! The log and the disk.
+//! Metrics for the Raft log and disk usage.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -3,6 +3,9 @@
 //! One node may have an entry in its snapshot and another in its log, and both must reach the same state. The current
 //! state also includes the eviction order of unused plugins, which the old state lacks. That order is therefore set to
 //! digest order, both in snapshots and after each command.
+//!
+//! 461fb13 is Coracle's first release, which is named by its commit. The *cluster directory* is the cluster's metadata
+//! (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -36,7 +39,7 @@ impl OldDirectory {
         directory
     }
 
-    /// The directory in the present form.
+    /// Returns the cluster directory in the current format.
     pub(super) fn state(&self) -> &DirectoryState {
         &self.state
     }

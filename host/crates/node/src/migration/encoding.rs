@@ -1,4 +1,7 @@
 //! Converts the encodings of 461fb13 that differ from the current ones. Malformed input yields `None`.
+//!
+//! 461fb13 is Coracle's first release, which is named by its commit. The *cluster directory* is the cluster's metadata
+//! (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +50,7 @@ struct OldFsm {
     members: Option<GroupMembers>,
 }
 
-/// The state of the directory, in the present types.
+/// The old state of the cluster directory, decoded into the current types.
 #[derive(Debug, Default)]
 pub(super) struct OldState {
     pub(super) plugins: BTreeMap<Digest, Plugin>,
@@ -148,7 +151,7 @@ pub(super) fn bare_header(
 }
 
 /// Converts an idempotency record. The old format had no term, so the term becomes zero.
-pub(super) fn remembered(old: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn idempotency_record(old: &[u8]) -> Option<Vec<u8>> {
     let (key_and_digest, index_and_outcome) = old.split_at_checked(16 + 32)?;
     Some([key_and_digest, &[0], index_and_outcome].concat())
 }

@@ -7,6 +7,9 @@
 //! | [`finish`] | moves the other new files in, the anchor last | the step resumes; until then table and anchor do not match, so no earlier release starts |
 //!
 //! New files are staged below their destination directories, which may be on separate disks.
+//!
+//! 461fb13 is Coracle's first release, which is named by its commit. The *table* is the log's database, `log.redb`. The
+//! *anchor* is a separate small file with which the log detects lost data.
 
 use std::io;
 use std::path::{Path, PathBuf};

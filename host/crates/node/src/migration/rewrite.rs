@@ -1,4 +1,7 @@
 //! Reads the log and the snapshots of 461fb13, and writes them as a new log and new files.
+//!
+//! 461fb13 is Coracle's first release, which is named by its commit. The *cluster directory* is the cluster's metadata
+//! (nodes, fsms, tenants and tokens), replicated by Raft group 0. A log's *floor* is its last compacted entry.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Converts snapshot files of 461fb13 on read: those saved by users, and those that old entries refer to.
+//!
+//! 461fb13 is Coracle's first release, which is named by its commit. Its fsms ran under the first engine epoch (version
+//! of the rules for running plugins). Here, an *image* is a snapshot file that a user has uploaded for a restore. In
+//! function names, *present* means "in the current format".
 
 use std::sync::Arc;
 
@@ -99,8 +103,8 @@ pub(super) struct Translated {
 impl Translated {
     /// Wraps an old snapshot, or returns the reader as the error if it is not one.
     pub(super) fn of(old: Box<dyn SnapshotReader>) -> Result<Self, Box<dyn SnapshotReader>> {
-        let is_present = SnapshotHeader::decode(old.header()).is_ok();
-        match encoding::header(old.header()).filter(|_| !is_present) {
+        let is_current_format = SnapshotHeader::decode(old.header()).is_ok();
+        match encoding::header(old.header()).filter(|_| !is_current_format) {
             Some(header) => Ok(Self {
                 encoded: header.encode(),
                 header,
@@ -124,7 +128,7 @@ impl Translated {
         };
         let old = self.sessions(claimed)?;
         Ok(
-            match encoding::remembered(&old).filter(|_| old.len() == claimed) {
+            match encoding::idempotency_record(&old).filter(|_| old.len() == claimed) {
                 Some(new) => [&(new.len() as u32).to_le_bytes(), &new[..]].concat(),
                 None => [length, old].concat(),
             },
@@ -181,7 +185,7 @@ impl SnapshotStore for WithOldImages {
     fn open_image_of_first_epoch(&self, digest: &Digest) -> Reader {
         Ok(match Translated::of(self.0.open_image(digest)?) {
             Ok(old) => Box::new(old),
-            Err(present) => present,
+            Err(current) => current,
         })
     }
 

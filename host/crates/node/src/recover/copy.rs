@@ -1,4 +1,6 @@
 //! Copies of data directories, made before anything is changed.
+//!
+//! The *survivors* are the nodes that remain in the cluster after `coracle recover`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -1,4 +1,6 @@
 //! The directory, read from a log without a running node.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Errors of a recovery.
+//!
+//! The *survivors* are the nodes that remain in the cluster after `coracle recover`.
 
 use std::path::{Path, PathBuf};
 

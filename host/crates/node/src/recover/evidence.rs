@@ -1,4 +1,8 @@
 //! Reads what the replicas of the fsms know about links and operations. The directory may have lost some of it.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. An *operation* is a restore or removal that must
+//! take effect atomically in several fsms, its *members*. The cluster's replicated metadata records it, and it either
+//! commits or aborts, as in a two-phase commit.
 
 use coracle_driver::directory::DirectoryState;
 use coracle_driver::fsm::{read_links, read_mark};

@@ -1,7 +1,9 @@
 //! Chooses the survivors that replace lost nodes in fsms with a replica count.
 //!
-//! A recovery makes every survivor a member of every group. The stewards then remove those not chosen here, so no data
+//! A recovery makes every survivor a member of every group. Reconcilers then remove those not chosen here, so no data
 //! has to be transferred.
+//!
+//! The *survivors* are the nodes that remain in the cluster after `coracle recover`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Holds all links, because a recovery may take the two ends and the directory back to different moments.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *held* link is paused until an operator
+//! resumes it, because one side may have reverted to an earlier state. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). A link's *generation* increases when the link is recreated or resumed.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,9 @@
 //! The plan of a recovery: for each group the log to continue from, and the entries forced on top
 //! of it.
+//!
+//! The *survivors* are the nodes that remain in the cluster after `coracle recover`. *Forced entries* are appended to
+//! their logs offline, without consensus, to make them the only members. A group's *source* is the node whose log is
+//! kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -512,7 +516,7 @@ fn has_intact_snapshot(
     for folder in folders {
         match folder.check(group, snapshot) {
             Ok(()) => return Ok(()),
-            Err(why) => reason = format!("{}: {why}", folder.path.display()),
+            Err(cause) => reason = format!("{}: {cause}", folder.path.display()),
         }
     }
     Err(reason)
@@ -633,9 +637,9 @@ mod tests {
             voters: vec![ReplicaId { node, born }],
             ..GroupMembers::default()
         };
-        let told = |index| plan.members_in_place_of(&members(index, NodeId(1), 0));
-        assert_eq!(told(9), None);
-        assert_eq!(told(1 << 21), Some(members(1 << 21, node, 10)));
+        let members_at = |index| plan.members_in_place_of(&members(index, NodeId(1), 0));
+        assert_eq!(members_at(9), None);
+        assert_eq!(members_at(1 << 21), Some(members(1 << 21, node, 10)));
     }
 
     #[test]

@@ -1,4 +1,8 @@
 //! The report of a recovery, for people and scripts.
+//!
+//! The *survivors* are the nodes that remain in the cluster after `coracle recover`. *Forced entries* are appended to
+//! their logs offline, without consensus, to make them the only members. A group's *source* is the node whose log is
+//! kept.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,5 +1,9 @@
 //! Carries out a plan: first files, then replicas that are replaced, and at last the forced entries
 //! of all groups in one commit for each data directory. So a data directory is either as before or recovered.
+//!
+//! The *survivors* are the nodes that remain in the cluster after `coracle recover`. *Forced entries* are appended to
+//! their logs offline, without consensus, to make them the only members. A group's *source* is the node whose log is
+//! kept.
 
 use std::collections::BTreeMap;
 use std::fs;

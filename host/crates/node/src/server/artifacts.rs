@@ -1,5 +1,7 @@
 //! Stores plugins and images, the large files that log entries refer to by digest. A file is durable on a majority
 //! before an entry refers to it, and other nodes fetch it on demand.
+//!
+//! Here, an *image* is a snapshot file that a user has uploaded for a restore.
 
 mod compile_queue;
 pub(super) mod converter;
@@ -49,7 +51,7 @@ use crate::server::peers::{Peers, is_answer};
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::{Failure, FailureKind, request};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library";
 
 #[derive(Debug)]

@@ -1,4 +1,7 @@
 //! Compares this node's clock with the voters' clocks, and reports the result (docs/operators/clocks.md).
+//!
+//! A group's *log time* is the timestamp of its latest entry. It normally never decreases, so a leader with a fast
+//! clock leaves it in the future. A node *holds* its time when it ignores a jump of its system clock.
 
 pub(super) mod rewind;
 
@@ -148,9 +151,12 @@ impl Clocks {
 
     fn log_groups_ahead(&self, logged_state: &mut LoggedState) {
         let ahead = self.ahead_of(self.cluster.time.now());
-        let most = ahead.iter().map(|group| group.ahead_ms / 1000).max();
-        self.metrics.clock.log_ahead.set(most.unwrap_or(0) as f64);
-        if let Some(seconds) = most.filter(|_| !logged_state.is_log_ahead) {
+        let max_seconds_ahead = ahead.iter().map(|group| group.ahead_ms / 1000).max();
+        self.metrics
+            .clock
+            .log_ahead
+            .set(max_seconds_ahead.unwrap_or(0) as f64);
+        if let Some(seconds) = max_seconds_ahead.filter(|_| !logged_state.is_log_ahead) {
             let groups = ahead.len();
             warn!(
                 groups,
@@ -159,7 +165,7 @@ impl Clocks {
                  time rewind`"
             );
         }
-        logged_state.is_log_ahead = most.is_some();
+        logged_state.is_log_ahead = max_seconds_ahead.is_some();
     }
 
     /// Returns the local groups whose log time is far ahead of `time`.

@@ -1,5 +1,8 @@
 //! This node's view of the cluster: the directory, the leaders, and the status of local fsms. Any component can read it
 //! or wait for a change.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0. A
+//! *worker* applies one group's committed log entries to its state machine.
 
 mod changes;
 mod contact;

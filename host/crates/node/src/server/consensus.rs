@@ -1,4 +1,7 @@
 //! The interface to the driver's `Node`, which runs consensus for all groups.
+//!
+//! A *turn* is one step of the consensus state machine: it consumes the queued events, and produces log writes,
+//! messages and other actions for this crate to perform.
 
 pub(super) mod eligibility;
 pub(super) mod event_trace;

@@ -1,4 +1,7 @@
 //! Dispatches the output of a node's turn. It runs under the node's lock and never blocks.
+//!
+//! A *turn* is one step of the consensus state machine: it consumes the queued events, and produces log writes,
+//! messages and other actions for this crate to perform.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The engine epochs that this node runs.
+//!
+//! An *engine epoch* is a numbered version of the rules for running plugins. Old epochs stay supported, so that old
+//! logs replay identically.
 
 use coracle_runtime::{EPOCHS, Epoch};
 

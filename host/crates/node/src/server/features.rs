@@ -1,4 +1,7 @@
 //! Enables features on first use, and reports the release of each node (docs/internals/formats.md).
+//!
+//! A *feature* is a capability whose data older releases cannot read. All nodes must support it before it is enabled,
+//! and afterwards no node can be downgraded to a release without it. *Founders* are a cluster's initial nodes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,17 +31,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 const STARTUP_PAUSE: Duration = Duration::from_millis(50);
 
-/// The features that a new cluster enables by itself. They rule out a downgrade, so an upgraded cluster waits for a
-/// request.
-const ON_DEMAND: [Feature; 4] = [
+/// The features that an operator can enable with `coracle feature use`. A new cluster enables them automatically. An
+/// upgraded cluster does not, because they would prevent a downgrade.
+const OPT_IN_FEATURES: [Feature; 4] = [
     Feature::Operations,
     Feature::Progress,
     Feature::TimerOrder,
     Feature::VerifiedBackups,
 ];
 
-/// The features that restores and their trials need in releases before `operations`.
-const FOR_SCHEDULES: [Feature; 3] = [
+/// The features that are enabled along with a backup schedule, so that its backups can be verified and restored. All of
+/// them were released before the feature `operations`.
+const BACKUP_FEATURES: [Feature; 3] = [
     Feature::IndexAbove,
     Feature::Restores,
     Feature::VerifiedBackups,
@@ -100,7 +104,7 @@ impl Features {
         if directory.members.nodes.is_empty() {
             return Err(FailureKind::Directory(Refusal::NotFounded).into());
         }
-        let silent = match Feature::guaranteed(&directory).contains(&feature) {
+        let unresponsive = match Feature::guaranteed(&directory).contains(&feature) {
             true => Vec::new(),
             false => {
                 self.unresponsive_nodes(&self.census(&directory, &[]), deadline)
@@ -108,7 +112,7 @@ impl Features {
             }
         };
         let command = self
-            .census(&directory, &silent)
+            .census(&directory, &unresponsive)
             .without(lost)
             .first_use(feature);
         // Use `Conflict`, because retrying does not help and every client knows this code.
@@ -135,7 +139,7 @@ impl Features {
     /// Enables the features for restores and trial restores in advance, because a node may be down when they are
     /// needed. Failure only causes a warning, so that backups work while a node is down or older.
     pub(crate) async fn prepare_restores(&self, deadline: Instant) {
-        self.try_to_use(&FOR_SCHEDULES, deadline).await;
+        self.try_to_use(&BACKUP_FEATURES, deadline).await;
         self.try_to_use(&[Feature::Operations], deadline).await;
     }
 
@@ -151,19 +155,23 @@ impl Features {
         }
     }
 
-    /// Enables restore features before a scheduled backup, but only those that rule out no further downgrade.
-    pub(crate) async fn prepare_restores_at_startup(&self, deadline: Instant) {
+    /// Enables restore features at the start of a scheduled backup. No operator has requested this, so every downgrade
+    /// that is possible now must remain possible.
+    pub(crate) async fn prepare_scheduled_backup(&self, deadline: Instant) {
         if self.cluster.directory().uses(Feature::VerifiedBackups) {
-            return self.try_to_use(&FOR_SCHEDULES, deadline).await;
+            return self.try_to_use(&BACKUP_FEATURES, deadline).await;
         }
-        // Every release with backup schedules supports this feature.
-        let _next_time = self.use_feature(Feature::IndexAbove, deadline).await;
+        // Every release with backup schedules supports this feature. On failure, the next backup retries.
+        let _best_effort = self.use_feature(Feature::IndexAbove, deadline).await;
     }
 
     /// Enables a feature that an operator has named.
     pub(crate) async fn use_on_demand(&self, name: &str, deadline: Instant) -> Result<(), Failure> {
-        let Some(feature) = ON_DEMAND.into_iter().find(|feature| feature.name() == name) else {
-            let names = ON_DEMAND.map(Feature::name).join(", ");
+        let Some(feature) = OPT_IN_FEATURES
+            .into_iter()
+            .find(|feature| feature.name() == name)
+        else {
+            let names = OPT_IN_FEATURES.map(Feature::name).join(", ");
             let message = format!(
                 "{name:.80?} is not a feature that can be enabled manually: expected {names}"
             );
@@ -189,7 +197,7 @@ impl Features {
         if self.disk.open(Path::new(NEW_CLUSTER), false).is_err() {
             return;
         }
-        for feature in ON_DEMAND {
+        for feature in OPT_IN_FEATURES {
             // If a founder runs an earlier release, the cluster is being upgraded and may still need a downgrade.
             while !self.cluster.directory().uses(feature) && !self.is_known_to_lack(feature) {
                 let leads = self.cluster.leaders.get(GroupId::SYSTEM) == Some(self.node);
@@ -201,7 +209,7 @@ impl Features {
             }
         }
         // A leftover marker is harmless: the next start finds nothing to do.
-        let _stays = self.disk.remove(Path::new(NEW_CLUSTER));
+        let _ignored = self.disk.remove(Path::new(NEW_CLUSTER));
     }
 
     /// Whether a node that is connected runs a release without this feature.
@@ -215,10 +223,10 @@ impl Features {
     fn may_decide(&self, feature: Feature) -> bool {
         let directory = self.cluster.directory();
         let nodes = &directory.members.nodes;
-        let has_said = |node: &NodeId| self.peers.introduction(*node).is_some();
+        let has_reported_features = |node: &NodeId| self.peers.introduction(*node).is_some();
         directory.uses(feature)
             || Feature::guaranteed(&directory).contains(&feature)
-            || (!nodes.is_empty() && nodes.keys().all(has_said))
+            || (!nodes.is_empty() && nodes.keys().all(has_reported_features))
     }
 
     /// Returns the locally known releases and features of the nodes. Works without a leader.
@@ -245,35 +253,36 @@ impl Features {
         releases
     }
 
-    fn census(&self, directory: &DirectoryState, silent: &[NodeId]) -> FeatureSupport {
+    fn census(&self, directory: &DirectoryState, unresponsive: &[NodeId]) -> FeatureSupport {
         let system = self.cluster.workers.get(GroupId::SYSTEM);
         let system = system
             .iter()
             .flat_map(|status| status.configuration.members());
-        let named = |node| {
+        let features_of = |node| {
             let introduction = self.peers.introduction(node);
             introduction
-                .filter(|_| !silent.contains(&node))
+                .filter(|_| !unresponsive.contains(&node))
                 .map(|peer| peer.features)
         };
         FeatureSupport::take(
             directory,
             system.map(|member| member.node).chain([self.node]),
-            named,
+            features_of,
         )
     }
 
     /// Returns the nodes that fail a probe. A connection alone proves nothing, because it briefly outlives its process.
+    /// The request `Draining` serves as the ping, and the content of its reply is ignored.
     async fn unresponsive_nodes(&self, census: &FeatureSupport, deadline: Instant) -> Vec<NodeId> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
-        let mut asked = JoinSet::new();
+        let mut probes = JoinSet::new();
         for node in census.nodes().filter(|node| *node != self.node) {
             let peers = Arc::clone(&self.peers);
-            asked.spawn(async move {
+            probes.spawn(async move {
                 let answer = peers.request(node, request::Draining, deadline).await;
                 answer.is_err().then_some(node)
             });
         }
-        asked.join_all().await.into_iter().flatten().collect()
+        probes.join_all().await.into_iter().flatten().collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The file that lets a node begin with an empty data directory, once.
+//! The marker file that allows a node's first start with an empty data directory.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,5 +1,8 @@
 //! The fsms that this node runs: for each a worker, which applies the log, readers, which answer queries, and a saver,
 //! which writes images. They run on pools of threads.
+//!
+//! An *image* is a copy of a plugin instance's memory. A *lane* is one of an fsm's parallel readers. An idle fsm
+//! *sleeps*: it releases its memory until it is needed again.
 
 mod bundles;
 pub(super) mod checks;
@@ -257,17 +260,17 @@ impl Fsms {
             hosted.reader.cluster.workers.mark_changed(group);
         }
         // Without an image, each lane would restore a copy of the state.
-        let most = match hosted.published.has_image() {
+        let max_lanes = match hosted.published.has_image() {
             true => self.readers.len(),
             false => 1,
         };
         let waits = hosted
             .lanes
             .iter()
-            .take(most)
+            .take(max_lanes)
             .map(|lane| lane.wait().max(BUSY_THRESHOLD));
         let lane = match waits.zip(0..).min() {
-            Some((wait, lane)) if wait == BUSY_THRESHOLD || hosted.lanes.len() >= most => lane,
+            Some((wait, lane)) if wait == BUSY_THRESHOLD || hosted.lanes.len() >= max_lanes => lane,
             _ => {
                 let lane = hosted.lanes.len();
                 self.readers[lane].add(group, hosted.reader.clone());

@@ -1,4 +1,7 @@
 //! Node and cluster health: `/readyz`, the reports that nodes exchange, and `coracle health`.
+//!
+//! A *survey* is the set of health reports from all nodes that respond. A *finding* is a problem with its remedy. A
+//! timer is *dormant* if its method failed and it waits for a fix.
 
 pub(super) mod availability;
 mod backups;
@@ -241,7 +244,7 @@ impl Monitor {
                 continue;
             }
             // Fetching a plugin is normally quick, so it counts only if the replica lags.
-            let why = match status.state {
+            let reason = match status.state {
                 WorkerState::WaitingForPlugin { .. } => self.behind(&status),
                 _ if is_stuck_replica(&status) => Some(describe(&status.state)),
                 _ => self.behind(&status),
@@ -250,9 +253,9 @@ impl Monitor {
                 let verdict = self.stuck().is_own_fault(status.group);
                 verdict.unwrap_or_else(|| self.started.elapsed() < START_GRACE)
             };
-            checks.extend(why.map(|why| Check {
+            checks.extend(reason.map(|reason| Check {
                 ok: !is_own_fault,
-                ..check(&format!("fsm {name}"), Some(why))
+                ..check(&format!("fsm {name}"), Some(reason))
             }));
         }
         checks
@@ -355,7 +358,7 @@ impl Monitor {
     }
 
     fn own_checks(&self) -> Vec<Check> {
-        let unless = |ok: bool, why: &str| (!ok).then(|| why.to_owned());
+        let unless = |ok: bool, reason: &str| (!ok).then(|| reason.to_owned());
         let draining = self.eligibility.is_draining() || self.alarm.is_stopping();
         let has_leader = self.cluster.leaders.get(GroupId::SYSTEM).is_some();
         let directory = match self.cluster.workers.get(GroupId::SYSTEM) {
@@ -505,7 +508,8 @@ impl Monitor {
 
     /// Returns this node's health report for a peer.
     pub(crate) fn report_for_peer(&self) -> HealthJson {
-        let json = serde_json::to_string(&self.report()).expect("invariant: the value is serializable");
+        let json =
+            serde_json::to_string(&self.report()).expect("invariant: the value is serializable");
         HealthJson(json)
     }
 

@@ -1,5 +1,8 @@
 //! Makes one delivery attempt to a hook (docs/operators/hooks.md). Only the outbox relay retries, because it must know
 //! what may have arrived.
+//!
+//! A *hook* is a webhook: an HTTP endpoint to which an fsm sends messages. An *outbox relay* runs on an fsm's leader
+//! and delivers the messages that the fsm has queued.
 
 mod connection;
 mod early_response;

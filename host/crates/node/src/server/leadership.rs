@@ -1,4 +1,7 @@
 //! Operator commands for leadership: transfer, campaign, drain and spread.
+//!
+//! To *drain* a node is to transfer all its leaderships away, and to *spread* is to balance leaders across nodes. A
+//! node is *unfit* if a local problem, such as a full disk or a wrong clock, keeps it from leading.
 
 pub(super) mod spread;
 

@@ -1,4 +1,8 @@
 //! Serves client requests for links. A change is one write to the directory, which the outbox relays then follow.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). An *outbox relay* runs on an fsm's leader and delivers the messages that the
+//! fsm has queued.
 
 mod error;
 mod gap;

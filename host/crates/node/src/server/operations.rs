@@ -1,4 +1,7 @@
 //! Begins replicated operations for clients, and watches them. The reconcilers carry them out.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 pub(super) mod outcome;
 
@@ -63,7 +66,7 @@ impl Operations {
 
     /// Enables the feature `operations` if all nodes support it.
     pub(crate) async fn enable(&self, deadline: Instant) -> Result<Support, Failure> {
-        // A silent node must leave time for the fallback.
+        // Use only part of the time, so that the caller can still fall back if a node does not respond.
         match self
             .features
             .use_feature(Feature::Operations, halfway(deadline))

@@ -195,7 +195,7 @@ fn move_of(name: &str, fsm: &Fsm) -> Option<ReplicaMove> {
     Some(shown)
 }
 
-/// The nodes that have an fsm's state. A learner that the cluster has chosen may still wait for it.
+/// Returns the nodes that have an fsm's state. A newly chosen learner may not have received the state yet.
 fn holders(fsm: &Fsm) -> impl Iterator<Item = u64> {
     let mut present = fsm.present();
     if fsm.replica_set().is_none() {

@@ -1,4 +1,7 @@
 //! The task that polls this node's reconciler.
+//!
+//! The *reconciler* compares this node's replicas with the desired state in the cluster directory (the replicated
+//! metadata), and decides what to start, change or remove.
 
 pub(super) mod actions;
 pub(super) mod address_book;
@@ -42,10 +45,11 @@ use crate::server::security::certificates::Certificates;
 use crate::server::settings::Settings;
 use crate::server::settings::required::RequiredFeatures;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward";
 
-/// The newest engine epoch of 944e5cb, which is the oldest release that can be in a cluster with this one.
+/// The newest engine epoch of the second release (commit 944e5cb), which is the oldest release that can share a cluster
+/// with this one.
 const EPOCH_OF_ALL_RELEASES: u32 = 4;
 
 /// The minimum delay before a timed poll, so that an overloaded node is not polled continuously.

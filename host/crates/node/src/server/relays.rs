@@ -1,4 +1,8 @@
 //! Runs an outbox relay for each linked fsm that this node leads (docs/internals/design-messages.md).
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). An *outbox relay* runs on an fsm's leader and delivers the messages that the
+//! fsm has queued.
 
 pub(super) mod ends;
 mod executor;
@@ -33,7 +37,7 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind, request};
 use crate::server::storage::fill_random;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::couriers";
 
 /// The maximum pause of an outbox relay, in case the requester never resumes it.

@@ -1,4 +1,8 @@
 //! Proposes entries to local replicas and waits for their progress. This module never contacts other nodes.
+//!
+//! A *worker* applies one group's committed log entries to its state machine. A *host entry* is a log entry for the
+//! node itself, such as an upgrade, rather than a client's command. A *read point* is a commit index at which the
+//! leader confirmed its leadership (Raft's read index).
 
 use std::sync::Arc;
 use std::time::Duration;

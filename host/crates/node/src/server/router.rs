@@ -1,5 +1,8 @@
 //! Runs a request locally or forwards it, in one hop, to its group's leader. The caller supplies the local handler, so
 //! the router does not depend on higher layers.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0. A
+//! *read point* is a commit index at which the leader confirmed its leadership (Raft's read index).
 
 mod remote;
 mod retry;

@@ -138,7 +138,7 @@ pub(crate) struct Services {
 
 impl Services {
     pub(crate) fn new(parts: Components, hooks: Hooks) -> Arc<Self> {
-        let turns = Arc::new(GroupLocks::default());
+        let locks = Arc::new(GroupLocks::default());
         let features = Features::new(&parts);
         let operations = Operations::new(&parts, &features);
         let clocks = Clocks::new(&parts);
@@ -154,7 +154,7 @@ impl Services {
         let verifier = Verifier::new(&parts, &snapshots);
         let divergence = Divergence::new(&parts);
         let checkpoints = Checkpoints::new(&parts, &verifier);
-        let revisions = Revisions::new(&parts, &features, &turns);
+        let revisions = Revisions::new(&parts, &features, &locks);
         let histories = Histories::new(&parts);
         let replays = Replays::new(&parts, &features);
         let migrations = Migrations::new(&parts, &revisions);
@@ -186,7 +186,7 @@ impl Services {
             &link_reader,
             &operations,
         );
-        let restores = Restores::new(&parts, &features, &turns, &revisions);
+        let restores = Restores::new(&parts, &features, &locks, &revisions);
         Arc::new(Self {
             rewinds: TimeCorrector::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
@@ -215,7 +215,7 @@ impl Services {
             tickets: Tickets::new(&parts, &certificates),
             joins: Joins::new(&parts, &features, &certificates),
             catalog: Catalog::new(&parts, &features, &tokenless),
-            cancellations: Cancellations::new(&parts, &features, &turns, &lifecycle, &operations),
+            cancellations: Cancellations::new(&parts, &features, &locks, &lifecycle, &operations),
             restore_requests: RestoreRequests::new(
                 &parts,
                 &features,
@@ -232,7 +232,7 @@ impl Services {
             starts,
             creator,
             upgrades: Upgrades::new(&parts, &features, &revisions, &verifier, &plans, online),
-            backfills: Backfills::new(&parts, &throttle, &turns, &migrations),
+            backfills: Backfills::new(&parts, &throttle, &locks, &migrations),
             migrations,
             upgrade_tracker,
             restores,

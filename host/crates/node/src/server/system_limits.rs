@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use crate::config::Config;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::surroundings";
 
 /// The minimum memory at which the log caches and client requests fit in the node's own quarter.

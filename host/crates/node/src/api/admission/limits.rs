@@ -63,11 +63,11 @@ impl HttpLimits {
 /// Raises the soft limit on open files as far as allowed, and returns the resulting limit.
 fn raise_file_limit() -> Option<u64> {
     let mut files = getrlimit(Resource::Nofile);
-    let most = files
+    let max_files = files
         .maximum
         .into_iter()
         .fold(coracle_os::MAX_OPEN_FILES, u64::min);
-    files.current = files.current.map(|granted| granted.max(most));
+    files.current = files.current.map(|granted| granted.max(max_files));
     if let Err(error) = setrlimit(Resource::Nofile, files) {
         tracing::warn!(%error, "cannot raise the limit on open files");
     }

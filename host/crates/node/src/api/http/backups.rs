@@ -1,4 +1,7 @@
 //! `/v1/backups` and the other routes used by `coracle backup` and `coracle restore`.
+//!
+//! The *inventory* is a backup's metadata. A *cut* is a set of states of fsms that exchange messages. It is
+//! *consistent* if restoring the states together neither loses nor duplicates a message.
 
 use std::time::Duration;
 

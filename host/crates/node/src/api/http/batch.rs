@@ -1,5 +1,8 @@
 //! HTTP batches. Commands are applied in order while the body streams in, and answered as they complete. The node acts
 //! as the session's client.
+//!
+//! A *session* numbers a client's commands, so that a retry applies none of them twice. A *run* is a group of
+//! consecutive commands from a batch that are submitted together.
 
 pub(super) mod commands;
 mod packed;
@@ -33,7 +36,7 @@ use crate::api::admission::{AdmissionRequest, ConnectionInfo, RequestTimeout};
 use crate::api::{ApiError, Caller, exchange};
 use crate::text::Lines;
 
-/// The maximum number of in-flight runs per batch, while this node leads and responses are [`TARGET_LATENCY`].
+/// The maximum number of in-flight runs per batch, while this node leads and responds within [`TARGET_LATENCY`].
 const MAX_RUNS: usize = 8;
 const TARGET_LATENCY: Duration = Duration::from_millis(500);
 /// The delay before retrying a run.

@@ -1,4 +1,7 @@
 //! `/v1/operations`: begins, lists and cancels replicated operations.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! The paths and schemas of earlier releases, in which a ticket was a token and an upload an image. They are served as
-//! before, and described as deprecated.
+//! The deprecated paths and schemas of earlier releases, which called a join ticket a "token" and an uploaded snapshot
+//! an "image". They are still served.
 
 use axum::Json;
 use axum::extract::State;

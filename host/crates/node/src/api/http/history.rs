@@ -1,4 +1,7 @@
 //! Below `/v1/fsms/{fsm}`: its history, plans, pending upgrade, and rollbacks.
+//!
+//! A *plan* is the report of a dry run. There are two rollback options (`Way`): *code* gives the current state to the
+//! old plugin, and *replay* reapplies the commands since the upgrade to the earlier state.
 
 use axum::extract::State;
 use axum::http::HeaderMap;

@@ -1,4 +1,7 @@
 //! The routes for an fsm's links and a tenant's allowed hook hosts.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *hook* is a link to a webhook. A *dormant
+//! answer* is a delivery result that is kept because the sender's callback failed.
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};

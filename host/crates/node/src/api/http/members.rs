@@ -1,4 +1,6 @@
 //! `/v1/members` and `/v1/tickets`.
+//!
+//! A *ticket* is the credential with which a new node joins the cluster.
 
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};

@@ -150,7 +150,7 @@ fn check_content_type(request: &Request) -> Result<(), ApiError> {
 /// Whether the request comes from an unidentified page behind a proxy, which a tokenless cluster would treat as local.
 fn is_unknown_page_behind_proxy(request: &Request) -> bool {
     let has = |name: &str| request.headers().contains_key(name);
-    // Every browser names this engine, and programs that call themselves Mozilla do not.
+    // Detect browsers by the engine name in `User-Agent`. Other programs may claim to be Mozilla, but omit that name.
     let is_browser =
         text(request, USER_AGENT.as_str()).is_some_and(|agent| agent.contains("Gecko"));
     let is_behind_proxy = match request.version() {

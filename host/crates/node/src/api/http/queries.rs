@@ -1,4 +1,4 @@
-//! `POST /v1/fsms/{fsm}/queries`: calls of queries, one in each line. They share one request and one read index, which
+//! `POST /v1/fsms/{fsm}/queries`: a batch of queries, one per line. They share one request and one read index, which
 //! cost far more than a short query.
 
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! `POST /v1/fsms/{fsm}/query`. It admits itself, so that a query that waits can give its slot back.
+//! `POST /v1/fsms/{fsm}/query`. The handler calls admission control itself, so that a waiting query can release its
+//! request slot.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};

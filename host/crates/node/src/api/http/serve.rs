@@ -155,7 +155,7 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
 }
 
 async fn pause_after(error: &io::Error) {
-    // A client that is gone already is no reason to wait.
+    // Do not pause if the error only means that one client has already disconnected.
     if !matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset

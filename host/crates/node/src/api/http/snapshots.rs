@@ -1,4 +1,6 @@
 //! `/v1/fsms/{fsm}/snapshots`, `/v1/fsms/{fsm}/restore` and `/v1/uploads`.
+//!
+//! Here, an *image* is a snapshot file that a user has uploaded for a restore.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -122,7 +124,7 @@ async fn list(
     let list = api.service().snapshots(name, time.deadline());
     let mut list = time.read(list).await?;
     if !may_deploy {
-        // Once somebody has uploaded the file, its digest lets any tenant restore an fsm from it.
+        // Hide the digests: once the file has been uploaded, its digest identifies it in a restore request.
         for snapshot in &mut list.snapshots {
             snapshot.digest = DigestHex([0; 32]);
         }

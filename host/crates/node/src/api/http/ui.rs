@@ -190,9 +190,9 @@ async fn link(
     let wanted: CreateConsoleLink = request::json_or_default(&body)?;
     let ttl = wanted.ttl_seconds.map_or(SESSION_TIME, Duration::from_secs);
     if ttl.is_zero() || ttl > MAX_SESSION_TIME {
-        let (ttl, most) = (ttl.as_secs(), MAX_SESSION_TIME.as_secs());
+        let (ttl, max_ttl) = (ttl.as_secs(), MAX_SESSION_TIME.as_secs());
         return Err(request::bad_request(format!(
-            "invalid session lifetime of {ttl} seconds: expected 1 to {most}"
+            "invalid session lifetime of {ttl} seconds: expected 1 to {max_ttl}"
         )));
     }
     api.sessions.link(&caller, LINK_TIME, ttl).map(Json)

@@ -1,4 +1,7 @@
 //! Handles calls that return "not yet". The node either tells the client when to retry, or retries on its behalf.
+//!
+//! A method returns "not yet" with a topic when it cannot proceed, for example on an empty queue. The call is worth
+//! retrying once the fsm emits an event on that topic.
 
 use std::future::ready;
 use std::time::Duration;

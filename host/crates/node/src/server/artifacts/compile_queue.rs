@@ -141,14 +141,14 @@ impl Queue {
                     .iter()
                     .filter(|other| other.purpose == entry.purpose)
             };
-            let most = if entry.tenant.is_empty() {
+            let tenant_limit = if entry.tenant.is_empty() {
                 MAX_COMMON
             } else {
                 1
             };
             running.len() < MAX_COMPILATIONS
                 && alike().count() < MAX_COMPILATIONS - 1
-                && alike().filter(|other| other.tenant == entry.tenant).count() < most
+                && alike().filter(|other| other.tenant == entry.tenant).count() < tenant_limit
                 // Wait for a running compilation of the same plugin, and reuse its code.
                 && running.iter().all(|other| other.plugin != entry.plugin)
         };

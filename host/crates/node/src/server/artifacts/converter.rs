@@ -1,4 +1,7 @@
 //! Converts image-only uploads to portable snapshots, on dedicated threads.
+//!
+//! An *image-only* snapshot contains just a plugin instance's memory, which only the same plugin can load. A *portable*
+//! snapshot contains the state as serialized by the plugin, which other plugins can read too.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,7 +24,7 @@ use super::uses::ArtifactTracker;
 use crate::server::artifacts::machines::Sandboxes;
 use crate::server::rpc::{Failure, FailureKind};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library::converter";
 
 /// The maximum number of concurrent conversions per node. Each uses a thread and guest memory.

@@ -23,7 +23,7 @@ use crate::server::artifacts::{ArtifactStore, FetchError, fetch_failed_everywher
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::{Failure, FailureKind, request};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library::images";
 
 /// The size allowed in addition to an image's state, for its header and remembered commands.

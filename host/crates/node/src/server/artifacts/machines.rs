@@ -1,4 +1,6 @@
 //! This node's plugins as state machines, with their metrics.
+//!
+//! A *machine* or *guest* is a running instance of a plugin. To *freeze* it is to capture an image of its memory.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;

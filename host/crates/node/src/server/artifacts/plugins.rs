@@ -18,7 +18,7 @@ use tracing::error;
 use super::compile_queue::{CompilePermit, CompileQueue, Purpose};
 use crate::metrics::Metrics;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library::plugins";
 
 /// The directory of the plugin files.

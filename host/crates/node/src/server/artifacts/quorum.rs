@@ -1,4 +1,6 @@
 //! Decides whether enough nodes have a plugin or an image for a log entry to name it.
+//!
+//! Here, an *image* is a snapshot file that a user has uploaded for a restore.
 
 use std::collections::BTreeSet;
 

@@ -13,7 +13,7 @@ use tracing::warn;
 
 use crate::server::state_file;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library::removed";
 
 /// The file in the data directory, with one `NAME INDEX` line per fsm, oldest first.

@@ -2,6 +2,10 @@
 //!
 //! An upgrade's snapshot is the state that the old plugin wrote. The others only prove that their entry succeeded. A
 //! replica retains each snapshot, and the log after it, until it learns that the directory no longer needs it.
+//!
+//! A rollback by replay needs this data: it starts from the retained snapshot and reapplies the later commands with the
+//! old plugin. *Segments* are files of log entries copied from another node. A log's *floor* is its last compacted
+//! entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -26,7 +30,7 @@ use crate::files::{create_private_folder, empty_folder};
 use crate::server::artifacts::segments::{Segment, first_missing};
 use crate::server::consensus::Inbox;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library::kept";
 
 const FOLDER: &str = "rollback";

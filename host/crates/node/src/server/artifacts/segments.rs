@@ -1,4 +1,7 @@
 //! Log entries that a replica has copied for a rollback, because its own log begins after the upgrade.
+//!
+//! A rollback *by replay* starts from the state before the upgrade, and reapplies the later commands with the old
+//! plugin.
 
 use std::fs;
 use std::io::{self, Write as _};

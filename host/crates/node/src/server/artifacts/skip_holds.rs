@@ -1,4 +1,7 @@
 //! Records the entries that are about to be skipped, so that a restarted replica does not apply them.
+//!
+//! An operator can skip an entry that no replica can apply (`coracle fsm skip`). A *hold* keeps a replica stopped
+//! before that entry until the leader has decided, so that no replica applies an entry that the others skip.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,7 @@
 //! Transfers snapshots between nodes.
+//!
+//! The sender first makes an *offer*, which the receiver's Raft core accepts or declines. A *checkpoint* is a log entry
+//! at which every replica writes a snapshot. A log's *floor* is its last compacted entry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +32,7 @@ use crate::server::consensus::Inbox;
 use crate::server::peers::Peers;
 use crate::server::rpc::bulk::{Bulk, FetchedSnapshot, LinkedLengths, SnapshotOffer};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::library::transfers";
 
 /// The timeout for consensus to accept or decline an offered snapshot.

@@ -1,4 +1,6 @@
 //! Tracks the last use of each local plugin and image, so that a recently requested file is not deleted.
+//!
+//! Here, an *image* is a snapshot file that a user has uploaded for a restore.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

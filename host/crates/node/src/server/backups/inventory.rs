@@ -1,4 +1,6 @@
 //! The directory metadata that goes into a backup, restricted to what the caller may read.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -315,7 +317,7 @@ fn tenants(
         let signers = directory.signers.get(name).into_iter().flatten();
         let record = TenantRecord {
             quotas: quotas
-                .map(|(quota, most)| (quota.word().to_owned(), *most))
+                .map(|(quota, quota_limit)| (quota.word().to_owned(), *quota_limit))
                 .collect(),
             signers: signers.map(|signer| Hash(signer.0)).collect(),
             id: directory.tenant_id(name).map(|id| Hash(id.0)),

@@ -119,7 +119,7 @@ impl Runner {
             (Step::Begin(step), ..) => self.begin(step, deadline).await,
             (Step::Record(step), ..) => self.record(step, deadline).await,
             (Step::Take(schedule), ..) => {
-                self.features.prepare_restores_at_startup(deadline).await;
+                self.features.prepare_scheduled_backup(deadline).await;
                 return self.take_backup(&schedule, opened).await;
             }
             (Step::Survey, Some(repository), _) => {
@@ -219,8 +219,8 @@ impl Runner {
                 info!(backup = id, not_compared, "a scheduled backup was verified");
                 Report::Done
             }
-            Err(why) => Report::Failed(truncate_error(&format!(
-                "the trial restore of {id} has failed: {why}"
+            Err(reason) => Report::Failed(truncate_error(&format!(
+                "the trial restore of {id} has failed: {reason}"
             ))),
         }
     }
@@ -242,13 +242,13 @@ impl Runner {
 }
 
 fn failure_report(context: &str, error: &Error) -> Report {
-    let why = truncate_error(&format!("{context}{error}"));
+    let reason = truncate_error(&format!("{context}{error}"));
     match error {
-        Error::Full(_) => Report::Full(why),
-        _ => Report::Failed(why),
+        Error::Full(_) => Report::Full(reason),
+        _ => Report::Failed(reason),
     }
 }
 
-fn truncate_error(why: &str) -> String {
-    printable(why).chars().take(MAX_ERROR_CHARS).collect()
+fn truncate_error(reason: &str) -> String {
+    printable(reason).chars().take(MAX_ERROR_CHARS).collect()
 }

@@ -61,7 +61,7 @@ impl Schedules {
         let node = self.cluster.node;
         open(&schedule)
             .await
-            .map_err(|why| bad_request(format!("on {node}: {why}")))?;
+            .map_err(|reason| bad_request(format!("on {node}: {reason}")))?;
         self.features
             .use_feature_soon(Feature::Backups, deadline)
             .await?;

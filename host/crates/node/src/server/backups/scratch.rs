@@ -1,4 +1,7 @@
 //! Verifies a backup on a node, in instances that belong to no group.
+//!
+//! This *trial restore* loads each saved state into a temporary plugin instance (guest), without affecting the running
+//! fsms.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Provides an fsm's state for a backup, from this node or another.
+//!
+//! The state is streamed in chunks called *pieces*. A *cut* is a set of states of fsms that exchange messages. It is
+//! *consistent* if restoring the states together neither loses nor duplicates a message.
 
 mod budget;
 mod cuts;
@@ -237,7 +240,7 @@ impl States {
         match taken.await.map(|checkpoint| checkpoint.done.index) {
             Ok(index) => Ok(match self.open_local(group, index).await {
                 Ok(opened) => SnapshotLocation::Opened(opened),
-                Err(why) => SnapshotLocation::Elsewhere(index, why),
+                Err(cause) => SnapshotLocation::Elsewhere(index, cause),
             }),
             Err(_) if is_damaged => Ok(SnapshotLocation::Elsewhere(
                 acknowledged,
@@ -263,7 +266,7 @@ impl States {
                     .await
                 {
                     Ok(opened) => return Ok(opened),
-                    Err(why) => (last.index, why),
+                    Err(cause) => (last.index, cause),
                 },
             },
             SnapshotLocation::Elsewhere(at_least, here) => (at_least, here),

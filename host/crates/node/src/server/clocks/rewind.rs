@@ -1,4 +1,7 @@
 //! Operator commands that accept a clock jump and rewind log time that has run ahead.
+//!
+//! A group's *log time* is the timestamp of its latest entry. It normally never decreases, so a leader with a fast
+//! clock leaves it in the future. A node *holds* its time when it ignores a jump of its system clock.
 
 use std::sync::Arc;
 
@@ -128,7 +131,7 @@ impl TimeCorrector {
         let directory = self.cluster.directory();
         let fsms = directory.fsms.values().filter(|fsm| !fsm.retiring);
         let groups = fsms.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
-        // A group that has no leader must leave time for the others.
+        // Use only half of the remaining time, so that a group without a leader leaves time for the others.
         let half = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
         let found = self.request_from_leaders(groups, false, half).await;
 

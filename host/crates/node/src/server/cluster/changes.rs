@@ -1,4 +1,7 @@
 //! Wakes the tasks that wait for the cluster view to change.
+//!
+//! The *reconciler* compares this node's replicas with the desired state in the cluster directory (the replicated
+//! metadata), and decides what to start, change or remove.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,6 @@
 //! Tracks whether this node's copy of the cluster directory is recent enough to authenticate clients.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

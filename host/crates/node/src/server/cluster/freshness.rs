@@ -1,4 +1,6 @@
 //! Bounds the staleness of each local replica, using the monotonic clock.
+//!
+//! A *read point* is a commit index at which the leader confirmed its leadership (Raft's read index).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! After startup, groups run before the directory is loaded, and a removed fsm leaves the directory before its replica
 //! stops. Events are therefore buffered until the name is known, and a name is cached until its group is removed.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::{BTreeMap, VecDeque};
 

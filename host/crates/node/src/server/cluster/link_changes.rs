@@ -1,4 +1,6 @@
 //! The groups whose outbox relay may need to start or stop. Unlike worker notifications, these wake their consumer.
+//!
+//! An *outbox relay* runs on an fsm's leader and delivers the messages that the fsm has queued.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

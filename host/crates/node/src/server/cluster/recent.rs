@@ -72,8 +72,8 @@ impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
         records
     }
 
-    fn put(&mut self, group: GroupId, mut records: Records<T>, most: usize) {
-        while records.weight > most
+    fn put(&mut self, group: GroupId, mut records: Records<T>, max_weight: usize) {
+        while records.weight > max_weight
             && let Some((_, weight)) = records.each.pop_front()
         {
             records.weight -= weight;

@@ -1,4 +1,6 @@
 //! Shares the status of this node's fsm workers between threads.
+//!
+//! A *worker* applies one group's committed log entries to its state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,6 @@
 //! The work list of a periodic task that depends on both local groups and the directory.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! A periodic task examines only changed groups and those that it has not finished, so sleeping fsms cost nothing.
 //! Notifications wake no task: each task polls at its own pace.
+//!
+//! A *worker* applies one group's committed log entries to its state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Refuses a value of `raft.commit_zones` under which a group could not commit.
+//!
+//! A *zone* is a set of nodes that may fail together. With `raft.commit_zones`, an entry commits only once voters in
+//! that many zones have stored it.
 
 use std::collections::BTreeSet;
 

@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use crate::server::consensus::Inbox;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::consensus::fitness";
 
 #[derive(Debug)]
@@ -32,11 +32,11 @@ impl LeaderEligibility {
     }
 
     /// Sets a reason, or clears it if `detail` is `None`. This call is idempotent.
-    pub(crate) fn set(&self, why: Unfit, detail: Option<String>) {
+    pub(crate) fn set(&self, condition: Unfit, detail: Option<String>) {
         // Notify consensus under the lock, so that it sees the changes in order.
         self.reasons.send_if_modified(|reasons| {
-            let (reason, on) = (why.name(), detail.is_some());
-            if on != reasons.contains_key(&why) {
+            let (reason, on) = (condition.name(), detail.is_some());
+            if on != reasons.contains_key(&condition) {
                 match &detail {
                     Some(detail) => warn!(
                         target: LOG_TARGET, reason,
@@ -47,11 +47,11 @@ impl LeaderEligibility {
                         "a condition that prevented this node from leading has cleared"
                     ),
                 }
-                self.inbox.push(Event::Unfit(why, on));
+                self.inbox.push(Event::Unfit(condition, on));
             }
             let before = match detail {
-                Some(detail) => reasons.insert(why, detail),
-                None => reasons.remove(&why),
+                Some(detail) => reasons.insert(condition, detail),
+                None => reasons.remove(&condition),
             };
             on != before.is_some()
         });
@@ -71,8 +71,8 @@ impl LeaderEligibility {
         self.is_draining() || !self.reasons.borrow().is_empty()
     }
 
-    pub(crate) fn has(&self, why: Unfit) -> bool {
-        self.reasons.borrow().contains_key(&why)
+    pub(crate) fn has(&self, condition: Unfit) -> bool {
+        self.reasons.borrow().contains_key(&condition)
     }
 
     /// Waits until the node is unfit to lead.
@@ -85,7 +85,8 @@ impl LeaderEligibility {
     /// Returns the active reasons, for `status`.
     pub(crate) fn reasons(&self) -> Vec<UnfitReason> {
         let reasons = self.reasons.borrow();
-        let to_reason = |(why, detail): (&Unfit, &String)| UnfitReason::new(why.name(), detail);
+        let to_reason =
+            |(condition, detail): (&Unfit, &String)| UnfitReason::new(condition.name(), detail);
         reasons.iter().map(to_reason).collect()
     }
 

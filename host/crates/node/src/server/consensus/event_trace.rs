@@ -1,4 +1,7 @@
 //! Writes the trace of `coracle start --trace-events FILE`, for validation against a Raft specification.
+//!
+//! A *turn* is one step of the consensus state machine: it consumes the queued events, and produces log writes,
+//! messages and other actions for this crate to perform.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};

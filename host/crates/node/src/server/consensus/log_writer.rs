@@ -139,11 +139,11 @@ fn run<S: Store>(
     let (mut batches, mut batch) = (Batches::default(), Vec::new());
     let (mut room, mut tended) = (store.room(), Instant::now());
     loop {
-        let (most, timeout) = match batches.pending.len() {
+        let (max_writes, timeout) = match batches.pending.len() {
             0 => (MAX_BATCH, SPACE_CHECK_INTERVAL),
             postponed => (MAX_BATCH - postponed, Duration::ZERO),
         };
-        if !queue.take(&mut batches.pending, most, Some(timeout)) {
+        if !queue.take(&mut batches.pending, max_writes, Some(timeout)) {
             break;
         }
         batches.take(&mut batch);

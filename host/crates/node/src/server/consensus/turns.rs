@@ -3,6 +3,9 @@
 //! Waking a thread costs more than a short turn. A thread that submits an event and finds the node idle therefore
 //! *carries* the turn: it runs the turn inline. The consensus thread runs the turns that involve timers, log reads,
 //! many events, or an event for all groups. Items are dequeued only under the node's lock, which preserves their order.
+//!
+//! A *turn* is one step of the consensus state machine: it consumes the queued events, and produces log writes,
+//! messages and other actions for this crate to perform.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,8 @@
 //! Routes commands to the leader and returns their outcomes, individually or as runs of a session.
+//!
+//! A *session* numbers a client's commands, so that a retry applies none of them twice. A *run* is a group of
+//! consecutive commands of a session. A *gate* is a capability that depends on the fsm's engine epoch (version of the
+//! rules for running plugins).
 
 use std::sync::Arc;
 use std::time::Duration;

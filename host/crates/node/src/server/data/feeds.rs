@@ -1,4 +1,7 @@
 //! Serves pages of fsm events from the local replica, falling back to the leader.
+//!
+//! Commands emit events on topics, for clients that watch or wait. A replica is *settled* if it is neither being added
+//! nor removed.
 
 use std::sync::Arc;
 use std::time::Duration;

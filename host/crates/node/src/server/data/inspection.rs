@@ -198,7 +198,8 @@ impl Inspector {
         read: impl FnOnce() -> Result<T, InspectionError> + Send + 'static,
     ) -> Result<JsonReply, Failure> {
         let cluster = Arc::clone(&self.cluster);
-        let encode = |reply: T| serde_json::to_string(&reply).expect("invariant: the value is serializable");
+        let encode =
+            |reply: T| serde_json::to_string(&reply).expect("invariant: the value is serializable");
         let json = spawn_blocking(move || charged(&cluster, group, || read().map(encode)));
         Ok(JsonReply(json.await.map_err(|_| FailureKind::Stopping)??))
     }

@@ -1,4 +1,7 @@
 //! Serves queries: chooses the replica that answers, and ensures that its state is fresh enough.
+//!
+//! A *read point* is a commit index at which the leader confirmed its leadership (Raft's read index). A method returns
+//! "not yet" to ask for a retry after an event on some topic.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -73,12 +73,12 @@ impl Throttle {
 
     /// Returns the prefix of a batch that fits the tenant's batch limit and the command size limit.
     pub(crate) fn at_once(&self, fsm: &str, bodies: Arc<[Bytes]>) -> Result<Arc<[Bytes]>, Failure> {
-        let most = batch_limit(&self.cluster.directory(), tenant_of(fsm));
+        let max_commands = batch_limit(&self.cluster.directory(), tenant_of(fsm));
         let limit = self.settings.get().limits.command_bytes;
         let sizes = || bodies.iter().map(|body| body.len() as u64);
         match sizes()
             .take_while(|size| *size <= limit)
-            .zip(0..most)
+            .zip(0..max_commands)
             .count()
         {
             0 => Err(FailureKind::TooLarge {

@@ -179,7 +179,7 @@ impl Waits {
             sleep(CHECK_INTERVAL).await;
             return Ok(None);
         };
-        // A read of the local replica that finds its page never yields.
+        // Yield explicitly: a local read that finds events never yields, and would starve other tasks.
         tokio::task::yield_now().await;
         let wait = CHECK_INTERVAL * u32::from(read.may_wait);
         let reading = EventPoll {

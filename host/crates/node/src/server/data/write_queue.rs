@@ -2,6 +2,8 @@
 //!
 //! Each fsm's commands keep their order, which sessions need for pipelining, and a tenant's fsms take turns. The queues
 //! are bounded by the request slots that the waiting commands hold.
+//!
+//! The *write window* limits how much of a tenant's large commands may be proposed but unfinished at once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -1,4 +1,8 @@
 //! Describes the table work of an upgrade, and what prevents a rollback after the new plugin has served calls.
+//!
+//! *Table work* is the conversion, indexing or deletion of tables that the new plugin requires. A *catalog* describes a
+//! plugin's tables. There are two rollback options (`Way`): *code* gives the current state to the old plugin, and
+//! *replay* reapplies the commands since the upgrade to the earlier state.
 
 use coracle_client::{TableWork, Way, WayBack};
 use coracle_contract::catalog::{Catalog, Job, Plan, rollback_outlook};

@@ -1,7 +1,10 @@
 //! Removes an fsm only if it still waits for its restore.
 //!
 //! That is a replicated operation. In a cluster without the feature `operations`, the fsm's leader instead retires the
-//! fsm in its own log, in turn with the restores, and then has the directory remove the name.
+//! fsm in its own log, serialized with restores, and then has the directory remove the name.
+//!
+//! Such an fsm was created empty as the target of a restore. To *retire* an fsm is to stop it permanently, as the first
+//! step of its removal.
 
 use std::sync::Arc;
 
@@ -39,7 +42,7 @@ pub(crate) struct Cancellations {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     features: Arc<Features>,
-    turns: Arc<GroupLocks>,
+    locks: Arc<GroupLocks>,
     lifecycle: Arc<Lifecycle>,
     operations: Arc<Operations>,
 }
@@ -48,7 +51,7 @@ impl Cancellations {
     pub(crate) fn new(
         parts: &Components,
         features: &Arc<Features>,
-        turns: &Arc<GroupLocks>,
+        locks: &Arc<GroupLocks>,
         lifecycle: &Arc<Lifecycle>,
         operations: &Arc<Operations>,
     ) -> Arc<Self> {
@@ -57,7 +60,7 @@ impl Cancellations {
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
-            turns: Arc::clone(turns),
+            locks: Arc::clone(locks),
             lifecycle: Arc::clone(lifecycle),
             operations: Arc::clone(operations),
         })
@@ -126,7 +129,7 @@ impl Cancellations {
         request::CancelRestore { group }: request::CancelRestore,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let turn = self.turns.turn(group, deadline).await?;
+        let group_guard = self.locks.acquire(group, deadline).await?;
         let term = self.cluster.leaders.term(group);
         self.replicas.confirm_lead(group, deadline).await?;
         let status = self
@@ -138,14 +141,14 @@ impl Cancellations {
         if !is_retired && !self.cluster.awaits_restore(&status) {
             return Err(refusal(HAS_STATE));
         }
-        // The turn is a local lock, so it does not exclude a restore by an intervening leader.
+        // The group's lock is local to this node, so it does not exclude a restore by an intervening leader.
         if self.cluster.leaders.term(group) != term {
             return Err(FailureKind::NotLeader.into());
         }
         // Continue even if the client gives up, or the retired fsm would keep its name.
         let this = Arc::clone(self);
         let task = tokio::spawn(async move {
-            let (_turn, deadline) = (turn, Instant::now() + CANCELLATION_TIMEOUT);
+            let (_group_guard, deadline) = (group_guard, Instant::now() + CANCELLATION_TIMEOUT);
             if !is_retired {
                 this.replicas
                     .host_entry(group, Body::Retire, deadline)

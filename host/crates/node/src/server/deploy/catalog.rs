@@ -1,4 +1,6 @@
 //! The cluster's plugins: uploads, signatures and compilation progress.
+//!
+//! To *stage* a plugin is to validate, compile and store it on a node.
 
 use std::sync::Arc;
 

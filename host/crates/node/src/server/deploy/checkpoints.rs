@@ -1,4 +1,7 @@
 //! Takes snapshots and exports on demand.
+//!
+//! A *checkpoint* is a log entry at which every replica writes a snapshot. An *export* also includes the state as
+//! serialized by the plugin (a *portable* snapshot), rather than only an *image* of its memory.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Creates fsms at the leader of group 0. The fsms of a batch share their preparation and the log's syncs.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0. An
+//! fsm's *placement* specifies the nodes on which it runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

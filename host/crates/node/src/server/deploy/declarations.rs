@@ -1,4 +1,6 @@
 //! The methods, topics and types that differ between two plugins, as text for plans.
+//!
+//! A *plan* is the report of a dry run of an upgrade or rollback.
 
 use std::collections::{BTreeMap, BTreeSet};
 

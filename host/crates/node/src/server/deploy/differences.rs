@@ -1,4 +1,7 @@
 //! Formats the differences in behaviour between two plugins, for plans.
+//!
+//! A *plan* is the report of a dry run of an upgrade or rollback. A *replay* applies logged commands with both plugins
+//! and compares the results.
 
 use coracle_client::{Differences, OtherAnswer, OtherValue, Replayed};
 use coracle_contract::{Message, printable};
@@ -58,7 +61,7 @@ pub(super) fn replayed(
     shown.deliveries = Some(found.deliveries).filter(|count| *count > 0);
     match ends.state {
         Ok(state) => shown.state = Some(values(&state)),
-        Err(why) => shown.no_state = Some(preview(why)),
+        Err(reason) => shown.no_state = Some(preview(reason)),
     }
     shown
 }
@@ -83,7 +86,8 @@ pub(super) fn losses(replay: &Replayed) -> Vec<String> {
         .into_iter()
         .filter_map(|(what, differences)| loss(what, differences.as_ref()?));
     let unknown = replay.no_state.iter();
-    let unknown = unknown.map(|why| format!("the state may differ, and cannot be compared: {why}"));
+    let unknown =
+        unknown.map(|reason| format!("the state may differ, and cannot be compared: {reason}"));
     lines.chain(unknown).collect()
 }
 

@@ -1,5 +1,7 @@
 //! Per-group locks that serialize changes. Concurrent changes would start from the same spec, so the second would undo
 //! the first.
+//!
+//! An fsm's *spec* is its plugin, configuration and limits.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -15,17 +17,17 @@ pub(crate) struct GroupLocks(std::sync::Mutex<BTreeMap<GroupId, Arc<Mutex<()>>>>
 
 impl GroupLocks {
     /// Acquires a group's lock. Fails with `busy` at the deadline.
-    pub(super) async fn turn(
+    pub(super) async fn acquire(
         &self,
         group: GroupId,
         deadline: Instant,
     ) -> Result<OwnedMutexGuard<()>, Failure> {
-        let turn = {
-            let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-            Arc::clone(turns.entry(group).or_default())
+        let lock = {
+            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            Arc::clone(locks.entry(group).or_default())
         };
-        let turn = timeout_at(deadline, turn.lock_owned()).await;
-        turn.map_err(|_| FailureKind::Busy.into())
+        let guard = timeout_at(deadline, lock.lock_owned()).await;
+        guard.map_err(|_| FailureKind::Busy.into())
     }
 }

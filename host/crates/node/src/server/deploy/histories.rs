@@ -1,4 +1,8 @@
 //! Reports an fsm's history, and the rollback options that the history rules out.
+//!
+//! The *history* lists an fsm's upgrades, restores and rollbacks. There are two rollback options (`Way`): *code* gives
+//! the current state to the old plugin, and *replay* reapplies the commands since the upgrade to the earlier state. An
+//! option is *open* if it is available, and *closed* otherwise.
 
 use std::sync::Arc;
 

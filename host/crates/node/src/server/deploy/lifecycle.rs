@@ -1,4 +1,7 @@
 //! Creates, shows and removes fsms.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0. An
+//! fsm's *placement* specifies the nodes on which it runs.
 
 mod losses;
 mod restore_targets;

@@ -1,8 +1,12 @@
 //! Begins and aborts upgrades and code rollbacks that convert tables while the old plugin serves.
 //!
 //! An operation is stored in the fsm's replicated state, so any leader can finish it. Every entry of an operation is
-//! proposed during the fsm's turn. A switch after an abort would convert all rows by itself, so the leader appends
+//! proposed under the group's lock. A switch after an abort would convert all rows by itself, so the leader appends
 //! a switch only if its log has no abort and no election since the operation was last seen pending.
+//!
+//! Here, an *operation* is a change of plugin that first converts tables in the background, in *steps* of one log entry
+//! each. The *switch* is the final entry, which activates the plugin. A *code rollback* returns to the old plugin but
+//! keeps the current state.
 
 pub(crate) mod backfill;
 pub(crate) mod intent;

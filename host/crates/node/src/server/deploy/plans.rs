@@ -1,4 +1,7 @@
 //! Predicts the effect of an upgrade, using a copy of the fsm's state on the node that received the request.
+//!
+//! The resulting report is a *plan*. A timer or the answer to a message is *stranded* if the new plugin lacks the
+//! method that should handle it.
 
 mod outline;
 
@@ -139,11 +142,11 @@ impl Plans {
                 "the new plugin declares no methods, but the fsm has {timers} timers"
             ));
         }
-        if let Some(why) = self
+        if let Some(cause) = self
             .stranded_answers((name, group), plugin, deadline)
             .await?
         {
-            plan.refusal.get_or_insert(format!("the plugin {why}"));
+            plan.refusal.get_or_insert(format!("the plugin {cause}"));
         }
         let contract = self.cluster.directory().contract_or(&runs.contract);
         let spec = MachineSpec {
@@ -151,8 +154,8 @@ impl Plans {
             contract,
             ..runs.clone()
         };
-        if let Some(why) = self.misread_duration(group, spec, deadline).await? {
-            plan.refusal.get_or_insert(why);
+        if let Some(cause) = self.misread_duration(group, spec, deadline).await? {
+            plan.refusal.get_or_insert(cause);
         }
         let rows = self
             .cluster
@@ -160,9 +163,9 @@ impl Plans {
             .get(group)
             .and_then(|status| Some(status.rows.as_ref()?.bytes()));
         if let Some(rows) = rows.filter(|bytes| *bytes > runs.limits.store_bytes) {
-            let most = runs.limits.store_bytes;
+            let max_bytes = runs.limits.store_bytes;
             plan.refusal.get_or_insert(format!(
-                "the tables use {rows} bytes, but `store_bytes` is {most}: raise \
+                "the tables use {rows} bytes, but `store_bytes` is {max_bytes}: raise \
                  the limit with `coracle fsm limits`"
             ));
         }
@@ -349,7 +352,7 @@ impl Plans {
         deadline: Instant,
     ) -> Result<BTreeMap<String, u64>, ApiError> {
         if self.timers(group) == 0 {
-            // A replica that has moved away meanwhile shows none either.
+            // A replica that has just moved to another node also shows no timers, so check that it is still here.
             return match self.cluster.workers.get(group) {
                 Some(_) => Ok(BTreeMap::new()),
                 None => Err(self.replicas.not_hosted(group).into()),

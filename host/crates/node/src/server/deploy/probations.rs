@@ -1,4 +1,6 @@
 //! Executes the driver's decisions about probations (automatic-rollback windows).
+//!
+//! A *probation* is a period after an upgrade in which too many failed calls trigger an automatic rollback.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Replays commands with another plugin on a copy of an fsm: recent ones for a plan, or all since an upgrade for a
 //! rollback.
+//!
+//! A *plan* is the report of a dry run of an upgrade or rollback. A *replay* applies logged commands with both plugins
+//! and compares the results.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -183,17 +186,18 @@ impl Replays {
             // Discard corrupt files, or every retry would start from the same one.
             self.detect_damage(group).await;
         }
-        done.unwrap_or_else(|why| Err(why.into())).map_err(|error| {
-            let code = match error.downcast_ref() {
-                Some(SoloError::Guest(_)) => Code::Conflict,
-                // Another node may have more memory or an intact file.
-                _ => Code::Unavailable,
-            };
-            Failure::not_applied(
-                code,
-                format!("the replay on {} has failed: {error}", self.cluster.node),
-            )
-        })
+        done.unwrap_or_else(|reason| Err(reason.into()))
+            .map_err(|error| {
+                let code = match error.downcast_ref() {
+                    Some(SoloError::Guest(_)) => Code::Conflict,
+                    // Another node may have more memory or an intact file.
+                    _ => Code::Unavailable,
+                };
+                Failure::not_applied(
+                    code,
+                    format!("the replay on {} has failed: {error}", self.cluster.node),
+                )
+            })
     }
 
     fn applied(&self, group: GroupId) -> Index {
@@ -298,7 +302,7 @@ impl Run<'_> {
             Ok(true)
         })?;
         read_log(self.log, self.group, range, |entry| {
-            (self.allowance)(0).map_err(|why| anyhow!(why))?;
+            (self.allowance)(0).map_err(|reason| anyhow!(reason))?;
             self.rerun.step(entry, skipped.contains(&entry.index))?;
             self.range.1 = entry.index;
             Ok(until.is_none_or(|deadline| Instant::now() < deadline))

@@ -1,4 +1,7 @@
 //! Releases the plugins and limits that an interrupted change has left reserved in the directory.
+//!
+//! Before an upgrade or a change of limits, the leader reserves the new plugin or quota in the cluster directory (the
+//! replicated metadata). If the leader then crashes, the reservation remains.
 
 use std::sync::{Arc, Weak};
 

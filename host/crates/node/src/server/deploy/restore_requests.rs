@@ -1,4 +1,7 @@
 //! Turns a client's request to restore fsms into a replicated operation.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -274,7 +277,8 @@ impl RestoreRequests {
                 .with_hint(format!("see `coracle fsm show {name}`")));
         }
         if let Some(committed) = halted.get(&group).filter(|_| !fresh) {
-            // Indexes are fencing tokens. As for any fsm created from a backup, they jump to the clock's microseconds.
+            // Clients use log indexes as fencing tokens, which must never repeat. The new log therefore starts at the
+            // current time in microseconds, as for any fsm created from a backup.
             let base = (self.cluster.time.now() / 1000).max(*committed);
             return Ok(RestoreTarget::Halted { group, base });
         }

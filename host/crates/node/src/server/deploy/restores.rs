@@ -2,6 +2,9 @@
 //!
 //! An image-only file can be loaded only by the plugin that wrote it. For any other plugin, the leader first converts
 //! it. The log then names a portable snapshot, so the other replicas need neither the old plugin nor this release.
+//!
+//! *Image-only* means that the file has just a plugin instance's memory, whereas a *portable* snapshot has the state as
+//! serialized by the plugin. Variables named `image` identify the uploaded file, of either kind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +51,7 @@ struct DistributedUpload {
     links: Option<LinkView>,
     /// The caller's deadline, extended for the size of the file.
     deadline: Instant,
-    turn: OwnedMutexGuard<()>,
+    group_guard: OwnedMutexGuard<()>,
     _held: ArtifactGuard,
 }
 
@@ -59,7 +62,7 @@ pub(crate) struct Restores {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     artifacts: Arc<ArtifactStore>,
-    turns: Arc<GroupLocks>,
+    locks: Arc<GroupLocks>,
     features: Arc<Features>,
     revisions: Arc<Revisions>,
 }
@@ -68,7 +71,7 @@ impl Restores {
     pub(crate) fn new(
         parts: &Components,
         features: &Arc<Features>,
-        turns: &Arc<GroupLocks>,
+        locks: &Arc<GroupLocks>,
         revisions: &Arc<Revisions>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -76,7 +79,7 @@ impl Restores {
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             artifacts: Arc::clone(&parts.artifacts),
-            turns: Arc::clone(turns),
+            locks: Arc::clone(locks),
             features: Arc::clone(features),
             revisions: Arc::clone(revisions),
         })
@@ -184,7 +187,7 @@ impl Restores {
         let name = directory.fsm_of(group).map_or("the fsm", |entry| entry.0);
         let restored = self
             .revisions
-            .change_in(upload.turn, group, name, upload.deadline, enter)
+            .change_in(upload.group_guard, group, name, upload.deadline, enter)
             .await;
         if restored.is_ok() {
             info!(%group, %image, after = point, "an fsm was restored from an upload");
@@ -217,7 +220,8 @@ impl Restores {
             .spec_of(group)
             .filter(|_| status.spec.is_none());
         if let Some(spec) = &spec {
-            // A leader that waited for the plugin at the entry would hand its group over.
+            // Stage the plugin first. A leader that had to wait for it while applying the entry would give up its
+            // leadership.
             self.artifacts
                 .stage_here(spec.plugin, &self.cluster.nodes.fsm_hosts())
                 .await?;
@@ -257,7 +261,7 @@ impl Restores {
         // A client uploads to whichever node it has reached, which may be a witness.
         let sources = self.cluster.nodes.serving();
         let file = artifacts.image_here(uploaded, &sources).await?;
-        // A peer that has forwarded the request does not say how long its client waits.
+        // A forwarded request does not carry its client's timeout, so extend the deadline according to the file's size.
         let deadline = deadline + time_for_bytes(file.bytes);
         // A replica of an earlier release would refuse the file, while the others take it.
         if artifacts.needs_store(uploaded).await? {
@@ -265,13 +269,13 @@ impl Restores {
                 .use_feature_soon(Feature::Store, deadline)
                 .await?;
         }
-        let (image, turn) = match SnapshotHeader::decode(&file.header) {
+        let (image, group_guard) = match SnapshotHeader::decode(&file.header) {
             Ok(header) if !header.has_state() => {
                 self.replicas.wait_as_leader(group, point, deadline).await?;
-                let (image, turn) = self
+                let (image, group_guard) = self
                     .ensure_loadable(group, uploaded, header, deadline)
                     .await?;
-                (image, Some(turn))
+                (image, Some(group_guard))
             }
             Ok(_) => (uploaded, None),
             // Convert a file from an earlier release. For any other bad header, the worker reports the error.
@@ -291,9 +295,9 @@ impl Restores {
                 .await?;
         }
         artifacts.image_everywhere(group, image, deadline).await?;
-        let turn = match turn {
-            Some(turn) => turn,
-            None => self.turns.turn(group, deadline).await?,
+        let group_guard = match group_guard {
+            Some(group_guard) => group_guard,
+            None => self.locks.acquire(group, deadline).await?,
         };
         let fills_indexes = self.may_lack_indexes(group, &file.header)
             && self.can_fill_indexes(group, deadline).await?;
@@ -309,7 +313,7 @@ impl Restores {
             fills_indexes,
             links,
             deadline,
-            turn,
+            group_guard,
             _held: held,
         })
     }
@@ -362,7 +366,7 @@ impl Restores {
         mut header: SnapshotHeader,
         deadline: Instant,
     ) -> Result<(Digest, OwnedMutexGuard<()>), Failure> {
-        let turn = self.turns.turn(group, deadline).await?;
+        let group_guard = self.locks.acquire(group, deadline).await?;
         let status = self
             .cluster
             .workers
@@ -372,7 +376,7 @@ impl Restores {
         let is_logical = status.spec.is_some() && status.mode == Mode::Logical;
         let is_foreign = |runs: &MachineSpec| runs.plugin != plugin || is_logical;
         let Some(runs) = self.revisions.spec_of(group).filter(is_foreign) else {
-            return Ok((image, turn));
+            return Ok((image, group_guard));
         };
         // The file's plugin may have been uploaded a moment ago.
         self.router.catch_up(deadline).await?;
@@ -394,12 +398,12 @@ impl Restores {
             group,
             tenant: directory.tenant_key(&tenant),
         };
-        let (converted, turn) = artifacts
+        let (converted, group_guard) = artifacts
             .converter
-            .convert(conversion, turn, deadline)
+            .convert(conversion, group_guard, deadline)
             .await?;
         info!(%group, %image, %plugin, %converted, "converted a memory image for use with another plugin");
-        Ok((converted, turn))
+        Ok((converted, group_guard))
     }
 }
 

@@ -1,4 +1,7 @@
 //! Executes the driver's decisions about the states retained for rollbacks.
+//!
+//! After an upgrade, replicas keep the previous state and the later log entries, up to `snapshot.rollback_ms` and
+//! `snapshot.rollback_bytes`. This module measures that data and deletes it when it expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

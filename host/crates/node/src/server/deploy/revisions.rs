@@ -1,4 +1,8 @@
 //! Proposes upgrades, restores and rollbacks at a group's leader, one at a time, and records them in the history.
+//!
+//! Each such change is a *revision*. It is recorded as pending before its entry is proposed, and *settled* once the
+//! outcome is known. Here, a *plan* is the cluster directory's record of the plugin that an fsm is about to use, which
+//! keeps nodes from deleting that plugin. An fsm's *spec* is its plugin, configuration and limits.
 
 use std::sync::Arc;
 
@@ -47,14 +51,14 @@ pub(crate) struct Revisions {
     artifacts: Arc<ArtifactStore>,
     settings: Arc<Settings>,
     features: Arc<Features>,
-    turns: Arc<GroupLocks>,
+    locks: Arc<GroupLocks>,
 }
 
 impl Revisions {
     pub(crate) fn new(
         parts: &Components,
         features: &Arc<Features>,
-        turns: &Arc<GroupLocks>,
+        locks: &Arc<GroupLocks>,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
@@ -64,7 +68,7 @@ impl Revisions {
             artifacts: Arc::clone(&parts.artifacts),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
-            turns: Arc::clone(turns),
+            locks: Arc::clone(locks),
         })
     }
 
@@ -95,14 +99,15 @@ impl Revisions {
     where
         F: Future<Output = Result<AppliedEntry, Failure>> + Send + 'static,
     {
-        let turn = self.turns.turn(group, deadline).await?;
-        self.change_in(turn, group, name, deadline, change).await
+        let group_guard = self.locks.acquire(group, deadline).await?;
+        self.change_in(group_guard, group, name, deadline, change)
+            .await
     }
 
     /// Runs a [`change`](Self::change) for a caller that already holds the group's lock.
     pub(super) async fn change_in<F>(
         &self,
-        turn: OwnedMutexGuard<()>,
+        group_guard: OwnedMutexGuard<()>,
         group: GroupId,
         name: &str,
         deadline: Instant,
@@ -118,7 +123,7 @@ impl Revisions {
         self.settle(group, deadline).await?;
         let change = change(current, seen, deadline.max(Instant::now() + CHANGE_TIMEOUT));
         let task = tokio::spawn(async move {
-            let _turn = turn;
+            let _group_guard = group_guard;
             change.await
         });
         match timeout_at(deadline, task).await {
@@ -154,7 +159,7 @@ impl Revisions {
         deadline: Instant,
     ) -> Result<(), Failure> {
         self.check_unlocked(group)?;
-        let _turn = self.turns.turn(group, deadline).await?;
+        let _group_guard = self.locks.acquire(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
         if self.cluster.workers.pending_migration(group).is_some() {
             let name = self.cluster.events.fsm_name(group).unwrap_or_default();
@@ -197,7 +202,7 @@ impl Revisions {
         group: GroupId,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let _turn = self.turns.turn(group, Instant::now()).await?;
+        let _group_guard = self.locks.acquire(group, Instant::now()).await?;
         let seen = self.replicas.confirm_lead(group, deadline).await?;
         let limits = self.spec_of(group).ok_or(FailureKind::NotHosted)?.limits;
         self.router
@@ -238,7 +243,7 @@ impl Revisions {
         plugin: Digest,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let _turn = self.turns.turn(group, deadline).await?;
+        let _group_guard = self.locks.acquire(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
         let runs = self.spec_of(group).ok_or(FailureKind::NotHosted)?.plugin;
         let pending = self.cluster.workers.pending_migration(group);
@@ -393,7 +398,7 @@ impl Revisions {
 
     /// Settles a revision that an earlier leader has left pending, unless a change is under way.
     pub(super) async fn settle_pending(&self, group: GroupId) -> Result<(), Failure> {
-        let _turn = self.turns.turn(group, Instant::now()).await?;
+        let _group_guard = self.locks.acquire(group, Instant::now()).await?;
         self.settle(group, Instant::now() + HISTORY_TIMEOUT).await
     }
 
@@ -412,7 +417,7 @@ impl Revisions {
         {
             return Ok(());
         }
-        let _turn = self.turns.turn(group, deadline).await?;
+        let _group_guard = self.locks.acquire(group, deadline).await?;
         self.settle(group, deadline).await
     }
 

@@ -1,5 +1,9 @@
 //! Rolls back an upgrade, by code or by replay. The node that received the request prepares one entry, and the leader
 //! proposes it. Nothing changes before that entry, so a crash at any step loses nothing.
+//!
+//! There are two rollback options (`Way`): *code* gives the current state to the old plugin, and *replay* reapplies the
+//! commands since the upgrade to the earlier state. A *probation* is a period after an upgrade in which too many failed
+//! calls trigger an automatic rollback.
 
 use std::collections::BTreeSet;
 use std::pin::pin;

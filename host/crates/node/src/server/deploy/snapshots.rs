@@ -108,19 +108,20 @@ impl Snapshots {
     async fn listed(&self, fsm: &str, deadline: Instant) -> Result<Vec<SnapshotInfo>, Failure> {
         let fsm = self.router.resolve(fsm, deadline).await?;
         let group = fsm.group;
-        // An empty list would keep the client from asking a node that has some.
+        // Fail if the fsm has no replica here. An empty list would keep the client from asking a node that has
+        // snapshots.
         if self.cluster.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
             return Err(self.replicas.not_hosted(group));
         }
         // Refuse only an outvoted replica. If a divergence is undecided, the operator may want a copy of each state.
-        if let Some(why) = self
+        if let Some(explanation) = self
             .cluster
             .workers
             .quarantine(group)
             .filter(|quarantine| quarantine.is_outvoted())
         {
             return Err(FailureKind::Ended {
-                cause: why.to_string(),
+                cause: explanation.to_string(),
             }
             .into());
         }

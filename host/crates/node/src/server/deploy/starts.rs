@@ -1,4 +1,6 @@
 //! Finds out whether new fsms have started, on whichever nodes they run.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Reports to the directory what fsms store beyond their routes and limits, so that it counts toward quotas.
+//!
+//! A *route* is a link's record in the cluster directory (the replicated metadata). A restored state can contain
+//! message queues that have no route.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Tests rollback options for history requests. All nodes ask the same node, which caches the results.
+//!
+//! A *trial* is a dry run of a rollback on a copy of the fsm. There are two rollback options (`Way`): *code* gives the
+//! current state to the old plugin, and *replay* reapplies the commands since the upgrade to the earlier state.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -40,7 +43,7 @@ pub(crate) struct Trials {
     plans: Arc<Plans>,
     rollbacks: Arc<Rollbacks>,
     /// Serializes the trials of a group, so that a concurrent request reuses the first result.
-    turns: GroupLocks,
+    locks: GroupLocks,
     cache: Mutex<trials::Trials>,
     started: Instant,
 }
@@ -59,7 +62,7 @@ impl Trials {
             histories: Arc::clone(histories),
             plans: Arc::clone(plans),
             rollbacks: Arc::clone(rollbacks),
-            turns: GroupLocks::default(),
+            locks: GroupLocks::default(),
             cache: Mutex::default(),
             started: Instant::now(),
         })
@@ -111,7 +114,9 @@ impl Trials {
                     open
                 }
                 Some(TrialResult::Sampled) => WayBack::untried(shown.way, SAMPLED.to_owned()),
-                Some(TrialResult::Closed(why)) if may_deploy => WayBack::new(shown.way, Some(why)),
+                Some(TrialResult::Closed(cause)) if may_deploy => {
+                    WayBack::new(shown.way, Some(cause))
+                }
                 Some(TrialResult::Closed(_)) => {
                     WayBack::new(shown.way, Some(REDACTED_REASON.to_owned()))
                 }
@@ -155,7 +160,7 @@ impl Trials {
             wait_ms,
         } = asked;
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()).min(TRIAL_TIME);
-        let _turn = self.turns.turn(group, deadline).await.ok()?;
+        let _group_guard = self.locks.acquire(group, deadline).await.ok()?;
         let name = self.cluster.directory().fsm_of(group)?.0.to_owned();
         self.plans.current(&name, deadline).await.ok()?;
         let applied = self.cluster.workers.get(group)?.applied;

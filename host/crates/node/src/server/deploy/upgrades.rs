@@ -1,5 +1,8 @@
 //! Changes the plugin or limits of a running fsm, at its leader. Both changes use the same log entry, which carries the
 //! complete new spec.
+//!
+//! An fsm's *spec* is its plugin, configuration and limits. A *probation* is a period after an upgrade in which too
+//! many failed calls trigger an automatic rollback.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -123,7 +126,7 @@ impl Upgrades {
             self.tracker
                 .wait((&name, group), change, upgraded.map(Done::reply), deadline);
         let AppliedEntry { index, unsaved } = switched.await?;
-        let unsaved = unsaved.map(|why| why.to_string());
+        let unsaved = unsaved.map(|reason| reason.to_string());
         self.replicas.follow(group, index, deadline).await;
         Ok(Checked::new(
             Upgraded { index, unsaved },
@@ -148,19 +151,19 @@ impl Upgrades {
         deadline: Instant,
     ) -> Result<Probation, Failure> {
         let (percent, duration_ms) = (terms.percent, terms.duration_ms);
-        let most = self.settings.file.snapshot.rollback_ms;
-        if percent >= 100 || !(1..=most).contains(&duration_ms) {
+        let max_ms = self.settings.file.snapshot.rollback_ms;
+        if percent >= 100 || !(1..=max_ms).contains(&duration_ms) {
             let message = format!(
                 "invalid probation of {percent}% for {duration_ms} ms: the share of calls that may fail before an \
-                 automatic rollback must be 0 to 99%, and the duration must be 1 to {most} ms (the maximum is set \
+                 automatic rollback must be 0 to 99%, and the duration must be 1 to {max_ms} ms (the maximum is set \
                  by `snapshot.rollback_ms`)"
             );
             return Err(Failure::not_applied(Code::BadRequest, message));
         }
         let tried = self.plans.dry_run(&upgrade.name, upgrade.plugin, deadline);
-        if let Some(why) = tried.await?.rollback_error {
+        if let Some(reason) = tried.await?.rollback_error {
             let message = format!(
-                "cannot upgrade with a probation, because the rollback fails its dry run: {why}; nothing was \
+                "cannot upgrade with a probation, because the rollback fails its dry run: {reason}; nothing was \
                  changed"
             );
             return Err(Failure::not_applied(Code::Conflict, message));

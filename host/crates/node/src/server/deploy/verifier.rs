@@ -1,5 +1,8 @@
 //! Verifies a state before an export or upgrade. The check runs on the node that received the request, so it does not
 //! depend on the leader's release.
+//!
+//! A check performs a *round trip*: the plugin serializes the state, a new instance restores it, and the results are
+//! compared. Exports and upgrades depend on the same steps.
 
 use std::sync::Arc;
 

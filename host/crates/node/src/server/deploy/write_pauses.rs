@@ -1,4 +1,7 @@
 //! Keeps the writes of an fsm paused at its leader while a rollback by replay finishes.
+//!
+//! A rollback *by replay* starts from the state before the upgrade, and reapplies the later commands with the old
+//! plugin.
 
 use std::sync::Arc;
 

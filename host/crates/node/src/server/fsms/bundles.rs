@@ -1,4 +1,7 @@
 //! Writes the bundle (diagnostic dump) of a diverged replica: its inputs and outcome chain, for `coracle replay`.
+//!
+//! Each replica keeps an *outcome chain*, a running hash of its commands' results. Replicas have *diverged* if their
+//! hashes (*heads*) differ at the same log index.
 
 use std::fs;
 use std::io::Write as _;

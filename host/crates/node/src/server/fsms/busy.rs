@@ -1,4 +1,6 @@
 //! Distinguishes new entries, which are charged to the tenant, from those applied during replay or catch-up.
+//!
+//! A *worker* applies one group's committed log entries to its state machine. A *turn* is one batch of that work.
 
 use std::time::{Duration, Instant};
 

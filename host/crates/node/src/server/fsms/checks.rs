@@ -1,5 +1,8 @@
 //! Checks on dedicated threads that states survive a snapshot round trip: before exports and upgrades, and
 //! periodically.
+//!
+//! A check performs a *round trip*: the plugin serializes the state, a new instance restores it, and the results are
+//! compared. Exports and upgrades depend on the same steps.
 
 mod measure;
 

@@ -1,4 +1,7 @@
 //! Tracks the resources that a state needed in its last round trip, and whether it may have approached a limit since.
+//!
+//! A check performs a *round trip*: the plugin serializes the state, a new instance restores it, and the results are
+//! compared. Exports and upgrades depend on the same steps.
 
 use std::time::Duration;
 

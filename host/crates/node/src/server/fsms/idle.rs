@@ -1,4 +1,7 @@
 //! Releases the resources of idle fsms.
+//!
+//! A periodic *sweep* drops unused query instances, and puts idle fsms to *sleep*: their memory is released, and
+//! reloaded on demand from an *image* (a memory snapshot).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -3,6 +3,8 @@
 //! A low priority is not enough: a command passes through several threads, and each may have to wait for a saver's time
 //! slice to end. Linux's idle scheduling policy avoids that, but a thread cannot leave it again, and a busy guest could
 //! starve the thread while it holds a lock.
+//!
+//! A *saver* writes an *image* (a copy of a plugin instance's memory) to a snapshot file in the background.
 
 use std::time::{Duration, Instant};
 

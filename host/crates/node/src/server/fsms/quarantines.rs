@@ -1,4 +1,7 @@
 //! Persists quarantines across restarts.
+//!
+//! A replica is *quarantined* when its results differ from those of the other replicas. It serves no requests until it
+//! is repaired or cleared.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,8 @@
 //! Runs the driver's readers as pool actors. An fsm has one reader per *lane*, and uses further lanes only under load,
 //! because each lane's query instance must apply every command.
+//!
+//! A *reader* answers queries on its own instance of the plugin, the *query instance*, which repeats the fsm's commands
+//! to stay current. Lanes let several queries run in parallel.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

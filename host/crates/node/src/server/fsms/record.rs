@@ -1,4 +1,7 @@
 //! Records the results of an fsm's state checks, and schedules the next check.
+//!
+//! A check performs a *round trip*: the plugin serializes the state, a new instance restores it, and the results are
+//! compared. Exports and upgrades depend on the same steps.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
 //! Runs the driver's savers as actors on a pool of lowest-priority threads.
+//!
+//! A *saver* writes an *image* (a copy of a plugin instance's memory) to a snapshot file in the background.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

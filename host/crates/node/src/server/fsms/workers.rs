@@ -1,4 +1,8 @@
 //! The driver's workers as actors of the pools.
+//!
+//! A *worker* applies one group's committed log entries to its state machine. A *turn* is one batch of that work. A
+//! replica whose results differ from the others' is *quarantined*: it stops serving, and writes a diagnostic dump
+//! called a *bundle*.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -163,7 +167,8 @@ impl WorkerActor {
         let kept = match (was, is) {
             _ if was == is => return,
             (_, Some(is)) => reports.quarantines.store(group, &is),
-            // The floor may not name the new snapshot yet. Once it does, the file has no effect.
+            // Keep the quarantine file, because the log may not refer to the new snapshot yet. Once the log does, the
+            // file has no effect.
             (Some(was), None) if now.snapshot_index > was.through => Ok(()),
             _ => reports.quarantines.forget(group),
         };
@@ -254,7 +259,9 @@ impl WorkerActor {
                     Progress::Halted(reason) => {
                         error!(%group, reason, "an fsm is halted on this node");
                     }
-                    Progress::Quarantined(why) => error!(%group, "an fsm is quarantined: {why}"),
+                    Progress::Quarantined(cause) => {
+                        error!(%group, "an fsm is quarantined: {cause}")
+                    }
                     Progress::CheckpointFailed { tail } => {
                         warn!(%group, tail, "cannot take a snapshot of an fsm: `coracle snapshot take` shows the \
                              reason");

@@ -1,6 +1,8 @@
 //! Decides from the reports of all nodes whether a group accepts commands.
 //!
 //! Health, status, the fsm listings, the metrics and the console all use this computation, so they cannot disagree.
+//!
+//! A *survey* is the set of health reports from all nodes that respond.
 
 use std::collections::BTreeMap;
 

@@ -61,8 +61,8 @@ fn verification_findings(
     age: u64,
 ) -> impl Iterator<Item = Finding> {
     let found = verification.found;
-    let most = verification.interval(backups).saturating_mul(2);
-    let overdue = (age > most.saturating_add(GRACE_SECONDS)).then(|| {
+    let max_age = verification.interval(backups).saturating_mul(2);
+    let overdue = (age > max_age.saturating_add(GRACE_SECONDS)).then(|| {
         let age = humantime::format_duration(Duration::from_secs(age));
         Finding::new(
             Condition::Degraded,
@@ -99,9 +99,9 @@ fn verification_findings(
 
 fn run_finding(backups: &Backups, now: u64) -> Option<Finding> {
     let age = backups.age(now);
-    let most = backups.schedule.every_seconds.saturating_mul(2);
+    let max_age = backups.schedule.every_seconds.saturating_mul(2);
     let problem = match backups.failures {
-        0 if age <= most.saturating_add(GRACE_SECONDS) => return None,
+        0 if age <= max_age.saturating_add(GRACE_SECONDS) => return None,
         0 => "the scheduled backup is overdue".to_owned(),
         1 => "the last scheduled backup has failed".to_owned(),
         failures => format!("the last {failures} scheduled backups have failed"),

@@ -1,4 +1,8 @@
 //! Health findings for stalled links.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *held* link is paused until an operator
+//! resumes it, because one side may have reverted to an earlier state. A *dormant answer* is a delivery result that is
+//! kept because the sender's callback failed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

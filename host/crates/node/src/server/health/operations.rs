@@ -1,4 +1,7 @@
 //! Health findings for operations in progress.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 use coracle_client::{Condition, Finding, Health};
 use coracle_driver::directory::DirectoryState;

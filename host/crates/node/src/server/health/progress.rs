@@ -1,6 +1,9 @@
 //! Detects commands, timers and moves that make no progress on this node, and work that was dropped.
 //!
 //! Stuck work causes no events, so a task samples the groups that this node leads. Sampling wakes no idle group.
+//!
+//! A *move* relocates a replica to another node. *Dropped* work is a timer or message that was given up without
+//! notifying the fsm.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, PoisonError};

@@ -100,8 +100,8 @@ impl Scraper {
         let transport = &self.peers.transport;
         let peers = self.cluster.nodes.serving().into_iter();
         let peers = peers.filter(|node| *node != self.node);
-        let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
-        let named = first_fsms(&directory, most);
+        let max_count = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
+        let named = first_fsms(&directory, max_count);
         let led = named
             .iter()
             .filter(|(_, group)| self.cluster.leaders.is_local(*group));
@@ -121,7 +121,7 @@ impl Scraper {
             groups,
             named,
             tenants: self.cluster.usage.with(|shares, _, _| {
-                let first = shares.totals().take(most);
+                let first = shares.totals().take(max_count);
                 first
                     .map(|(tenant, totals)| (tenant.to_owned(), totals))
                     .collect()
@@ -211,8 +211,8 @@ impl Scraper {
     }
 }
 
-/// Selects up to `most` fsms in name order, round-robin across tenants so that no tenant crowds out another.
-fn first_fsms(directory: &DirectoryState, most: usize) -> Vec<(String, GroupId)> {
+/// Selects up to `max_count` fsms in name order, round-robin across tenants so that no tenant crowds out another.
+fn first_fsms(directory: &DirectoryState, max_count: usize) -> Vec<(String, GroupId)> {
     let mut before: BTreeMap<&str, usize> = BTreeMap::new();
     let fsms = directory.fsms.iter().map(|(name, fsm)| {
         let before = before.entry(tenant_of(name)).or_default();
@@ -221,7 +221,7 @@ fn first_fsms(directory: &DirectoryState, most: usize) -> Vec<(String, GroupId)>
     });
     let mut fsms: Vec<_> = fsms.collect();
     fsms.sort_unstable();
-    let first = fsms.into_iter().take(most);
+    let first = fsms.into_iter().take(max_count);
     first
         .map(|(_, name, group)| (name.to_owned(), group))
         .collect()

@@ -1,5 +1,7 @@
 //! Decides whether a stuck replica is a local fault, which is the case only if the fsm runs on another node. An fsm
 //! that is stuck everywhere must not make all nodes unready for the clients of other fsms.
+//!
+//! A *survey* is the set of health reports from all nodes that respond.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Derives the cluster's health from the nodes' reports: availability, fault tolerance and remedies.
+//!
+//! A *survey* is the set of health reports from all nodes that respond. A *finding* is a problem with its remedy. A
+//! timer is *dormant* if its method failed and it waits for a fix.
 
 use std::collections::BTreeMap;
 

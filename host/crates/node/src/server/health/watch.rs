@@ -1,5 +1,7 @@
 //! Polls leaders for their read index, for [`lag`](crate::server::cluster::lag). Only groups with activity are polled,
 //! because a request wakes a quiescent group.
+//!
+//! A group is *quiescent* if it is idle and has stopped sending heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The grace periods for stuck work, and the findings about work that is stuck or was dropped.
+//!
+//! A *move* relocates a replica to another node. *Dropped* work is a timer or message that was given up without
+//! notifying the fsm.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

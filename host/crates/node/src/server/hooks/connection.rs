@@ -88,7 +88,7 @@ impl Connector {
         addresses: &[SocketAddr],
     ) -> Result<(SocketAddr, Box<dyn Stream>), DeliveryError> {
         let (mut dials, mut first_error) = ([0; 2], None);
-        // A shared counter could synchronize with the attempts of other hooks.
+        // Choose randomly. With a shared round-robin counter, one webhook could get the same address on every attempt.
         let mut random = [0];
         let start = fill_random(&mut random).map_or(0, |()| usize::from(random[0]));
         let (before, rest) = addresses.split_at(start % addresses.len().max(1));
@@ -142,7 +142,10 @@ fn tls_config(network: &dyn Network) -> Result<Arc<ClientConfig>, DeliveryError>
     if roots.is_empty() {
         return Err(DeliveryError::NoRoots(file));
     }
-    #[expect(deprecated, reason = "ring is used for TLS because the alternative, aws-lc-rs, needs a large C build")]
+    #[expect(
+        deprecated,
+        reason = "ring is used for TLS because the alternative, aws-lc-rs, needs a large C build"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -1,4 +1,8 @@
 //! Errors from changing a link, and their remedies.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). A *held* link is paused until an operator resumes it, because one side may have
+//! reverted to an earlier state.
 
 use coracle_client::{Code, Outcome, exact_code};
 use coracle_driver::directory::tenant_of;

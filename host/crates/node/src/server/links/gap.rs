@@ -1,4 +1,8 @@
 //! Detects that a new link replaces a removed link, one end of which was restored.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. The link's *ends* are its state inside the
+//! sending and the receiving fsm. A *gap* is the risk that the restored end has forgotten messages which the other end
+//! remembers.
 
 use coracle_driver::directory::{DirectoryState, LinkTarget, NewLink};
 use coracle_driver::links::Resumption;

@@ -1,4 +1,9 @@
 //! Creates a link, or starts a new generation of it. All validation happens before the write.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). The link's *ends* are its state inside the sending and the receiving fsm. A
+//! link's *generation* increases when the link is recreated or resumed. A *held* link is paused until an operator
+//! resumes it, because one side may have reverted to an earlier state.
 
 use std::str::FromStr;
 use std::time::Duration;

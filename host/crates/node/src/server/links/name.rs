@@ -1,4 +1,6 @@
 //! The user-facing name of a link.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver.
 
 use std::fmt;
 

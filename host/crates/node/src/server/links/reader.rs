@@ -1,4 +1,7 @@
 //! Reads links from the leaders of their ends, and closes those that are empty.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). The link's *ends* are its state inside the sending and the receiving fsm.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Estimates the messages that resuming a held link may lose or duplicate.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *held* link is paused until an operator
+//! resumes it, because one side may have reverted to an earlier state. A message is *settled* once its sender has
+//! recorded the delivery result.
 
 use std::fmt;
 
@@ -60,15 +64,15 @@ impl fmt::Display for ResumeRisk {
             Self::Counted {
                 doubled,
                 lost,
-                forgotten: (fewest, most),
+                forgotten: (minimum, maximum),
             } => {
                 write!(
                     f,
-                    "{} may be duplicated, the receiver has lost {lost}, and it has applied {fewest}",
+                    "{} may be duplicated, the receiver has lost {lost}, and it has applied {minimum}",
                     messages(doubled)
                 )?;
-                if most > fewest {
-                    write!(f, " to {most}")?;
+                if maximum > minimum {
+                    write!(f, " to {maximum}")?;
                 }
                 f.write_str(" that the sender has no record of")
             }

@@ -1,4 +1,6 @@
 //! Membership changes requested by an operator.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Plans and begins the recovery of one fsm on behalf of an operator. The reconciler of the source carries it out.
+//!
+//! A *recovery* restarts an fsm that has lost its majority from the best remaining replica, the *source*.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The members as this node sees them.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Reports the status of zones, and rejects membership changes that violate `raft.commit_zones`.
+//!
+//! A *zone* is a set of nodes that may fail together. With `raft.commit_zones`, an entry commits only once voters in
+//! that many zones have stored it.
 
 use std::collections::BTreeSet;
 

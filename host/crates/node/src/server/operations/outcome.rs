@@ -1,4 +1,7 @@
 //! Reads the record of an operation for clients.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 use coracle_client::OperationInfo;
 use coracle_driver::operations::{

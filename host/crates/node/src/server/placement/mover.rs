@@ -1,4 +1,7 @@
 //! Polls the driver's [`Placer`] while this node leads group 0.
+//!
+//! The *placer* decides which replicas to move between nodes, from a *survey* of the nodes' load reports. The *cluster
+//! directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

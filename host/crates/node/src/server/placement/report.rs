@@ -1,4 +1,7 @@
 //! What this node tells the leader of group 0 about its load, its capacity and its moves.
+//!
+//! That leader uses the reports to decide *moves*: relocations of replicas between nodes. The *cluster directory* is
+//! the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,7 @@
 //! Executes the reconciler's actions.
+//!
+//! The *reconciler* compares this node's replicas with the desired state in the cluster directory (the replicated
+//! metadata), and decides what to start, change or remove.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +38,7 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, request};
 use crate::server::security::certificates::Certificates;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::wishes";
 
 /// The timeout for a step that requires consensus.

@@ -14,7 +14,7 @@ use crate::config::{Config, Peer};
 use crate::server::peers::Peers;
 use crate::server::state_file::{self, StateFileError};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::address_book";
 
 /// The address book's file name in the data directory.

@@ -1,4 +1,7 @@
 //! Verifies the checksums of a leader's stored state before it deletes one of the last other copies.
+//!
+//! A *checkpoint* is a log entry at which every replica writes a snapshot. A snapshot *links* table files: it has hard
+//! links to them instead of copies.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

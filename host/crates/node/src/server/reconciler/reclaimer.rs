@@ -1,6 +1,9 @@
 //! Replaces the snapshots that still link the table files of deleted rows.
 //!
 //! Each replica compacts at its own pace, so a follower asks its leader for the checkpoints that it needs.
+//!
+//! A *checkpoint* is a log entry at which every replica writes a snapshot. A snapshot *links* table files: it has hard
+//! links to them instead of copies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use crate::server::components::Components;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::fsms::Fsms;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::reclaimer";
 
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -1,4 +1,6 @@
 //! Delays the removal of a replica that has the last reachable copy of an fsm's rollback data.
+//!
+//! *Rollback data* is the state from before an upgrade and the log entries since then.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +21,7 @@ use crate::server::placement::report::need_of;
 use crate::server::placement::rollback_data::{has_rollback_data, movable_upgrade};
 use crate::server::rpc::Failure;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::rollback_guard";
 
 /// How long a removal waits for a copy that receives nothing, besides the time to verify the state.

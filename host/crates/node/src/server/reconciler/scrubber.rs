@@ -1,6 +1,9 @@
 //! Periodically reads every snapshot on this node, including the table files that it links.
 //!
 //! Checkpoints reuse old files without reading them. Damage must be found while another replica still has a good copy.
+//!
+//! A *checkpoint* is a log entry at which every replica writes a snapshot. A snapshot *links* table files: it has hard
+//! links to them instead of copies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +21,7 @@ use crate::server::components::Components;
 use crate::server::consensus::Inbox;
 use crate::server::deploy::checkpoints::Checkpoints;
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::scrubber";
 
 /// The maximum delay before the first pass, so that a node that restarts often is still scrubbed.

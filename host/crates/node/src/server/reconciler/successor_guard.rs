@@ -24,7 +24,7 @@ use crate::server::peers::Peers;
 use crate::server::placement::mover::request_report;
 use crate::server::rpc::{Failure, request};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::successor_guard";
 
 /// A successor has caught up if it reaches the leader's applied index within this time.
@@ -36,7 +36,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a move waits for a successor that applies nothing and reports no fault.
 ///
-/// A move without progress is cancelled after two minutes, so a longer wait would make a slow start fail on every node.
+/// A move without progress is cancelled after two minutes, and retried on another node. This timeout must be shorter,
+/// or an fsm that is slow to start could never move anywhere.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a move waits in total. Under full load, a slower node never catches up.
@@ -85,7 +86,8 @@ impl SuccessorGuard {
         let Some(own) = self.cluster.workers.get(group) else {
             return Ok(());
         };
-        // A replica that is not running may be unable to supply the file or a snapshot.
+        // Do not wait if the local replica is not running: it may be unable to supply the file or a snapshot, so the
+        // learner might never catch up.
         if own.state != WorkerState::Running
             || node == self.cluster.node
             || self.is_older_release(node)
@@ -102,13 +104,15 @@ impl SuccessorGuard {
         if let Some((&index, _)) = last
             && self.poll_applied(group, node, index).await < index
         {
-            let message = format!("{node} cannot become a voter until it has applied entry {index}");
+            let message =
+                format!("{node} cannot become a voter until it has applied entry {index}");
             return Err(Failure::not_applied(Code::Unavailable, message));
         }
         Ok(())
     }
 
-    /// Fails while the replica on `node` is not ready to take a vote or the leadership from a working replica.
+    /// Fails while the replica on `node` is not ready to take a vote or the leadership from a working replica. Only
+    /// routine moves wait. A move that repairs the group proceeds at once.
     pub(super) async fn check(&self, group: GroupId, node: NodeId) -> Result<(), Failure> {
         let directory = self.cluster.directory();
         let (Some((name, fsm)), Some(own)) =
@@ -117,11 +121,11 @@ impl SuccessorGuard {
             return Ok(());
         };
         let (voters, wanted) = (fsm.present().voters, directory.wanted(fsm).voters);
-        let is_planned = !voters.is_subset(&wanted)
+        let is_routine_move = !voters.is_subset(&wanted)
             && own.state == WorkerState::Running
             && self.eligibility.reasons().is_empty()
             && voters.iter().all(|voter| self.peers.reaches(*voter));
-        if !is_planned || self.is_older_release(node) {
+        if !is_routine_move || self.is_older_release(node) {
             return Ok(());
         }
         let applied = self.poll_applied(group, node, own.applied).await;
@@ -153,6 +157,8 @@ impl SuccessorGuard {
     }
 
     /// Returns a node's applied index once it reaches `goal`, or after [`MAX_LAG`]. No answer counts as 0.
+    ///
+    /// This reuses `Testify`, the request with which replicas are compared, because its reply has the applied index.
     async fn poll_applied(&self, group: GroupId, node: NodeId, goal: Index) -> Index {
         let deadline = Instant::now() + MAX_LAG;
         loop {
@@ -164,7 +170,7 @@ impl SuccessorGuard {
                 .request(node, question, Instant::now() + REQUEST_TIMEOUT)
                 .await
                 .unwrap_or_default();
-            let applied = answer.first().map_or(0, |(_, testimony)| testimony.applied);
+            let applied = answer.first().map_or(0, |(_, reply)| reply.applied);
             if applied >= goal || Instant::now() >= deadline {
                 return applied;
             }

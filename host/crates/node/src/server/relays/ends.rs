@@ -1,4 +1,8 @@
 //! Summaries of an fsm's link ends, without the messages. They are sent as JSON so that fields can be added.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. The link's *ends* are its state inside the
+//! sending and the receiving fsm. A link's *generation* increases when the link is recreated or resumed. A *dormant
+//! answer* is a delivery result that is kept because the sender's callback failed.
 
 use std::collections::BTreeMap;
 

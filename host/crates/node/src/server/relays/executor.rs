@@ -1,4 +1,8 @@
 //! Performs the actions of outbox relays, within the shares of their tenants.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). An *outbox relay* runs on an fsm's leader and delivers the messages that the
+//! fsm has queued.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +32,7 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::{AppliedEntry, from_answer};
 use crate::server::rpc::{Failure, FailureKind, request};
 
-/// The released name of this module in the log. Operators' filters depend on it.
+/// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::couriers::carrier";
 
 /// The timeout for applying an entry or link request. It is short because duplicates are harmless and a pause must wait
@@ -238,9 +242,9 @@ impl RelayExecutor {
         self.check_running(group)?;
         let _permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
             // Truncating is safe, because the outbox relay resends unanswered messages.
-            let most = self.batch_limit(group);
-            commands.truncate(most);
-            header.span.digests.truncate(most);
+            let max_commands = self.batch_limit(group);
+            commands.truncate(max_commands);
+            header.span.digests.truncate(max_commands);
             let work = Work {
                 group,
                 count: commands.len(),

@@ -1,4 +1,7 @@
 //! Combines an fsm's routes and link ends into the API's link listing.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). The link's *ends* are its state inside the sending and the receiving fsm.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! The pauses of one outbox relay, which may overlap.
+//!
+//! An *outbox relay* runs on an fsm's leader and delivers the messages that the fsm has queued. Backups and rollbacks
+//! pause it, so that no message is delivered while they read the states.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

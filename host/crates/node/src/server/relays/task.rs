@@ -1,4 +1,8 @@
 //! The task that polls the outbox relay of one fsm in one term.
+//!
+//! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
+//! directory (the replicated metadata). An *outbox relay* runs on an fsm's leader and delivers the messages that the
+//! fsm has queued.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

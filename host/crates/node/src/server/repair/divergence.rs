@@ -1,4 +1,8 @@
 //! Compares the replicas' outcome chains for the fsms that this node leads, and distributes the verdicts.
+//!
+//! Each replica keeps an *outcome chain*, a running hash of its commands' results. Replicas have *diverged* if their
+//! hashes (*heads*) differ at the same log index. A *verdict* tells a replica whether it may continue or must stop
+//! serving.
 
 mod rounds;
 mod snapshots;

@@ -1,4 +1,7 @@
 //! Skips a log entry at which an fsm is stalled. Runs on the group's leader.
+//!
+//! An operator can skip an entry that no replica can apply (`coracle fsm skip`). A *hold* keeps a replica stopped
+//! before that entry until the leader has decided, so that no replica applies an entry that the others skip.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Converts between the failures of requests and the replicated reasons for which operations abort.
+//!
+//! An *operation* is a restore or removal that must take effect atomically in several fsms, its *members*. The
+//! cluster's replicated metadata records it, and it either commits or aborts, as in a two-phase commit.
 
 use coracle_client::Code;
 use coracle_contract::Explanation;

@@ -39,9 +39,9 @@ pub(crate) enum Bulk {
         /// Digest in its trailer.
         digest: Digest,
     },
-    /// The snapshot of an upgrade. Only to nodes that name the feature `progress`.
+    /// The snapshot taken at an upgrade. Request it only from nodes that advertise the feature `progress`.
     RollbackState { group: u64, upgrade: u64 },
-    /// A recording of some entries since that upgrade. Only to nodes that name the feature `progress`.
+    /// Some log entries since that upgrade. Request them only from nodes that advertise the feature `progress`.
     RollbackEntries {
         group: u64,
         upgrade: u64,

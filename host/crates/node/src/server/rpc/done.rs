@@ -1,5 +1,7 @@
 //! Types that track whether a change was, or may have been, applied. They prevent a later failure from being reported
 //! as *not applied*.
+//!
+//! A change is *in doubt* if it is unknown whether it was applied, as after a timeout.
 
 use coracle_client::{Code, Outcome};
 

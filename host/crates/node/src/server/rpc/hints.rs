@@ -41,7 +41,7 @@ pub(crate) struct Hints {
 impl Hints {
     /// Returns the hint for a call that exceeded a limit.
     pub(crate) fn for_hit(&self, fsm: &str, hit: &HitLimit) -> String {
-        let (name, most) = (hit.name.as_str(), self.ceiling(&hit.name));
+        let (name, maximum) = (hit.name.as_str(), self.ceiling(&hit.name));
         match (name, hit.needed) {
             // For most other limits, `needed` is only what the call had requested so far.
             ("command_bytes" | "timer_bytes", Some(needed)) => {
@@ -52,16 +52,16 @@ impl Hints {
             ("store_bytes", Some(needed)) => {
                 self.for_needs(fsm, [(name, needed.max(MAX_VALUE_BYTES as u64), hit.value)])
             }
-            _ if hit.value >= most => self.at_ceiling(name),
+            _ if hit.value >= maximum => self.at_ceiling(name),
             ("group_reply_bytes", _) => {
                 let reply = self.ceilings.reply_bytes;
-                let output = most.min(reply.saturating_mul(REPLIES_PER_OUTPUT));
+                let output = maximum.min(reply.saturating_mul(REPLIES_PER_OUTPUT));
                 match hit.value < output {
                     true => maximum_hint(fsm, &[(name, output), ("reply_bytes", reply)]),
                     false => self.at_ceiling("reply_bytes"),
                 }
             }
-            _ => maximum_hint(fsm, &[(name, most)]),
+            _ => maximum_hint(fsm, &[(name, maximum)]),
         }
     }
 
@@ -73,10 +73,10 @@ impl Hints {
     ) -> String {
         let (mut raised, mut hints) = (Vec::new(), Vec::new());
         for (name, needed, value) in needs {
-            let most = self.ceiling(name);
-            match needed > most || value >= most {
+            let maximum = self.ceiling(name);
+            match needed > maximum || value >= maximum {
                 true => hints.push(self.at_ceiling(name)),
-                false => raised.push((name, rounded(needed.saturating_mul(2)).min(most))),
+                false => raised.push((name, rounded(needed.saturating_mul(2)).min(maximum))),
             }
         }
         if !raised.is_empty() {
@@ -96,14 +96,15 @@ impl Hints {
     }
 
     fn at_ceiling(&self, name: &str) -> String {
-        let (most, highest, name) = (self.ceiling(name), highest(name), Limits::public_name(name));
-        match most < highest {
+        let (maximum, highest, name) =
+            (self.ceiling(name), highest(name), Limits::public_name(name));
+        match maximum < highest {
             true => format!(
-                "this cluster allows no `{name}` above {most}: reduce the plugin's usage, or raise \
+                "this cluster allows no `{name}` above {maximum}: reduce the plugin's usage, or raise \
                  `ceilings.{name}` in the nodes' configuration, up to {highest}"
             ),
             false => {
-                format!("no cluster allows a `{name}` above {most}: reduce the plugin's usage")
+                format!("no cluster allows a `{name}` above {maximum}: reduce the plugin's usage")
             }
         }
     }

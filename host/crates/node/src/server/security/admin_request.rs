@@ -118,8 +118,8 @@ impl AdminRequests {
             );
             // Another request may have taken its place.
             if asked(data) == Some(token) {
-                let written = refusal.map_or(Ok(()), |why| {
-                    replace(&data.join(REFUSAL), &why, PUBLIC_FILE)
+                let written = refusal.map_or(Ok(()), |reason| {
+                    replace(&data.join(REFUSAL), &reason, PUBLIC_FILE)
                 });
                 if let Err(error) = written.and_then(|()| fs::remove_file(request(data, &token))) {
                     // Stop, because the leftover file would recreate the token after a revocation.

@@ -220,21 +220,21 @@ fn append(folder: &Path, deeds: &[(Option<String>, Deed)]) -> io::Result<()> {
 
 /// Adds lines to the file of a tenant, or of the cluster.
 fn add(folder: &Path, tenant: Option<&str>, text: &[u8]) -> io::Result<()> {
-    let (path, most) = match tenant {
+    let (path, max_bytes) = match tenant {
         None => (folder.join(FILE), MAX_BYTES),
         Some(tenant) => {
             let folder = folder.join(TENANTS_DIR);
             let mut private = DirBuilder::new();
             private.recursive(true).mode(0o700).create(&folder)?;
-            let most = match tenant {
+            let max_bytes = match tenant {
                 DEFAULT_TENANT => MAX_BYTES,
                 _ => MAX_TENANT_BYTES,
             };
-            (folder.join(format!("{tenant}.jsonl")), most)
+            (folder.join(format!("{tenant}.jsonl")), max_bytes)
         }
     };
     let mut file = open(&path)?;
-    if file.metadata()?.len() + text.len() as u64 > most {
+    if file.metadata()?.len() + text.len() as u64 > max_bytes {
         rename(&path, path.with_extension(ROTATED_EXTENSION))?;
         file = open(&path)?;
     }

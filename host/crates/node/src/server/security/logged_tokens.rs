@@ -2,6 +2,8 @@
 //!
 //! A node that starts without a majority cannot tell which entries are committed, so its directory can be much older
 //! than before the restart. Refusing a token because of an uncommitted entry is safe; accepting a token is not.
+//!
+//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -258,18 +258,18 @@ fn hosts_to_api(hosts: &BTreeSet<HookHost>) -> HookHosts {
 fn quotas_to_api(quotas: &Quotas) -> BTreeMap<String, u64> {
     let words = quotas.iter();
     words
-        .map(|(quota, most)| (quota.word().to_owned(), *most))
+        .map(|(quota, quota_limit)| (quota.word().to_owned(), *quota_limit))
         .collect()
 }
 
 fn read(words: &BTreeMap<String, u64>) -> Result<Quotas, ApiError> {
-    let quotas = words.iter().map(|(word, most)| {
+    let quotas = words.iter().map(|(word, quota_limit)| {
         let quota = Quota::from_word(word).ok_or_else(|| {
             let names = Vec::from_iter(Quota::all().map(Quota::word)).join(", ");
             let detail = format!("unknown quota {word:?}: expected {names}");
             ApiError::new(Code::BadRequest, detail)
         })?;
-        Ok((quota, *most))
+        Ok((quota, *quota_limit))
     });
     quotas.collect()
 }

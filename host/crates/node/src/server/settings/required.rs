@@ -1,5 +1,7 @@
 //! The features that the data directory needs. A release that lacks one must not start with it: it would misread the
 //! directory, and delete replicas that it does not find there.
+//!
+//! A *feature* is a capability whose data older releases cannot read.
 
 use std::collections::BTreeSet;
 use std::io;

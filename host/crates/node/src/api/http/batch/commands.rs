@@ -1,4 +1,6 @@
 //! Parses commands from the streaming body of a batch.
+//!
+//! A *run* is a group of consecutive commands from a batch that are submitted together.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! An incremental parser for commands in packed frames.
+//!
+//! *Packed* is the binary batch format, in which each command is prefixed with its length.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use coracle_client::Code;

@@ -1,4 +1,8 @@
 //! Attempts a consistent cut of linked fsms. Pausing their outbox relays makes success likely; a check ensures safety.
+//!
+//! A *cut* is a set of states of fsms that exchange messages. It is *consistent* if restoring the states together
+//! neither loses nor duplicates a message. An *outbox relay* runs on an fsm's leader and delivers the messages that the
+//! fsm has queued.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,8 +82,11 @@ impl States {
         let (mut states, mut files) = (BTreeMap::new(), Vec::new());
         for ((fsm, group), opened) in fsms.into_iter().zip(groups).zip(all) {
             let read = self.ends(group, opened).await;
-            let (ends, opened) = read.map_err(|why| {
-                ApiError::new(Code::Unavailable, format!("the snapshot of {fsm}: {why}"))
+            let (ends, opened) = read.map_err(|reason| {
+                ApiError::new(
+                    Code::Unavailable,
+                    format!("the snapshot of {fsm}: {reason}"),
+                )
             })?;
             states.insert(fsm, ends.unwrap_or_default());
             files.push((group, opened));

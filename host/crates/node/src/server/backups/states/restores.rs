@@ -1,4 +1,7 @@
 //! Keeps a backup from combining states from before and after a restore.
+//!
+//! A *cut* is a set of states of fsms that exchange messages. It is *consistent* if restoring the states together
+//! neither loses nor duplicates a message.
 
 use coracle_client::Code;
 use coracle_driver::directory::DirectoryState;

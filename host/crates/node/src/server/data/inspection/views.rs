@@ -71,7 +71,7 @@ impl Views {
         cluster: &Arc<ClusterView>,
         view: View,
     ) -> Result<u64, InspectionError> {
-        // A counter would give an id from before a restart to a view of other rows.
+        // Use a random id. A counter would restart with the node, so a client's old id could select a different view.
         let mut random = [0; size_of::<u64>()];
         fill_random(&mut random).map_err(InspectionError::NoRandomness)?;
         let (id, group) = (u64::from_le_bytes(random), view.group);
@@ -89,7 +89,7 @@ impl Views {
                 };
                 if !views.is_open(id, Instant::now()) || cluster.events.fsm_name(group).is_none() {
                     let entry = views.entries().remove(&id);
-                    // Dropping the last copy of the rows deletes files.
+                    // Drop on a blocking thread, because dropping the last copy of the rows deletes files.
                     spawn_blocking(move || drop(entry));
                     return;
                 }

@@ -33,7 +33,7 @@ impl Lifecycle {
             .request(&[name.to_owned()], &spec, options, deadline)
             .await?;
         let mut planned = self.plan(&request, deadline).await;
-        // The state matters more than a number of replicas that the cluster cannot provide.
+        // Do not fail the restore just because the cluster cannot provide the requested replica count.
         let is_refused = planned
             .as_ref()
             .is_err_and(|failure| failure.code() == Code::Conflict);

@@ -1,4 +1,8 @@
 //! Drives the pending operations of the fsms that this node leads, and releases tables that no rollback can use.
+//!
+//! Here, an *operation* is a change of plugin that first converts tables in the background, in *steps* of one log entry
+//! each. The *switch* is the final entry, which activates the plugin. A *code rollback* returns to the old plugin but
+//! keeps the current state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +47,7 @@ const ENTRY_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) struct Backfills {
     cluster: Arc<ClusterView>,
     throttle: Arc<Throttle>,
-    turns: Arc<GroupLocks>,
+    locks: Arc<GroupLocks>,
     migrations: Arc<Migrations>,
 }
 
@@ -51,13 +55,13 @@ impl Backfills {
     pub(crate) fn new(
         parts: &Components,
         throttle: &Arc<Throttle>,
-        turns: &Arc<GroupLocks>,
+        locks: &Arc<GroupLocks>,
         migrations: &Arc<Migrations>,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(&parts.cluster),
             throttle: Arc::clone(throttle),
-            turns: Arc::clone(turns),
+            locks: Arc::clone(locks),
             migrations: Arc::clone(migrations),
         })
     }
@@ -186,7 +190,7 @@ impl Backfills {
                 sleep(QUOTA_PAUSE).await;
             }
             let deadline = Instant::now() + ENTRY_TIMEOUT;
-            let _turn = self.turns.turn(group, deadline).await?;
+            let _group_guard = self.locks.acquire(group, deadline).await?;
             self.check_pending(group, id)?;
             let began = Instant::now();
             self.migrations
@@ -258,7 +262,7 @@ impl Backfills {
 
     async fn release(self: Arc<Self>, group: GroupId, plugin: Digest) {
         let this = Arc::clone(&self);
-        // Only within a change is the history certain to include the last switch.
+        // Decide under the group's lock, because only then is the history certain to include the last switch.
         let release = move |_, _, deadline| async move {
             if may_roll_back(&this.cluster.directory(), group, plugin) {
                 return Err(Failure::not_applied(

@@ -1,4 +1,8 @@
 //! A requested upgrade or code rollback, in the form from which any leader can propose its switch.
+//!
+//! Here, an *operation* is a change of plugin that first converts tables in the background, in *steps* of one log entry
+//! each. The *switch* is the final entry, which activates the plugin. A *code rollback* returns to the old plugin but
+//! keeps the current state.
 
 use coracle_client::Code;
 use coracle_contract::migration::Operation;

@@ -1,4 +1,8 @@
 //! Reports, awaits and cancels an operation on behalf of a client. Any node can do so by asking the leader.
+//!
+//! Here, an *operation* is a change of plugin that first converts tables in the background, in *steps* of one log entry
+//! each. The *switch* is the final entry, which activates the plugin. A *code rollback* returns to the old plugin but
+//! keeps the current state.
 
 use std::sync::Arc;
 
@@ -115,7 +119,7 @@ impl UpgradeTracker {
             if self.cluster.directory().fsm_of(group).is_none() {
                 return Err(Failure::from(FailureKind::NoFsm { name: name.into() }).into());
             }
-            // The operation survives whatever keeps the leader from answering.
+            // Ignore errors and keep polling: the operation continues even if the leader is unreachable.
             if let Ok(status) = self.status(group, deadline).await
                 && let Some(index) = status
                     .outcome(id, change)

@@ -1,4 +1,7 @@
 //! Compares the methods and tables of a plugin with those of an fsm, without converting any rows.
+//!
+//! The result, an *outline*, is the part of an upgrade's plan that needs no dry run. A *catalog* describes a plugin's
+//! tables, and the *switch* is the log entry that activates the new plugin.
 
 use std::sync::Arc;
 
@@ -70,8 +73,9 @@ impl Plans {
         let after = self.catalog_under(group, plugin, deadline).await?;
         plan.way_back = analysis.code(&before, after.as_ref().unwrap_or(&before));
         (plan.way_back.open, plan.way_back.untried) = (false, true);
-        plan.way_back.reason =
-            Some("the rollback was not tested: this plan only compares the declared schemas".to_owned());
+        plan.way_back.reason = Some(
+            "the rollback was not tested: this plan only compares the declared schemas".to_owned(),
+        );
         plan.way_back_by_replay =
             (runs.plugin != plugin).then(|| analysis.replay(directory.is_linked(group)));
         Ok(plan)

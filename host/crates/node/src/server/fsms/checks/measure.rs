@@ -1,4 +1,7 @@
 //! Measures the needs of a call that exceeded a limit, by repeating it on a fork with higher limits.
+//!
+//! A *fork* is a disposable copy of the running instance. A call's *needs* are the resources that it uses, such as
+//! memory and fuel (weighted instructions).
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant as StdInstant};

@@ -56,7 +56,10 @@ impl FakeNetwork {
         let roots = NamedTempFile::new().unwrap();
         std::fs::write(&roots, certificate.pem()).unwrap();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        #[expect(deprecated, reason = "ring is used for TLS because the alternative, aws-lc-rs, needs a large C build")]
+        #[expect(
+            deprecated,
+            reason = "ring is used for TLS because the alternative, aws-lc-rs, needs a large C build"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

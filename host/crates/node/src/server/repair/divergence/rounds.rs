@@ -1,4 +1,7 @@
 //! Selects the groups to compare in each round: all active groups, and some idle ones in rotation.
+//!
+//! Each replica keeps an *outcome chain*, a running hash of its commands' results. Replicas have *diverged* if their
+//! hashes (*heads*) differ at the same log index.
 
 use std::collections::{BTreeMap, BTreeSet};
 

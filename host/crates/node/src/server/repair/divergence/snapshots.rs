@@ -1,4 +1,7 @@
 //! Compares a snapshot with the other replicas before it is backed up.
+//!
+//! Each replica keeps an *outcome chain*, a running hash of its commands' results. Replicas have *diverged* if their
+//! hashes (*heads*) differ at the same log index.
 
 use std::time::Duration;
 
