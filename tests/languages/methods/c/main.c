@@ -1,4 +1,4 @@
-// Rings with a text after some seconds, and counts how often it has rung.
+// A reminder service: emits a text as an event after a delay, and counts the reminders that have fired.
 
 #include "coracle.h"
 
@@ -9,7 +9,7 @@ static answer remind(json *arguments) {
     if (!json_is(json_get(arguments, "text"), JSON_TEXT)) return refuse("want a text");
     if (!json_is(seconds, JSON_INTEGER) && !json_is(seconds, JSON_REAL)) return refuse("want seconds");
     double delay = seconds->kind == JSON_REAL ? seconds->real : seconds->integer;
-    // What is left names the timer.
+    // A timer is identified by its method and arguments. Drop `seconds`, so that `forget` needs only the text.
     json_remove(arguments, seconds);
     coracle_after(delay, "ring", arguments);
     return ACCEPTED;
@@ -20,7 +20,7 @@ static answer forget(json *arguments) {
     return ACCEPTED;
 }
 
-// The refusal undoes it.
+// Demonstrates undo: refusing the command reverts the change to `rung`.
 static answer greedy(void) {
     rung += 100;
     return refuse("no");

@@ -1,4 +1,4 @@
-// Rings with a text after some seconds, and counts how often it has rung.
+// A reminder service: emits a text as an event after a delay, and counts the reminders that have fired.
 
 #include "coracle.hpp"
 
@@ -18,7 +18,7 @@ struct Reminder {
 
     void forget(const Note& note) { coracle::cancel<&Reminder::ring>(note); }
 
-    // The refusal undoes it.
+    // Demonstrates undo: refusing the command reverts the change to `rung`.
     coracle::Result greedy() {
         rung += 100;
         return std::unexpected("no");

@@ -1,6 +1,6 @@
 const coracle = @import("coracle.zig");
 
-/// Says a text again after some seconds.
+/// A reminder service: emits a text as an event after a delay.
 pub const Reminder = struct {
     rung: u64 = 0,
 
@@ -18,7 +18,7 @@ pub const Reminder = struct {
         coracle.cancel(.ring, args);
     }
 
-    /// The refusal undoes the change.
+    /// Demonstrates undo: refusing the command reverts the change to `rung`.
     pub fn greedy(reminder: *Reminder) !void {
         reminder.rung += 100;
         return coracle.refuse("no", .{});

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// Shop had "items", "visits", and a price that was a text.
+// Shop is the new state. The old version had "items", "visits", and a "price" of type string.
 type Shop struct {
 	Goods []string `json:"goods"`
 	Price int      `json:"price"`
@@ -21,7 +21,7 @@ func (s *Shop) Migrate(old *coracle.Old) (err error) {
 	return err
 }
 
-// Delivery may have more fields than this one.
+// Delivery is a command whose unknown fields are ignored.
 type Delivery struct {
 	coracle.AllowUnknownFields
 	Good string

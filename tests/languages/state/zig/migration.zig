@@ -7,7 +7,7 @@ pub const Shop = struct {
     stock: coracle.List([]const u8) = .{},
     price: []const u8 = "",
 
-    /// What the former build saves, and what this one does.
+    /// The saved fields of both the old and the new version.
     const Saved = struct {
         items: ?coracle.List([]const u8) = null,
         stock: coracle.List([]const u8) = .{},

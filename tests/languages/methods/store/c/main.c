@@ -7,7 +7,7 @@ static coracle_bytes text(json *arguments, const char *name) {
     return coracle_bytes_of(json_is(given, JSON_TEXT) ? given->text : "");
 }
 
-// The refusal undoes the write.
+// Stores a note. If the table then has too many rows, refusing the command undoes the write.
 static answer put(json *arguments) {
     coracle_store_put("notes", text(arguments, "key"), 1, text(arguments, "text"));
     return coracle_store_count("notes") > 3 ? refuse("full") : ACCEPTED;

@@ -13,7 +13,7 @@ struct Note {
 };
 
 struct Notes {
-    // The refusal undoes the write.
+    // Stores a note. If the table then has too many rows, refusing the command undoes the write.
     coracle::Result put(const Note& note) {
         store::put("notes", note.key, 1, note.text);
         if (store::count("notes") > 3) return std::unexpected("full");

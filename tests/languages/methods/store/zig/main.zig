@@ -9,7 +9,7 @@ pub const Notes = struct {
 
     const Key = struct { key: []const u8 };
 
-    /// The refusal undoes the write.
+    /// Stores a note. If the table then has too many rows, refusing the command undoes the write.
     pub fn put(_: *Notes, args: struct { key: []const u8, text: []const u8 }) !void {
         store.put("notes", args.key, 1, args.text);
         if (store.count("notes") > 3) return coracle.refuse("full", .{});
