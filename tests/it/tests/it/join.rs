@@ -89,7 +89,7 @@ fn tickets_that_are_no_good_say_which_way() {
 
     let output = cluster.join_fails(&good, 1);
     assert!(
-        stderr(&output).contains("choose another with --quic"),
+        stderr(&output).contains("choose another address with --quic"),
         "{}",
         stderr(&output)
     );
@@ -146,7 +146,7 @@ fn a_node_that_could_not_serve_does_not_become_a_member() {
     let folder = cluster.folder().join("n2");
     let folder = folder.to_str().unwrap();
     for (quic, http, name, hint) in [
-        (&quic, &taken, "blue", "choose another with --http"),
+        (&quic, &taken, "blue", "choose another address with --http"),
         (&quic, &"192.0.2.1:7401".to_owned(), "blue", "--http"),
         (&"192.0.2.1:7400".to_owned(), &http, "blue", "--quic"),
         (&quic, &http, "n1", "choose another with --name"),

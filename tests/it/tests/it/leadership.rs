@@ -106,7 +106,10 @@ fn a_witness_is_told_at_once_that_it_cannot_lead_an_fsm() {
     let refused = cluster.run(cluster.client_of(&[witness]).campaign(&order(None)));
 
     let error = refused.expect_err("a witness never leads").to_string();
-    assert!(error.contains("never leads; n"), "{error}");
+    assert!(
+        error.contains("is a witness in that group and cannot lead; n"),
+        "{error}"
+    );
 }
 
 #[test]

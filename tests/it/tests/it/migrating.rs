@@ -202,6 +202,6 @@ fn a_new_fsm_that_has_served_stays_when_its_restore_fails() {
 
     let told = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(9), "{told}");
-    assert!(told.contains("the fsm new stays"), "{told}");
+    assert!(told.contains("fsm new was not removed"), "{told}");
     cluster.run(cluster.client().get_fsm("new")).unwrap();
 }

@@ -2,8 +2,8 @@
 //!
 //! Each script in `tests/it/recipes` sets up a situation and checks the results. Scripts reference commands instead of
 //! copying them: `{{ticket create}}` expands to the documented command that starts with `coracle ticket create`, and
-//! `{{## Rights}}` to the non-command block under that heading. A script runs in a private network namespace, where the
-//! documented ports and addresses are free, with only the binary and three plugins.
+//! `{{## Permissions}}` to the non-command block under that heading. A script runs in a private network namespace,
+//! where the documented ports and addresses are free, with only the binary and three plugins.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ const BLANKS: &[(&str, &str)] = &[
     ("cra1...", "$TOKEN"),
     ("crc1qf3...", "$TICKET"),
     (" KEY", " $KEY"),
-    (" FOLDER", " $FOLDER"),
+    (" DIR", " $DIR"),
     ("6f1c02ab77d0e3c5", "$ID"),
     ("20260301T020000.000Z-1a2b", "$BACKUP"),
     ("c-57508239/218f1e", "$CLUSTER"),

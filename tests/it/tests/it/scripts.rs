@@ -66,7 +66,7 @@ fn what_needs_no_compiler_is_reported_before_the_build() {
         ("--script none.txt".into(), 2, "cannot read none.txt"),
         (good("--limit fule=1"), 2, "fule"),
         (good("--from old.wasm"), 1, "cannot read old.wasm"),
-        (good("--from main.c"), 1, "main.c is no WebAssembly"),
+        (good("--from main.c"), 1, "main.c is not a WebAssembly file"),
         (good("--junit main.c/a.xml"), 1, "cannot write main.c/a.xml"),
     ] {
         let mut command = Command::new(binary());

@@ -93,7 +93,7 @@ fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up()
     });
 
     check_note(&cluster, "copy", "dinghy");
-    has(&said, "the fsm copy stays");
+    has(&said, "fsm copy was not removed");
 }
 
 #[test]

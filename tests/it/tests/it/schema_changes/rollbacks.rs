@@ -87,7 +87,10 @@ fn a_new_row_version_closes_the_code_rollback_at_the_first_write_as_announced() 
         &cluster,
         "fsm rollback shop/depot",
         0,
-        &["rows of version 2", "choose a way with --replay"],
+        &[
+            "rows of version 2",
+            "choose a rollback option with --replay",
+        ],
     );
     ok(&cluster, "fsm rollback shop/depot --replay --yes");
     assert_parcels(&cluster, FEW + 1, 0);
