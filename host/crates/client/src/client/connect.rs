@@ -204,7 +204,7 @@ impl Context {
             .filter(|context| !context.endpoints.is_empty())
             .ok_or_else(|| {
                 config_error(format!(
-                    "context {name} does not exist or has no endpoints; see `coracle context list`"
+                    "there is no context {name} with endpoints; see `coracle context list`"
                 ))
             })?;
         let token = context.token.as_deref().unwrap_or_default();
