@@ -256,7 +256,7 @@ http = "127.0.0.1:7401"
                 "id = 1\nquic = \"127.0.0.1:7400",
                 "id = 1\nquic = \"0.0.0.0:7400",
                 13,
-                "dialled",
+                "is not a connectable address",
             ),
             (
                 "[tls]",
