@@ -74,7 +74,9 @@ async fn preview_rewind(global: &Global) -> Result<(), Failure> {
             reports().map(|report| serde_json::json!({"node": report.node, "clock": report.clock}));
         console::json(&serde_json::json!({"nodes": Vec::from_iter(clocks)}))?;
     } else if reports().all(|report| report.clock.is_none()) {
-        console::data("no fsm's time is ahead of the clocks on the contacted nodes")?;
+        console::data(
+            "nothing to rewind: the contacted nodes report no fsm with a timestamp in the future",
+        )?;
     } else {
         console::data(&Vec::from_iter(reports().flat_map(warnings)).join("\n"))?;
     }
@@ -92,7 +94,7 @@ async fn rewind(global: &Global) -> Result<(), Failure> {
         console::json(&done)?;
     } else {
         for group in &done.groups {
-            let (name, by) = (name(group), by(group));
+            let (name, by) = (name(group), format_time_ahead(group));
             console::data(&format!("the time of {name} was rewound by {by}"))?;
         }
     }
@@ -126,7 +128,7 @@ pub(super) fn warnings(report: &StatusReport) -> Vec<String> {
             "n{node} finds the time of {} up to {} ahead of the clocks, so that time is paused until the clocks \
              catch up; see `coracle time rewind`",
             names.join(", "),
-            by(furthest)
+            format_time_ahead(furthest)
         ));
     }
     lines
@@ -136,6 +138,6 @@ fn name(group: &TimeAhead) -> String {
     printable(group.fsm.as_deref().unwrap_or("the directory")).to_string()
 }
 
-fn by(group: &TimeAhead) -> String {
+fn format_time_ahead(group: &TimeAhead) -> String {
     span(Duration::from_millis(group.ahead_ms))
 }

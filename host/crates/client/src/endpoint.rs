@@ -40,7 +40,8 @@ impl Endpoint {
         parts.scheme = Some(self.scheme.clone());
         parts.authority = Some(self.authority.clone());
         parts.path_and_query = Some(path.clone());
-        Uri::from_parts(parts).expect("the scheme, authority and path are all set")
+        Uri::from_parts(parts)
+            .expect("invariant: a URI with a scheme, an authority and a path is valid")
     }
 }
 

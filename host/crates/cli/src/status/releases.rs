@@ -7,9 +7,9 @@ use coracle_contract::printable;
 pub(super) async fn fetch(client: &Client) -> Option<Releases> {
     match client.releases().await {
         Err(error) if error.code() == Some(Code::NotFound) => {
-            let own = client.version().await.ok()?;
+            let contacted = client.version().await.ok()?;
             let mut releases = Releases::default();
-            releases.nodes = vec![NodeRelease::new(own.node, Some(own.version))];
+            releases.nodes = vec![NodeRelease::new(contacted.node, Some(contacted.version))];
             Some(releases)
         }
         releases => releases.ok(),
@@ -44,7 +44,7 @@ pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
                 "feature {name} is in use: no node can be downgraded to a release without it"
             )),
             (false, false) => Some(format!(
-                "feature {name} is not in use, and support is not reported by {}",
+                "feature {name} is not in use; it still needs support from {}",
                 lacking.join(", ")
             )),
             (false, true) => None,
@@ -81,7 +81,7 @@ mod tests {
             [
                 "n2 runs version 0.1.0",
                 "feature backups is in use: no node can be downgraded to a release without it",
-                "feature timers is not in use, and support is not reported by n2",
+                "feature timers is not in use; it still needs support from n2",
             ]
         );
     }
