@@ -18,7 +18,7 @@ impl Global {
     /// Returns the endpoints, followed by the cached members if the endpoints come from a context.
     pub(super) fn known_endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let mut endpoints = self.endpoints()?;
-        if let Some(context) = self.used_context() {
+        if let Some(context) = self.active_context() {
             let mut found = context.members();
             found.retain(|member| !endpoints.contains(member));
             endpoints.extend(found);
@@ -41,11 +41,12 @@ impl Global {
         while let Some(answer) = asked.join_next().await {
             // A node that has just started or joined may not know the members yet.
             let answer = answer.ok().flatten();
-            let Some((list, asked)) = answer.filter(|(list, _)| own(list).is_some()) else {
+            let Some((list, asked)) = answer.filter(|(list, _)| responding_member(list).is_some())
+            else {
                 continue;
             };
-            let members = usable(&list, &asked, self.authority()?.is_some());
-            if let Some(context) = self.used_context() {
+            let members = safe_endpoints(&list, &asked, self.authority()?.is_some());
+            if let Some(context) = self.active_context() {
                 context.remember(members.iter().map(|(_, endpoint)| endpoint));
             }
             return Ok(members);
@@ -110,13 +111,13 @@ impl Global {
 
     /// Refreshes the context's member cache, so that later commands work while the configured endpoints are down.
     pub(super) async fn refresh_context(&self) {
-        if self.used_context().is_some() {
+        if self.active_context().is_some() {
             // The command has already succeeded, so a failed refresh is ignored.
             let _ = self.find_members().await;
         }
     }
 
-    fn used_context(&self) -> Option<context::Context> {
+    fn active_context(&self) -> Option<context::Context> {
         let context = context::find(self.context.as_deref()).ok().flatten();
         context.filter(|_| self.endpoints.is_empty())
     }
@@ -131,18 +132,22 @@ pub(super) fn no_replica(fsm: &str) -> Failure {
     Failure::from(ClientError::Problem(Box::new(problem))).hint(&hint)
 }
 
-fn own(list: &MemberList) -> Option<&MemberInfo> {
+fn responding_member(list: &MemberList) -> Option<&MemberInfo> {
     list.members.iter().find(|member| member.node == list.view)
 }
 
 /// Returns the members that are safe to contact from this machine. `asked` is the endpoint that returned `list`.
-fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Vec<(u64, Endpoint)> {
+fn safe_endpoints(
+    list: &MemberList,
+    asked: &Endpoint,
+    has_authority: bool,
+) -> Vec<(u64, Endpoint)> {
     let address = |text: &str| without_scheme(text).parse::<Address>().ok();
     let is_loopback = |text: &str| address(text).is_some_and(|address| address.is_loopback());
     // Loopback addresses are usable only if the cluster runs on this machine. Otherwise the token would be sent to an
     // unrelated local process.
     let is_this_machine = address(&asked.to_string()).is_some_and(|asked| {
-        let announced = own(list).and_then(|own| address(&own.http));
+        let announced = responding_member(list).and_then(|member| address(&member.http));
         asked.is_loopback() && announced.is_some_and(|address| address.port() == asked.port())
     });
     let members = list.members.iter().filter_map(|member| {
@@ -197,7 +202,7 @@ mod tests {
             members: members.collect(),
         };
         let found = |asked: &str, has_authority| {
-            let found = usable(&list, &asked.parse().expect(asked), has_authority);
+            let found = safe_endpoints(&list, &asked.parse().expect(asked), has_authority);
             found.into_iter().map(|(node, _)| node).collect::<Vec<_>>()
         };
         assert_eq!(found("http://localhost:11", true), [1, 2, 4]);

@@ -89,12 +89,18 @@ pub fn is_carried(setting: &str) -> bool {
 }
 
 /// Converts a backup scope to a directory scope.
-pub fn place_of(scope: &Scope) -> directory::Scope {
+pub fn to_directory_scope(scope: &Scope) -> directory::Scope {
     match scope.clone() {
         Scope::Cluster => directory::Scope::Cluster,
         Scope::Tenant(name) => directory::Scope::Tenant(name),
         Scope::Fsm(name) => directory::Scope::Fsm(name),
     }
+}
+
+/// The former name of `to_directory_scope`.
+#[deprecated(note = "renamed to `to_directory_scope`")]
+pub fn place_of(scope: &Scope) -> directory::Scope {
+    to_directory_scope(scope)
 }
 
 /// Converts a directory scope to a backup scope.

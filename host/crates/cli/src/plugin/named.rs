@@ -8,35 +8,36 @@ use crate::Failure;
 use crate::failure::Exit;
 
 /// The minimum length of a digest prefix. A shorter match is probably accidental.
-const MIN_DIGITS: usize = 6;
+const MIN_PREFIX_DIGITS: usize = 6;
 
-/// Returns `given` as a plugin name or digest, unless it is an existing file or looks like a path.
-pub(crate) fn word(given: &Path) -> Option<&str> {
-    let text = given.to_str().filter(|_| !given.exists())?;
+/// Returns `argument` as a plugin name or digest, unless it is an existing file or looks like a path.
+pub(crate) fn word(argument: &Path) -> Option<&str> {
+    let text = argument.to_str().filter(|_| !argument.exists())?;
     (!text.is_empty() && !text.contains(['/', '.'])).then_some(text)
 }
 
-pub(crate) async fn find(client: &Client, word: &str) -> Result<DigestHex, Failure> {
-    match word.parse() {
+/// Returns the digest of the plugin that `reference` identifies: a digest, a digest prefix or a name.
+pub(crate) async fn find(client: &Client, reference: &str) -> Result<DigestHex, Failure> {
+    match reference.parse() {
         Ok(digest) => Ok(digest),
-        Err(_) => choose(&client.list_plugins().await?.plugins, word),
+        Err(_) => find_unique(&client.list_plugins().await?.plugins, reference),
     }
 }
 
-fn choose(plugins: &[PluginInfo], word: &str) -> Result<DigestHex, Failure> {
-    let digits = word.to_ascii_lowercase();
-    let begins = |plugin: &PluginInfo| {
-        word.len() >= MIN_DIGITS && plugin.digest.to_string().starts_with(&digits)
+fn find_unique(plugins: &[PluginInfo], reference: &str) -> Result<DigestHex, Failure> {
+    let prefix = reference.to_ascii_lowercase();
+    let has_digest_prefix = |plugin: &PluginInfo| {
+        reference.len() >= MIN_PREFIX_DIGITS && plugin.digest.to_string().starts_with(&prefix)
     };
     let found: Vec<_> = plugins
         .iter()
-        .filter(|plugin| begins(plugin) || plugin.name == word)
+        .filter(|plugin| has_digest_prefix(plugin) || plugin.name == reference)
         .collect();
     match found.as_slice() {
         [one] => Ok(one.digest),
         [] => {
             let text = format!(
-                "{word} is not a file, and no plugin of the cluster has this name or digest"
+                "{reference} is not a file, and no plugin of the cluster has this name or digest"
             );
             Err(Failure::new(Exit::Other, text).hint("see `coracle plugin list`"))
         }
@@ -46,7 +47,7 @@ fn choose(plugins: &[PluginInfo], word: &str) -> Result<DigestHex, Failure> {
                 .map(|plugin| plugin.digest.to_string())
                 .collect();
             let text = format!(
-                "{word} is ambiguous; it matches these plugins: {}",
+                "{reference} is ambiguous; it matches these plugins: {}",
                 digests.join(", ")
             );
             Err(Failure::usage(text).hint("specify the plugin by its digest"))
@@ -68,8 +69,8 @@ mod tests {
             signers: Vec::new(),
         };
         let plugins = [plugin(0xab, "kv"), plugin(0xcd, "kv"), plugin(0xef, "lock")];
-        let chosen = |word| {
-            choose(&plugins, word)
+        let chosen = |reference| {
+            find_unique(&plugins, reference)
                 .map(|digest| digest.0[0])
                 .map_err(|failure| failure.exit)
         };

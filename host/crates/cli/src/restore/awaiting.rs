@@ -70,12 +70,13 @@ pub(super) async fn unused_log(client: &Client, fsm: &str) -> Result<Option<Vec<
     let barrier = client.barrier(fsm).await?;
     let entries = history::page(client, fsm, 0).await?;
     let log = Vec::from_iter(entries.iter().filter_map(history::body));
-    let is_whole = entries
+    // The page is the complete log if it reaches the committed index and starts with the fsm's creation.
+    let is_complete = entries
         .last()
         .is_some_and(|entry| entry.index >= barrier.index)
         && matches!(
             log.first(),
             None | Some(Body::Create(_) | Body::CreateFrom { .. } | Body::Operation(_))
         );
-    Ok((is_whole && !log.iter().any(|body| matches!(body, Body::Commands(_)))).then_some(log))
+    Ok((is_complete && !log.iter().any(|body| matches!(body, Body::Commands(_)))).then_some(log))
 }

@@ -21,7 +21,7 @@ use crate::{Failure, console};
 
 /// Groups the jobs by their links in the backup. Fsms that were linked since then belong together too, because they
 /// may have exchanged messages.
-async fn group<'j, 'a>(
+async fn group_linked_jobs<'j, 'a>(
     client: &Client,
     saved: &Saved,
     jobs: &'j mut [Job<'a>],
@@ -37,8 +37,9 @@ async fn group<'j, 'a>(
         links.extend(current.links);
     }
     let mut jobs = BTreeMap::from_iter(jobs.iter_mut().map(|job| (job.saved_as, job)));
-    let alone = jobs.keys().map(|name| [*name, *name]);
-    let sets = linked_sets(links.iter().filter_map(LinkRecord::ends).chain(alone));
+    // Pair each fsm with itself, so that an fsm without links forms its own set.
+    let self_links = jobs.keys().map(|name| [*name, *name]);
+    let sets = linked_sets(links.iter().filter_map(LinkRecord::ends).chain(self_links));
     let cuts = sets.iter().map(|set| {
         set.iter()
             .filter_map(|name| jobs.remove(name.as_str()))
@@ -66,7 +67,7 @@ impl CutRestorer<'_> {
         failures: &mut Vec<Failure>,
     ) -> Result<(), Failure> {
         self.stage_all(jobs).await?;
-        for mut cut in group(self.client, self.saved, jobs).await? {
+        for mut cut in group_linked_jobs(self.client, self.saved, jobs).await? {
             match self.restore(&mut cut).await {
                 Err(failure) if failure.is_outage() => return Err(failure),
                 restored => failures.extend(restored.err()),
@@ -133,22 +134,24 @@ impl CutRestorer<'_> {
     async fn restore_states(&mut self, cut: &mut [&mut Job<'_>]) -> Result<(), Failure> {
         let (client, saved) = (self.client, self.saved);
         let (mut request, mut bytes) = (RestoreFsms::default(), 0_u64);
-        let wanted = Vec::from_iter(cut.iter().map(|job| &**job).filter(|job| job.needs_state()));
-        for job in &wanted {
+        let pending_jobs =
+            Vec::from_iter(cut.iter().map(|job| &**job).filter(|job| job.needs_state()));
+        for job in &pending_jobs {
             self.dependencies
                 .upload_plugin_of(job.fsm, job.saved.plugin())
                 .await?;
             request.tenant_id = self.tenant_ids.get(tenant_of(job.fsm)).copied();
             self.uploads.stage(client, saved, job).await?;
-            request.fsms.push(self.target(job).await?);
+            request.fsms.push(self.build_target(job).await?);
             bytes = bytes.saturating_add(job.saved.chunks.bytes);
         }
+        // The saved links are valid only if every fsm of the set is restored, under its original name.
         if self.may_link
             && cut
                 .iter()
                 .all(|job| job.needs_state() && job.fsm == job.saved_as)
         {
-            request.links = open_links(saved, &wanted);
+            request.links = open_links(saved, &pending_jobs);
         }
         match operation::restore(client, &request, bytes).await? {
             Attempt::Ended(operation) => record_outcome(cut, &operation)?,
@@ -157,12 +160,12 @@ impl CutRestorer<'_> {
             }
         }
         for target in &request.fsms {
-            warn_of_replicas(client, target).await;
+            warn_if_replica_count_unset(client, target).await;
         }
         links::wait_until_open(client, &request.links).await
     }
 
-    async fn target(&self, job: &Job<'_>) -> Result<FsmToRestore, Failure> {
+    async fn build_target(&self, job: &Job<'_>) -> Result<FsmToRestore, Failure> {
         let mut target = FsmToRestore::new(job.fsm, self.uploads.digest_of(job));
         target.fresh = job.result != Step::Replaced;
         target.group = job.existing.as_ref().map(|fsm| fsm.group);
@@ -180,12 +183,12 @@ impl CutRestorer<'_> {
     /// Sets an fsm's placement unless the atomic restore has done so, and warns about properties that were not
     /// restored.
     async fn finish(&self, job: &mut Job<'_>) -> Result<(), Failure> {
-        let (name, saved_at) = (job.fsm, job.saved.header.last.index);
-        if let Some(index) = job.index.filter(|index| *index <= saved_at) {
+        let (name, saved_index) = (job.fsm, job.saved.header.last.index);
+        if let Some(index) = job.index.filter(|index| *index <= saved_index) {
             console::message(&format!(
-                "warning: the log index of {name} is {index}, but was {saved_at} in the backup, so fencing \
+                "warning: the log index of {name} is {index}, but was {saved_index} in the backup, so fencing \
                  tokens may repeat; to prevent that, {}",
-                crate::snapshot::raise_index_advice(name, saved_at)
+                crate::snapshot::raise_index_advice(name, saved_index)
             ));
         }
         if matches!(job.result, Step::Created | Step::Filled | Step::Placed) {
@@ -227,7 +230,7 @@ fn record_outcome(cut: &mut [&mut Job<'_>], operation: &OperationInfo) -> Result
     Err(job.refusal(error))
 }
 
-async fn warn_of_replicas(client: &Client, target: &FsmToRestore) {
+async fn warn_if_replica_count_unset(client: &Client, target: &FsmToRestore) {
     let name = &target.fsm;
     if let Some(count) = target.create.as_ref().and_then(|create| create.replicas)
         && client

@@ -15,21 +15,22 @@ use coracle_driver::directory::tenant_of;
 
 use crate::{Failure, console, progress};
 use coracle_node::backup::saved::Saved;
-use coracle_node::backup::{is_carried, place_of};
+use coracle_node::backup::{is_carried, to_directory_scope};
 
 /// The maximum total size of the plugins kept in memory until their fsms are restored.
-const MAX_KEPT_PLUGIN_BYTES: usize = 128 << 20;
+const MAX_CACHED_PLUGIN_BYTES: usize = 128 << 20;
 
 pub(super) struct Dependencies<'a> {
     client: &'a Client,
     saved: &'a Saved,
     /// Whether to restore the backup's quotas, signatures, placement and settings.
-    is_trusted: bool,
-    /// Whether to upload every plugin as private to its tenant, even if the backup marks it as shared.
+    restores_admin_metadata: bool,
+    /// Whether `--data-only` was given, which marks the backup as untrusted. Every plugin is then uploaded as private
+    /// to its tenant, even if the backup marks the plugin as shared.
     is_data_only: bool,
     /// The uploaded plugins, each with the tenant for which it was uploaded.
     uploaded: BTreeSet<(Hash, Option<String>)>,
-    kept_plugins: BTreeMap<Hash, Bytes>,
+    cached_plugins: BTreeMap<Hash, Bytes>,
 }
 
 impl<'a> Dependencies<'a> {
@@ -38,6 +39,7 @@ impl<'a> Dependencies<'a> {
         saved: &'a Saved,
         is_data_only: bool,
     ) -> Result<Self, Failure> {
+        // Only a cluster admin may read the backup status, so this request reveals the token's role.
         let is_admin = match client.backup_status().await {
             Ok(_) => true,
             Err(error) if error.code() == Some(Code::Forbidden) => false,
@@ -52,10 +54,10 @@ impl<'a> Dependencies<'a> {
         Ok(Self {
             client,
             saved,
-            is_trusted: is_admin && !is_data_only,
+            restores_admin_metadata: is_admin && !is_data_only,
             is_data_only,
             uploaded: BTreeSet::new(),
-            kept_plugins: BTreeMap::new(),
+            cached_plugins: BTreeMap::new(),
         })
     }
 
@@ -68,29 +70,29 @@ impl<'a> Dependencies<'a> {
             .plugins
             .iter()
             .filter(|entry| !used.contains(entry.0));
-        let each = unused.flat_map(|(digest, plugin)| {
+        let with_owners = unused.flat_map(|(digest, plugin)| {
             let owners = plugin.owners.iter().map(String::as_str);
             owners
                 .chain(plugin.owners.is_empty().then_some(""))
                 .map(|owner| (*digest, owner))
         });
-        let is_wanted = |(_, owner): &(Hash, &str)| match &saved.scope {
+        let is_in_scope = |(_, owner): &(Hash, &str)| match &saved.scope {
             Scope::Cluster => true,
             Scope::Tenant(name) => name == owner,
             Scope::Fsm(_) => false,
         };
-        each.filter(is_wanted).collect()
+        with_owners.filter(is_in_scope).collect()
     }
 
     /// Restores tenants. A tenant that has fsms keeps its current quotas and signers. A tenant without fsms receives
     /// the quotas or signers that it lacks, which also completes an interrupted restore.
     pub(super) async fn tenants(&self) -> Result<(), Failure> {
-        if !self.is_trusted {
+        if !self.restores_admin_metadata {
             return Ok(());
         }
         let (existing_tenants, scope) = (
             self.client.list_tenants().await?.tenants,
-            place_of(&self.saved.scope),
+            to_directory_scope(&self.saved.scope),
         );
         let tenants = self.saved.inventory.tenants.iter();
         for (name, tenant) in
@@ -147,10 +149,10 @@ impl<'a> Dependencies<'a> {
     /// Restores the placement rules that the cluster lacks. Tenants that have fsms are not changed.
     pub(super) async fn rules(&self) -> Result<(), Failure> {
         let rules = self.saved.inventory.placement.as_ref();
-        let Some(rules) = rules.filter(|_| self.is_trusted) else {
+        let Some(rules) = rules.filter(|_| self.restores_admin_metadata) else {
             return Ok(());
         };
-        match self.set_rules(rules).await {
+        match self.restore_missing_rules(rules).await {
             // If a node is down or runs an earlier release, the states are still worth restoring.
             Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
                 console::message(&format!(
@@ -162,11 +164,11 @@ impl<'a> Dependencies<'a> {
         }
     }
 
-    async fn set_rules(&self, saved: &PlacementRecord) -> Result<(), ClientError> {
-        let (client, scope) = (self.client, place_of(&self.saved.scope));
+    async fn restore_missing_rules(&self, saved: &PlacementRecord) -> Result<(), ClientError> {
+        let (client, scope) = (self.client, to_directory_scope(&self.saved.scope));
         let existing = client.placement().await?;
         let rule = match existing.rule == ReplicaRule::default() {
-            true => rule_of(saved.cluster),
+            true => to_replica_rule(saved.cluster),
             false => existing.rule,
         };
         let seconds = existing
@@ -182,9 +184,11 @@ impl<'a> Dependencies<'a> {
             let is_used = existing_tenants
                 .iter()
                 .any(|tenant| tenant.name == *name && has_fsms(tenant));
-            let is_wanted = scope.tenant().is_none_or(|wanted| wanted == name);
-            if is_wanted && !is_used && !existing.tenants.contains_key(name) {
-                client.set_tenant_placement(name, rule_of(*rule)).await?;
+            let is_in_scope = scope.tenant().is_none_or(|wanted| wanted == name);
+            if is_in_scope && !is_used && !existing.tenants.contains_key(name) {
+                client
+                    .set_tenant_placement(name, to_replica_rule(*rule))
+                    .await?;
                 console::message(&format!("restored the placement rule of tenant {name}"));
             }
         }
@@ -197,17 +201,17 @@ impl<'a> Dependencies<'a> {
         let Some(file) = self.plugin_file(digest).await? else {
             return Ok(());
         };
-        self.kept_plugins.insert(digest, file);
-        if self.kept_plugins.values().map(Bytes::len).sum::<usize>() <= MAX_KEPT_PLUGIN_BYTES {
+        self.cached_plugins.insert(digest, file);
+        if self.cached_plugins.values().map(Bytes::len).sum::<usize>() <= MAX_CACHED_PLUGIN_BYTES {
             return Ok(());
         }
         let uploaded = self.upload_plugin_of(fsm, digest).await;
-        self.kept_plugins.remove(&digest);
+        self.cached_plugins.remove(&digest);
         uploaded
     }
 
     async fn plugin_file(&self, digest: Hash) -> Result<Option<Bytes>, Failure> {
-        match self.kept_plugins.get(&digest) {
+        match self.cached_plugins.get(&digest) {
             Some(file) => Ok(Some(file.clone())),
             None => Ok(self.saved.plugin(digest).await?),
         }
@@ -241,8 +245,9 @@ impl<'a> Dependencies<'a> {
             }
             None => progress::during(&label, self.client.put_plugin(file, drop)).await?,
         };
-        let is_new =
-            |signer: &&Hash| self.is_trusted && !info.signers.contains(&signer.to_string());
+        let is_new = |signer: &&Hash| {
+            self.restores_admin_metadata && !info.signers.contains(&signer.to_string())
+        };
         for signer in record.signers.iter().filter(is_new) {
             self.client
                 .restore_signer(DigestHex(digest.0), signer.0)
@@ -286,14 +291,14 @@ impl<'a> Dependencies<'a> {
 
     /// Returns the nodes for the backup's fsm `saved_as`, or `None` if the cluster chooses them.
     pub(super) async fn placement(&self, saved_as: &str) -> Result<Option<PlaceFsm>, Failure> {
-        if !self.is_trusted {
+        if !self.restores_admin_metadata {
             return Ok(None);
         }
         if self.saved.placed(saved_as).is_none() {
             // An fsm that ran on all nodes must not pick up a default replica count restored from the same backup.
             let had_rules = self.saved.inventory.placement.is_some();
-            let is_everywhere = had_rules && self.saved.replicas(saved_as).is_none();
-            return Ok(is_everywhere.then_some(PlaceFsm { nodes: None }));
+            let ran_on_all_nodes = had_rules && self.saved.replicas(saved_as).is_none();
+            return Ok(ran_on_all_nodes.then_some(PlaceFsm { nodes: None }));
         }
         let members = self.client.members().await?.members.into_iter();
         let hosts = members.filter(|member| member.role != MemberRole::Witness && !member.leaving);
@@ -305,10 +310,11 @@ impl<'a> Dependencies<'a> {
 
     /// Restores the runtime-changeable settings that still have their default values in this cluster.
     pub(super) async fn settings(&self) -> Result<(), Failure> {
-        if !self.is_trusted || self.saved.scope != Scope::Cluster {
+        if !self.restores_admin_metadata || self.saved.scope != Scope::Cluster {
             return Ok(());
         }
-        let (existing, mut set) = (self.client.config().await?.settings, BTreeMap::new());
+        // `is_carried` excludes the settings that depend on the original cluster's hosts or zones.
+        let (existing, mut changes) = (self.client.config().await?.settings, BTreeMap::new());
         for (key, value) in self
             .saved
             .inventory
@@ -319,7 +325,7 @@ impl<'a> Dependencies<'a> {
             let message = match existing.iter().find(|setting| setting.key == *key) {
                 Some(setting) if setting.value == *value => continue,
                 Some(setting) if setting.hot && setting.origin == "default" => {
-                    set.insert(key.clone(), value.clone());
+                    changes.insert(key.clone(), value.clone());
                     format!("setting {key} to {value}")
                 }
                 _ => format!(
@@ -328,8 +334,8 @@ impl<'a> Dependencies<'a> {
             };
             console::message(&printable(&message));
         }
-        if !set.is_empty() {
-            let nodes = self.client.set_config(set, true).await?.nodes;
+        if !changes.is_empty() {
+            let nodes = self.client.set_config(changes, true).await?.nodes;
             for (node, error) in nodes
                 .into_iter()
                 .filter_map(|result| Some((result.node, result.error?)))
@@ -347,7 +353,7 @@ fn has_fsms(tenant: &TenantInfo) -> bool {
     tenant.used.get("fsms").is_some_and(|fsms| *fsms > 0)
 }
 
-fn rule_of(record: RuleRecord) -> ReplicaRule {
+fn to_replica_rule(record: RuleRecord) -> ReplicaRule {
     let mut rule = ReplicaRule::default();
     (rule.replicas, rule.min, rule.max) = (record.replicas, record.min, record.max);
     rule

@@ -1,4 +1,4 @@
-//! Resumes the links between fsms that were restored together, and reports the links that stay held.
+//! Resumes the links between fsms that were restored together, and reports the links that stay held (paused).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,20 +44,21 @@ pub(super) async fn waiting<'a>(
         if !set.iter().all(|fsm| fsms.contains(fsm.as_str())) {
             continue;
         }
-        let mut shown = BTreeMap::new();
+        let mut links_by_fsm = BTreeMap::new();
         for fsm in &set {
-            shown.insert(fsm.as_str(), known_links(client, fsm).await?);
+            links_by_fsm.insert(fsm.as_str(), fetch_link_states(client, fsm).await?);
         }
         let cut_links = open.clone().filter(|link| {
             link.from
                 .as_ref()
                 .is_some_and(|sender| set.contains(sender))
         });
-        let judged: Option<Vec<_>> = cut_links
-            .map(|link| Some((link, needs_resume(link, &shown)?)))
+        // If any link has only one restored end, the result is `None` and no link of the set resumes.
+        let resume_decisions: Option<Vec<_>> = cut_links
+            .map(|link| Some((link, needs_resume(link, &links_by_fsm)?)))
             .collect();
         waiting.extend(
-            judged
+            resume_decisions
                 .into_iter()
                 .flatten()
                 .filter(|pair| pair.1)
@@ -68,10 +69,10 @@ pub(super) async fn waiting<'a>(
 }
 
 /// Fetches an fsm's links, retrying until the leaders have reported their states.
-async fn known_links(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
+async fn fetch_link_states(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
     for _ in 0..MAX_ATTEMPTS {
         let links = client.links(fsm).await?;
-        if is_known(&links) {
+        if are_all_states_known(&links) {
             return Ok(links);
         }
         tokio::time::sleep(RETRY_DELAY).await;
@@ -82,7 +83,7 @@ async fn known_links(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
     )))
 }
 
-fn is_known(links: &FsmLinks) -> bool {
+fn are_all_states_known(links: &FsmLinks) -> bool {
     let has_silent_sender = links.outgoing.iter().any(|link| {
         // This combination means that only the receiver, which holds the link, has reported its state.
         let is_from_receiver_only =
@@ -98,10 +99,10 @@ fn is_known(links: &FsmLinks) -> bool {
 
 /// Returns `Some(true)` if a restore holds both ends, `Some(false)` if the link has already resumed, and `None` if only
 /// one end was restored.
-fn needs_resume(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
+fn needs_resume(link: &LinkRecord, links_by_fsm: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
     let [from, to] = link.ends()?;
-    let queue = shown.get(from)?.link(&link.name)?;
-    let end = shown
+    let queue = links_by_fsm.get(from)?.link(&link.name)?;
+    let end = links_by_fsm
         .get(to)?
         .incoming
         .iter()
@@ -118,13 +119,13 @@ fn needs_resume(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<b
 /// Resumes a link with an ordinary request, so that the nodes check permissions and that no message is lost or
 /// duplicated.
 pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Failure> {
-    let mut wanted = SetLink::default();
-    (wanted.to, wanted.queue_bytes) = (link.to.clone(), Some(link.queue_bytes));
+    let mut request = SetLink::default();
+    (request.to, request.queue_bytes) = (link.to.clone(), Some(link.queue_bytes));
     let linked = client
         .link(
             link.from.as_deref().unwrap_or_default(),
             &link.name,
-            &wanted,
+            &request,
         )
         .await;
     linked.map_err(|error| Failure::from(error).at(&link.to_string()))?;
@@ -132,7 +133,7 @@ pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Fai
     Ok(())
 }
 
-/// Waits until the links that an operation has restored carry messages. They open without this command too.
+/// Waits until the links that an operation has restored carry messages. The links open even if the CLI exits.
 pub(super) async fn wait_until_open(
     client: &Client,
     links: &[LinkToRestore],
@@ -176,7 +177,7 @@ pub(super) fn warn(held: &[String]) {
 /// Describes each held link of an fsm.
 pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
     let links = match client.links(fsm).await.map_err(Failure::from) {
-        Ok(links) if is_known(&links) => links,
+        Ok(links) if are_all_states_known(&links) => links,
         // Nodes of earlier releases do not support links.
         Err(failure) if !failure.is_outage() => return Vec::new(),
         _ => {
@@ -190,7 +191,7 @@ pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
         .iter()
         .filter(|link| link.state == LinkState::Held);
     let outgoing = outgoing.map(|link| {
-        held_queue(
+        describe_held_sender(
             (fsm, &link.name),
             link.backlog,
             link.hook,
@@ -201,8 +202,9 @@ pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
         .incoming
         .iter()
         .filter(|link| link.state == LinkState::Held);
-    let incoming =
-        incoming.map(|link| held_end(link.from.as_deref().unwrap_or("SENDER"), &link.name, fsm));
+    let incoming = incoming.map(|link| {
+        describe_held_receiver(link.from.as_deref().unwrap_or("SENDER"), &link.name, fsm)
+    });
     outgoing.chain(incoming).collect()
 }
 
@@ -219,23 +221,33 @@ pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, Ba
         let ends = saved.ends(fsm, runtime)?.unwrap_or_default();
         for (link, queue) in &ends.outgoing {
             if !open.contains(&(fsm, link)) {
-                lines.push(held_queue((fsm, link), queue.backlog, queue.is_hook, false));
+                lines.push(describe_held_sender(
+                    (fsm, link),
+                    queue.backlog,
+                    queue.is_hook,
+                    false,
+                ));
             }
         }
         let tenant = &fsm[..fsm.find('/').map_or(0, |at| at + 1)];
         for sender in ends.incoming.keys() {
             let from = format!("{tenant}{}", sender.fsm);
             if !open.contains(&(&from, &sender.link)) {
-                lines.push(held_end(&from, &sender.link, fsm));
+                lines.push(describe_held_receiver(&from, &sender.link, fsm));
             }
         }
     }
     Ok(lines)
 }
 
-fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route: bool) -> String {
+fn describe_held_sender(
+    (fsm, link): (&str, &str),
+    backlog: u64,
+    is_hook: bool,
+    has_route: bool,
+) -> String {
     // The hint omits `--resend`, so that the command explains the risk before any message is sent.
-    let (flags, lost) = match (is_hook, has_route) {
+    let (flags, note) = match (is_hook, has_route) {
         (_, true) => ("", ""),
         (true, false) => (
             " --url URL --secret-file FILE",
@@ -247,11 +259,11 @@ fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route:
         ),
     };
     format!(
-        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`{lost}"
+        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`{note}"
     )
 }
 
-fn held_end(from: &str, link: &str, to: &str) -> String {
+fn describe_held_receiver(from: &str, link: &str, to: &str) -> String {
     format!(
         "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`; if {to} is a \
          copy, use `coracle fsm unlink {to} {link} --from {from}`"
@@ -271,7 +283,7 @@ mod tests {
             (false, false, [false, true]),
             (true, true, [false, false]),
         ] {
-            let line = held_queue(("bank", "billing"), 8, is_hook, has_route);
+            let line = describe_held_sender(("bank", "billing"), 8, is_hook, has_route);
             let named = ["--url", "--to"].map(|flag| line.contains(flag));
             assert_eq!(named, expected, "{line}");
         }
@@ -289,7 +301,7 @@ mod tests {
             (link.state, link.hold_reason) = (state, Some(reason.into()));
             link.last_error = error.map(str::to_owned);
             all.outgoing.push(link);
-            assert_eq!(is_known(&all), expected);
+            assert_eq!(are_all_states_known(&all), expected);
         }
     }
 }

@@ -28,44 +28,48 @@ pub(super) async fn without_state(
 }
 
 /// Returns the failure for the fsms `names`, which the backup `id` lacks.
-pub(super) async fn failure(choice: &BackupSelector, id: &str, names: &[String]) -> Failure {
+pub(super) async fn failure(selector: &BackupSelector, id: &str, names: &[String]) -> Failure {
     let message = format!(
         "these fsms were not restored, because backup {} lacks their state: {}",
         printable(id),
         names.join(", ")
     );
-    with_backup_hints(Failure::new(Exit::NotFound, message), choice, names).await
+    with_backup_hints(Failure::new(Exit::NotFound, message), selector, names).await
 }
 
 /// Extends a failure to open a backup with a hint that names a backup containing the fsm of `--fsm`.
-pub(super) async fn explain(failure: Failure, choice: &BackupSelector) -> Failure {
-    match choice.wanted().scope {
-        Some(Scope::Fsm(name)) => with_backup_hints(failure, choice, &[name]).await,
+pub(super) async fn explain(failure: Failure, selector: &BackupSelector) -> Failure {
+    match selector.wanted().scope {
+        Some(Scope::Fsm(name)) => with_backup_hints(failure, selector, &[name]).await,
         _ => failure,
     }
 }
 
-async fn with_backup_hints(failure: Failure, choice: &BackupSelector, names: &[String]) -> Failure {
-    let Ok(contents) = choice.place.contents().await else {
+async fn with_backup_hints(
+    failure: Failure,
+    selector: &BackupSelector,
+    names: &[String],
+) -> Failure {
+    let Ok(contents) = selector.place.contents().await else {
         return failure;
     };
-    let cluster = choice.wanted().cluster;
+    let cluster = selector.wanted().cluster;
     let hints = names
         .iter()
-        .map(|name| hint(&contents, cluster.as_deref(), name));
+        .map(|name| newest_copy_hint(&contents, cluster.as_deref(), name));
     hints.fold(failure, |failure, hint| failure.then(&printable(&hint)))
 }
 
-fn hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
+fn newest_copy_hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
     let has_state = |backup: &OwnedBackup| {
         let surveyed = contents.survey.get(&backup.listing.id);
         Contents::is_named(&backup.owner, cluster)
             && surveyed.is_some_and(|surveyed| surveyed.manifest.states.contains_key(name))
     };
-    let is_sound = |backup: &OwnedBackup| backup.listing.soundness > VerificationStatus::Failed;
+    let is_undamaged = |backup: &OwnedBackup| backup.listing.soundness > VerificationStatus::Failed;
     let newest = match contents
         .catalog
-        .newest(|backup| has_state(backup) && is_sound(backup))
+        .newest(|backup| has_state(backup) && is_undamaged(backup))
     {
         // Suggest a damaged backup as a last resort, because the damage may affect only other fsms.
         Ok(None) => contents.catalog.newest(has_state),

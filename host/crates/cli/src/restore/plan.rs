@@ -29,7 +29,7 @@ pub(super) struct Job<'a> {
     pub(super) result: Step,
     /// The index of the entry that has restored the fsm.
     pub(super) index: Option<u64>,
-    /// The linked fsm whose failure has kept this one from being restored.
+    /// The linked fsm whose failure prevented this job's fsm from being restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stopped_by: Option<&'a str>,
     /// The existing fsm at the time of planning, if any.
@@ -99,7 +99,8 @@ impl<'a> Planner<'a> {
                 Err(error) if error.code() == Some(Code::NotFound) => (Step::Created, None),
                 Err(error) => return Err(error.into()),
                 Ok(found) => (
-                    self.step(&found, (saved_as, saved), &mut failures).await?,
+                    self.choose_step(&found, (saved_as, saved), &mut failures)
+                        .await?,
                     Some(found.into_known()),
                 ),
             };
@@ -116,7 +117,7 @@ impl<'a> Planner<'a> {
         Ok((jobs, failures))
     }
 
-    async fn step(
+    async fn choose_step(
         &self,
         found: &Exact<FsmInfo>,
         (saved_as, saved): (&str, &SavedFsm),
@@ -142,7 +143,7 @@ impl<'a> Planner<'a> {
             ));
             return Ok(Step::Kept);
         }
-        Ok(match is_ready_for(client, found, saved).await {
+        Ok(match is_empty_restore_target(client, found, saved).await {
             Ok(true) => Step::Filled,
             // Without a leader, the fsm cannot report whether it is waiting for a restore.
             Err(failure) if failure.is_outage() => {
@@ -195,7 +196,11 @@ fn matches_saved_spec(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
 
 /// Returns whether a running fsm looks like the empty result of an interrupted restore. The restore's log entry checks
 /// again that the fsm is unused.
-async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> Result<bool, Failure> {
+async fn is_empty_restore_target(
+    client: &Client,
+    fsm: &FsmInfo,
+    saved: &SavedFsm,
+) -> Result<bool, Failure> {
     let name = &fsm.name;
     Ok(matches_saved_spec(fsm, saved)
         && client.barrier(name).await?.index > saved.header.last.index

@@ -22,7 +22,7 @@ use crate::progress::{Progress, Unit};
 use crate::{Failure, Global, console, times};
 
 /// The maximum number of fsms queried concurrently for the data that they would lose.
-const MAX_DESCRIBED: usize = 8;
+const MAX_CONCURRENT_LOOKUPS: usize = 8;
 
 #[derive(Debug, Args)]
 #[group(id = "running")]
@@ -62,12 +62,12 @@ impl Options {
         };
         let (mut jobs, mut failures) = planner.plan().await?;
         let is_done = jobs.iter().all(|job| job.result == Step::Kept)
-            && self.waiting_links(client, saved, &jobs).await?.is_empty();
+            && self.links_to_resume(client, saved, &jobs).await?.is_empty();
         if is_done && !jobs.is_empty() {
             return Err(nothing_to_restore(saved, &jobs));
         }
-        let uploads = check(saved, &jobs, &dependencies).await?;
-        announce(client, saved, &jobs).await;
+        let uploads = verify_backup_data(saved, &jobs, &dependencies).await?;
+        print_overwrite_notices(client, saved, &jobs).await;
         dependencies.tenants().await?;
         dependencies.rules().await?;
         dependencies.settings().await?;
@@ -101,11 +101,11 @@ impl Options {
         if let Err(failure) = self.resume_links(client, saved, &jobs).await {
             failures.insert(0, failure);
         }
-        report(global, saved, &jobs)?;
+        print_results(global, saved, &jobs)?;
         report_failures(global, saved, failures)
     }
 
-    async fn waiting_links<'a>(
+    async fn links_to_resume<'a>(
         &self,
         client: &Client,
         saved: &'a Saved,
@@ -125,27 +125,27 @@ impl Options {
         saved: &Saved,
         jobs: &[Job<'_>],
     ) -> Result<(), Failure> {
-        let again =
+        let with_retry_hint =
             |failure: Failure| failure.then("then run the restore again, without --replace");
-        let (mut linked, mut held) = (Ok(()), Vec::new());
+        let (mut resume_result, mut held) = (Ok(()), Vec::new());
         for link in self
-            .waiting_links(client, saved, jobs)
+            .links_to_resume(client, saved, jobs)
             .await
-            .map_err(again)?
+            .map_err(with_retry_hint)?
         {
             match links::resume(client, link).await {
-                Err(failure) if failure.is_outage() => return Err(again(failure)),
-                resumed => linked = linked.and(resumed),
+                Err(failure) if failure.is_outage() => return Err(with_retry_hint(failure)),
+                resumed => resume_result = resume_result.and(resumed),
             }
         }
-        let may_have = BTreeSet::from_iter(saved.possibly_linked().map(String::as_str));
+        let linked_fsms = BTreeSet::from_iter(saved.possibly_linked().map(String::as_str));
         for job in jobs.iter().filter(|job| job.result != Step::Failed) {
-            if job.result == Step::Replaced || may_have.contains(job.saved_as) {
+            if job.result == Step::Replaced || linked_fsms.contains(job.saved_as) {
                 held.extend(links::held(client, job.fsm).await);
             }
         }
         links::warn(&held);
-        linked
+        resume_result
     }
 }
 
@@ -154,12 +154,12 @@ fn nothing_to_restore(saved: &Saved, jobs: &[Job<'_>]) -> Failure {
         Scope::Fsm(_) => "the fsm exists, so nothing was restored",
         _ => "all fsms of the backup exist, so nothing was restored",
     };
-    let (one, name) = match jobs {
+    let (flags, name) = match jobs {
         [job] => (job.choice(), job.saved_as),
         _ => ("--fsm NAME".to_owned(), "NAME"),
     };
     let hint = format!(
-        "`--fsm {name} --as NEW` restores a copy; `{one} --replace` overwrites that fsm's state with the backup"
+        "`--fsm {name} --as NEW` restores a copy; `{flags} --replace` overwrites that fsm's state with the backup"
     );
     Failure::new(Exit::Conflict, message).hint(&hint)
 }
@@ -188,28 +188,28 @@ fn with_backup_id_hint(failure: Failure, id: &str) -> Failure {
 }
 
 /// Prints which states will be overwritten. There is no confirmation prompt, because scripts rely on its absence.
-async fn announce(client: &Client, saved: &Saved, jobs: &[Job<'_>]) {
-    let taken = times::format_timestamp(saved.inventory.time / 1_000_000);
+async fn print_overwrite_notices(client: &Client, saved: &Saved, jobs: &[Job<'_>]) {
+    let backup_time = times::format_timestamp(saved.inventory.time / 1_000_000);
     let replaced = jobs.iter().filter(|job| job.result == Step::Replaced);
-    let asked = Vec::from_iter(
+    let lookups = Vec::from_iter(
         replaced.map(|job| async move { (job, Discards::fetch(client, job.fsm).await) }),
     );
-    let mut described = stream::iter(asked).buffered(MAX_DESCRIBED);
+    let mut described = stream::iter(lookups).buffered(MAX_CONCURRENT_LOOKUPS);
     while let Some((job, discards)) = described.next().await {
-        let (name, saved_at) = (job.fsm, job.saved.header.last.index);
+        let (name, saved_index) = (job.fsm, job.saved.header.last.index);
         console::message(&format!(
-            "overwriting the state of {name} with that of {} from {taken}",
+            "overwriting the state of {name} with that of {} from {backup_time}",
             job.saved_as
         ));
         console::message(&format!(
-            "  this discards {}; the backup ends at log index {saved_at}",
+            "  this discards {}; the backup ends at log index {saved_index}",
             discards.data
         ));
     }
 }
 
 /// Reads and checks all required plugins and states before anything changes.
-async fn check<'a>(
+async fn verify_backup_data<'a>(
     saved: &Saved,
     jobs: &[Job<'a>],
     dependencies: &Dependencies<'_>,
@@ -236,7 +236,7 @@ async fn check<'a>(
     Ok(uploads)
 }
 
-fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failure> {
+fn print_results(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failure> {
     if global.json() {
         return console::json(&serde_json::json!({ "id": saved.id, "fsms": jobs }));
     }

@@ -6,8 +6,8 @@ use coracle_backup::{Inventory, Scope};
 use coracle_client::{BackupOf, Client, Code, DigestHex};
 use coracle_contract::printable;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
-use coracle_node::backup::place_of;
 use coracle_node::backup::saved::Saved;
+use coracle_node::backup::to_directory_scope;
 
 use crate::Failure;
 
@@ -21,7 +21,7 @@ pub(super) async fn exclude(
     client: &Client,
     saved: &mut Saved,
 ) -> Result<(TenantIds, Option<Failure>), Failure> {
-    let (ids, tenants) = compare(client, saved).await?;
+    let (ids, tenants) = compare_tenant_ids(client, saved).await?;
     let Some(first) = tenants.first() else {
         return Ok((ids, None));
     };
@@ -51,49 +51,57 @@ pub(super) async fn exclude(
 }
 
 /// Returns the expected ids, and the names that belong to other tenants now.
-async fn compare(client: &Client, saved: &Saved) -> Result<(TenantIds, BTreeSet<String>), Failure> {
+async fn compare_tenant_ids(
+    client: &Client,
+    saved: &Saved,
+) -> Result<(TenantIds, BTreeSet<String>), Failure> {
     let owners = saved.fsms.keys().map(|fsm| tenant_of(fsm).to_owned());
     let mut names = BTreeSet::from_iter(owners.chain(saved.inventory.tenants.keys().cloned()));
-    let scope = place_of(&saved.scope);
+    let scope = to_directory_scope(&saved.scope);
     names.retain(|name| {
         name != DEFAULT_TENANT && scope.tenant().is_none_or(|wanted| wanted == name)
     });
-    let (mut ids, mut others) = (TenantIds::new(), BTreeSet::new());
+    let (mut ids, mut reused_names) = (TenantIds::new(), BTreeSet::new());
     if names.is_empty() {
-        return Ok((ids, others));
+        return Ok((ids, reused_names));
     }
-    let whole = inventory(client, None).await?;
+    let visible_inventory = fetch_inventory(client, None).await?;
     // A tenant's own token may restore any file that the tenant has.
-    if whole
+    if visible_inventory
         .as_ref()
-        .is_some_and(|whole| whole.scope != Scope::Cluster)
+        .is_some_and(|visible_inventory| visible_inventory.scope != Scope::Cluster)
     {
-        return Ok((ids, others));
+        return Ok((ids, reused_names));
     }
     for name in names {
         // The role `deploy` on the cluster can read the inventory of only one tenant at a time.
-        let present = match &whole {
-            Some(whole) => whole,
-            None => &inventory(client, Some(&name)).await?.unwrap_or_default(),
+        let current = match &visible_inventory {
+            Some(visible_inventory) => visible_inventory,
+            None => &fetch_inventory(client, Some(&name))
+                .await?
+                .unwrap_or_default(),
         };
-        let record = present
+        let record = current
             .tenants
             .get(&name)
             .or_else(|| saved.inventory.tenants.get(&name));
-        if saved.inventory.is_other_tenant(&name, present) {
-            others.insert(name);
+        if saved.inventory.is_other_tenant(&name, current) {
+            reused_names.insert(name);
         } else if let Some(id) = record.and_then(|record| record.id) {
             ids.insert(name, DigestHex(id.0));
         }
     }
-    Ok((ids, others))
+    Ok((ids, reused_names))
 }
 
 /// Fetches the inventory of a tenant, or else of the token's scope. Returns `None` if it is missing or forbidden.
-async fn inventory(client: &Client, tenant: Option<&str>) -> Result<Option<Inventory>, Failure> {
-    let mut of = BackupOf::default();
-    of.tenant = tenant.map(str::to_owned);
-    match client.backup_inventory(&of).await {
+async fn fetch_inventory(
+    client: &Client,
+    tenant: Option<&str>,
+) -> Result<Option<Inventory>, Failure> {
+    let mut request = BackupOf::default();
+    request.tenant = tenant.map(str::to_owned);
+    match client.backup_inventory(&request).await {
         Err(error) if matches!(error.code(), Some(Code::Forbidden | Code::NotFound)) => Ok(None),
         answer => Ok(Some(answer?)),
     }

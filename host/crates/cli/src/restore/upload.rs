@@ -108,6 +108,7 @@ async fn upload_state(
         let (mut offset, mut received) = (0, 0);
         let send = async |part: Bytes| {
             let end = offset + part.len() as u64;
+            // `received` is the number of bytes that the node has, so only the part at that offset is needed next.
             if (offset..end).contains(&received) {
                 received = client.put_upload_part(upload, offset, part).await?.received;
             }
@@ -125,7 +126,7 @@ async fn stream_parts(
     saved: &Saved,
     fsm: &SavedFsm,
     progress: &Progress,
-    mut take: impl AsyncFnMut(Bytes) -> Result<(), Failure>,
+    mut on_part: impl AsyncFnMut(Bytes) -> Result<(), Failure>,
 ) -> Result<DigestHex, Failure> {
     let (header, mut buffer, mut sections) = (&fsm.header, Vec::new(), saved.sections(fsm));
     let mut file = SnapshotStream::begin(header.group, header.last, &header.encode(), &mut buffer);
@@ -133,7 +134,7 @@ async fn stream_parts(
         file.add(section, &bytes, &mut buffer);
         progress.add(bytes.len() as u64);
         while buffer.len() >= PROXY_BODY_BYTES {
-            take(Bytes::copy_from_slice(
+            on_part(Bytes::copy_from_slice(
                 buffer.drain(..PROXY_BODY_BYTES).as_slice(),
             ))
             .await?;
@@ -141,7 +142,7 @@ async fn stream_parts(
     }
     let digest = file.finish(&mut buffer);
     for part in buffer.chunks(PROXY_BODY_BYTES) {
-        take(Bytes::copy_from_slice(part)).await?;
+        on_part(Bytes::copy_from_slice(part)).await?;
     }
     Ok(DigestHex(digest.0))
 }

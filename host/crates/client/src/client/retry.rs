@@ -61,11 +61,11 @@ pub(super) struct RetryState<'a> {
     began: Instant,
     deadline: Instant,
     /// When the last attempt began.
-    attempted: Instant,
-    pause: Duration,
+    attempt_started: Instant,
+    backoff: Duration,
     attempts: Vec<AttemptError>,
     /// The number of consecutive connection failures.
-    unreachable: usize,
+    connect_failures: usize,
     failures: usize,
     /// The end of the caller's wait. Until this time, an expired deadline is extended.
     pub(super) waits_until: Option<Instant>,
@@ -87,10 +87,10 @@ impl<'a> RetryState<'a> {
             client,
             began: Instant::now(),
             deadline,
-            attempted: Instant::now(),
-            pause: BACKOFF.0,
+            attempt_started: Instant::now(),
+            backoff: BACKOFF.0,
             attempts: Vec::new(),
-            unreachable: 0,
+            connect_failures: 0,
             failures: 0,
             waits_until: None,
             is_extended: false,
@@ -103,7 +103,7 @@ impl<'a> RetryState<'a> {
 
     /// Resets the deadline and the backoff after part of the request has succeeded.
     pub(super) fn extend_deadline(&mut self, deadline: Instant) {
-        (self.began, self.deadline, self.pause) = (Instant::now(), deadline, BACKOFF.0);
+        (self.began, self.deadline, self.backoff) = (Instant::now(), deadline, BACKOFF.0);
     }
 
     /// Returns the timeout for the next attempt.
@@ -135,11 +135,11 @@ impl<'a> RetryState<'a> {
             self.client.connections.mark_failed(at);
         }
         // After every endpoint has refused a connection, give up early instead of waiting for the deadline.
-        let all_unreachable = self.unreachable >= self.client.connections.count();
-        let exhausted = all_unreachable
+        let all_unreachable = self.connect_failures >= self.client.connections.count();
+        let is_cluster_unreachable = all_unreachable
             && (!self.client.retries || self.began.elapsed() >= UNREACHABLE_TIMEOUT);
         if all_unreachable {
-            self.unreachable = 0;
+            self.connect_failures = 0;
         }
         self.failures += 1;
         // Try each endpoint once without delay. Back off after that, or if a node returned a retryable error.
@@ -147,30 +147,30 @@ impl<'a> RetryState<'a> {
             || all_unreachable
             || self.failures > self.client.connections.count()
         {
-            true => self.pause,
+            true => self.backoff,
             false => Duration::ZERO,
         };
         // Retry a long-running request only if there is time to finish. A timeout would replace the node's definite
         // error with an unknown outcome.
-        let needed = match self.long && problem.is_some() && !self.outcome_unknown {
-            true => 2 * self.attempted.elapsed() + GRACE,
+        let estimated_duration = match self.long && problem.is_some() && !self.outcome_unknown {
+            true => 2 * self.attempt_started.elapsed() + GRACE,
             false => Duration::ZERO,
         };
-        let too_late = Instant::now() + wait + needed >= self.deadline;
-        let waits =
+        let too_late = Instant::now() + wait + estimated_duration >= self.deadline;
+        let caller_is_waiting =
             self.client.retries && self.waits_until.is_some_and(|until| Instant::now() < until);
-        if next == Next::GiveUp || (exhausted || too_late) && !waits {
+        if next == Next::GiveUp || (is_cluster_unreachable || too_late) && !caller_is_waiting {
             return Err(self.give_up(problem));
         }
-        if exhausted || too_late {
-            // The caller is still waiting on "not yet", so start a new timeout period.
+        if is_cluster_unreachable || too_late {
+            // The caller asked to wait until `waits_until`, which has not passed, so start a new timeout period.
             self.began = Instant::now() + wait;
             (self.deadline, self.is_extended) = (self.began + self.client.timeout, true);
         }
         self.client.fail_over(at);
         sleep(wait).await;
-        self.attempted = Instant::now();
-        self.pause = (self.pause * 2).min(BACKOFF.1);
+        self.attempt_started = Instant::now();
+        self.backoff = (self.backoff * 2).min(BACKOFF.1);
         Ok(())
     }
 
@@ -184,12 +184,12 @@ impl<'a> RetryState<'a> {
         match failed {
             Failed::NotSent(attempt) => {
                 self.record_attempt(attempt);
-                self.unreachable += 1;
+                self.connect_failures += 1;
                 Ok((policy::next(&Failure::NotSent, repeatable), None))
             }
             Failed::Lost(attempt) => {
                 self.record_attempt(attempt);
-                self.unreachable = 0;
+                self.connect_failures = 0;
                 self.outcome_unknown = true;
                 Ok((policy::next(&Failure::Lost, repeatable), None))
             }
@@ -198,7 +198,7 @@ impl<'a> RetryState<'a> {
                     endpoint: self.client.connections.endpoint(at),
                     reason: format!("{}: {}", problem.title, problem.detail),
                 });
-                self.unreachable = 0;
+                self.connect_failures = 0;
                 self.outcome_unknown |= problem.outcome == Outcome::Unknown && problem.retryable;
                 let next = match policy::next(&Failure::Problem(&problem), repeatable) {
                     Next::Backoff if !self.client.retries => Next::GiveUp,

@@ -55,7 +55,7 @@ impl<'a> Waiter<'a> {
         let is_outage = match error {
             ClientError::Problem(problem) if problem.exact_code() == exact_code::NOT_YET => {
                 return match problem.reply.as_deref().zip(problem.index) {
-                    Some((topic, index)) => self.woken(topic, index).await,
+                    Some((topic, index)) => self.wait_for_event(topic, index).await,
                     None => Ok(false),
                 };
             }
@@ -76,7 +76,7 @@ impl<'a> Waiter<'a> {
     }
 
     /// Long-polls for an event on `topic` after `index`. Returns whether to retry the call.
-    async fn woken(&mut self, topic: &str, index: u64) -> Result<bool, ClientError> {
+    async fn wait_for_event(&mut self, topic: &str, index: u64) -> Result<bool, ClientError> {
         let query = format!("/wait?topic={}&index={index}", percent_encode(topic));
         let mut call = Call::new(
             Method::GET,
@@ -84,29 +84,31 @@ impl<'a> Waiter<'a> {
             Duration::ZERO,
         );
         call.repeatable = true;
-        // `due` is the time to retry the call anyway if polls keep failing.
-        let (mut due, mut pause) = (None, BACKOFF.0);
+        // `fallback_at` is the time to retry the call anyway if polls keep failing.
+        let (mut fallback_at, mut backoff) = (None, BACKOFF.0);
         while Instant::now() < self.until {
             let started = Instant::now();
-            let held = LONG_POLL_TIMEOUT.min(self.until - started);
-            call.long_poll_until = Some(started + held);
+            let poll_duration = LONG_POLL_TIMEOUT.min(self.until - started);
+            call.long_poll_until = Some(started + poll_duration);
             match self.long_poll(&call).await {
                 Some(true) => return Ok(true),
-                Some(false) if started.elapsed() >= held / 2 => due = None,
+                // The node kept the poll open and saw no event. Long polling works, so cancel the fallback retry.
+                Some(false) if started.elapsed() >= poll_duration / 2 => fallback_at = None,
                 // The poll failed or ended early. The next poll uses the same index, so it misses no event.
                 _ => {
                     let now = Instant::now();
-                    let due = *due.get_or_insert(self.until.min(now + self.fallback_delay));
-                    sleep_until(due.min(now + pause)).await;
-                    if now + pause >= due {
+                    let fallback_at =
+                        *fallback_at.get_or_insert(self.until.min(now + self.fallback_delay));
+                    sleep_until(fallback_at.min(now + backoff)).await;
+                    if now + backoff >= fallback_at {
                         self.fallback_delay = FALLBACK_BACKOFF.1.min(2 * self.fallback_delay);
                         return Ok(true);
                     }
-                    pause = BACKOFF.1.min(2 * pause);
+                    backoff = BACKOFF.1.min(2 * backoff);
                 }
             }
         }
-        Ok(due.is_some())
+        Ok(fallback_at.is_some())
     }
 
     /// Sends one long poll, and returns `None` if it fails. After a transient failure, switches to the next endpoint.

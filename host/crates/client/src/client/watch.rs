@@ -49,9 +49,9 @@ pub struct Watch {
     topics: Vec<String>,
     from: WatchFrom,
     /// The index of the most recently used endpoint.
-    at: usize,
+    endpoint_index: usize,
     /// The delay before the next connection attempt.
-    pause: Duration,
+    reconnect_delay: Duration,
     /// The task that opens the next stream. A task makes progress even if calls to `next` are cancelled, and is aborted
     /// when the watch is dropped.
     opening: JoinSet<Result<EventStream, ClientError>>,
@@ -92,8 +92,8 @@ impl Fsm {
             fsm: self.clone(),
             topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
             from,
-            at: 0,
-            pause: Duration::ZERO,
+            endpoint_index: 0,
+            reconnect_delay: Duration::ZERO,
             opening: JoinSet::new(),
             max_outage: Duration::MAX,
             outage: None,
@@ -105,16 +105,16 @@ impl Fsm {
         let until = Instant::now() + self.client.inner.timeout;
         // The first frame is a heartbeat with the starting position.
         while !watch.has_position {
-            let at = self.client.inner.route(Some(&self.name));
+            let endpoint_index = self.client.inner.route(Some(&self.name));
             let timed_out = |_| {
                 Err(ClientError::NoAnswer(vec![
                     self.client
                         .inner
                         .connections
-                        .attempt(at, "timed out waiting for a response"),
+                        .attempt(endpoint_index, "timed out waiting for a response"),
                 ]))
             };
-            if let Err(error) = timeout_at(until + GRACE, watch.step())
+            if let Err(error) = timeout_at(until + GRACE, watch.read_frame())
                 .await
                 .unwrap_or_else(timed_out)
                 && (!watch.try_fail_over(&error) || Instant::now() >= until)
@@ -140,7 +140,7 @@ impl Watch {
     /// - Any other error means that the fsm was removed, the token is no longer valid, or an event is malformed.
     pub async fn next(&mut self) -> Result<FsmEvent, ClientError> {
         loop {
-            match self.step().await {
+            match self.read_frame().await {
                 Ok(Some(event)) => return Ok(event),
                 Err(error) if !self.try_fail_over(&error) => return Err(error),
                 Ok(None) => {}
@@ -192,14 +192,14 @@ impl Watch {
             _ => false,
         };
         if !is_final {
-            self.fsm.client.inner.fail_over(self.at);
-            self.pause = (2 * self.pause).clamp(BACKOFF.0, BACKOFF.1);
+            self.fsm.client.inner.fail_over(self.endpoint_index);
+            self.reconnect_delay = (2 * self.reconnect_delay).clamp(BACKOFF.0, BACKOFF.1);
         }
         !is_final
     }
 
     /// Reads one frame. Returns `None` if the frame is not an event.
-    async fn step(&mut self) -> Result<Option<FsmEvent>, ClientError> {
+    async fn read_frame(&mut self) -> Result<Option<FsmEvent>, ClientError> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
@@ -239,7 +239,7 @@ impl Watch {
             self.from = WatchFrom::Cursor(id);
             // Reset the backoff only from the second frame on, because a stream may always fail after its first.
             if std::mem::replace(&mut self.has_position, true) {
-                (self.pause, self.outage) = (Duration::ZERO, None);
+                (self.reconnect_delay, self.outage) = (Duration::ZERO, None);
             }
         }
         Ok(event)
@@ -248,10 +248,14 @@ impl Watch {
     async fn next_stream(&mut self) -> Result<EventStream, ClientError> {
         let (path, client) = (self.path()?, &self.fsm.client);
         if self.opening.is_empty() {
-            self.at = client.inner.route(Some(&self.fsm.name));
-            let endpoint = client.inner.connections.endpoint(self.at);
-            self.opening
-                .spawn(open(client.clone(), endpoint, path, self.pause));
+            self.endpoint_index = client.inner.route(Some(&self.fsm.name));
+            let endpoint = client.inner.connections.endpoint(self.endpoint_index);
+            self.opening.spawn(open_stream(
+                client.clone(),
+                endpoint,
+                path,
+                self.reconnect_delay,
+            ));
         }
         let opened = self.opening.join_next().await.and_then(Result::ok);
         opened.unwrap_or_else(|| Err(ClientError::NoAnswer(client.inner.unanswered())))
@@ -274,13 +278,13 @@ impl Watch {
     }
 }
 
-async fn open(
+async fn open_stream(
     client: Client,
     endpoint: Endpoint,
     path: PathAndQuery,
-    pause: Duration,
+    reconnect_delay: Duration,
 ) -> Result<EventStream, ClientError> {
-    sleep(pause).await;
+    sleep(reconnect_delay).await;
     let limit = client.inner.start_timeout();
     let mut request = Request::new(Body::new(Bytes::new(), None));
     *request.uri_mut() = endpoint.uri(&path);

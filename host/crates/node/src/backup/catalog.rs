@@ -15,7 +15,7 @@ use coracle_driver::backups::{
 };
 use coracle_driver::directory::{self, Lineage, Parting};
 
-use super::{BackupError, place_of};
+use super::{BackupError, to_directory_scope};
 
 /// The last microsecond that an id can name, in the year 9999.
 const LAST_TIME: u64 = 253_402_300_799_000_000;
@@ -213,7 +213,7 @@ fn listing(backup: &Surveyed) -> Listing {
         id: backup.id.clone(),
         cluster: inventory.cluster.clone(),
         lineage: inventory.lineage.as_ref().map(lineage_of),
-        scope: place_of(&inventory.scope),
+        scope: to_directory_scope(&inventory.scope),
         tenant_id: tenant.and_then(|tenant| tenant.id).map(|id| id.0),
         tenant_created: tenant.and_then(|tenant| tenant.created),
         index: inventory.index,
@@ -266,7 +266,7 @@ pub(crate) fn record_of(lineage: &Lineage) -> LineageRecord {
 }
 
 pub(super) fn has_fsm(scope: &Scope, name: &str) -> bool {
-    place_of(scope).covers(&directory::Scope::Fsm(name.to_owned()))
+    to_directory_scope(scope).covers(&directory::Scope::Fsm(name.to_owned()))
 }
 
 fn holds(manifest: &Manifest, wanted: &Scope) -> bool {
@@ -276,7 +276,7 @@ fn holds(manifest: &Manifest, wanted: &Scope) -> bool {
         Scope::Tenant(name) if manifest.inventory.tenants.contains_key(name) => true,
         _ => fsms.any(|name| has_fsm(wanted, name)),
     };
-    exists && place_of(&manifest.inventory.scope).covers(&place_of(wanted))
+    exists && to_directory_scope(&manifest.inventory.scope).covers(&to_directory_scope(wanted))
 }
 
 /// Returns a backup's id. It is based on the cluster's time, which all writers of its backups share.

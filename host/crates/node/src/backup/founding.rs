@@ -19,7 +19,7 @@ use coracle_driver::recovery::RecoveryStep;
 use coracle_proto::{Index, Instant, NodeId};
 
 use super::saved::{Saved, now_in_micros, rule_of};
-use super::{BackupError, place_of};
+use super::{BackupError, to_directory_scope};
 
 /// A new directory and the index of its last command. The index is far above the original's, so every fsm gets a new
 /// group id, which invalidates old sessions and cursors.
@@ -49,7 +49,7 @@ impl<'a> Founding<'a> {
         let nodes = Vec::from_iter(founders.iter().map(|founder| founder.node.0));
         new.apply(C::FoundCluster { cluster, founders })?;
         // A partial backup does not record which features were enabled.
-        let needed = [
+        let required_features = [
             Feature::IndexAbove,
             Feature::HostNames,
             Feature::Methods,
@@ -63,7 +63,7 @@ impl<'a> Founding<'a> {
         new.state.features = inventory.features.clone();
         new.state
             .features
-            .extend(needed.map(|feature| feature.name().to_owned()));
+            .extend(required_features.map(|feature| feature.name().to_owned()));
         new.state.features.remove(Feature::Tokenless.name());
         new.state.lineage = Some(Lineage {
             index: new.index,
@@ -81,14 +81,15 @@ impl<'a> Founding<'a> {
             }))?;
         }
         for digest in sizes.keys() {
-            new.register(*digest)?;
+            new.register_plugin(*digest)?;
         }
         new.create_fsms(&nodes)?;
         new.link_fsms()?;
         // Apply restrictions last, because an fsm that predates a quota, signer or rule must keep running.
-        new.restrict_tenants()?;
-        new.restrict_replicas()?;
-        // The schedule is not copied, because the cluster of a drill would then write to the original's repository.
+        new.restore_quotas_and_signers()?;
+        new.restore_placement_rules()?;
+        // The backup schedule is not copied, because a cluster restored as a test would then write to the original
+        // cluster's repository.
         if saved.is_scheduled {
             new.state
                 .features
@@ -99,7 +100,7 @@ impl<'a> Founding<'a> {
             return Err(saved.unusable(format!("it has more than {MAX_ACCESS_TOKENS} tokens")));
         }
         for (digest, record) in &inventory.tokens {
-            let token = token(record)
+            let token = to_access_token(record)
                 .ok_or_else(|| saved.unusable(format!("token {digest} is malformed")))?;
             new.state.access.insert(Digest(digest.0), token);
         }
@@ -114,7 +115,7 @@ impl<'a> Founding<'a> {
             .map_err(|error| self.saved.unusable(error))
     }
 
-    fn register(&mut self, id: Hash) -> Result<(), BackupError> {
+    fn register_plugin(&mut self, id: Hash) -> Result<(), BackupError> {
         let (saved, digest) = (self.saved, Digest(id.0));
         let Some((record, bytes)) = saved.inventory.plugins.get(&id).zip(self.sizes.get(&id))
         else {
@@ -155,10 +156,10 @@ impl<'a> Founding<'a> {
             let spec = &fsm.header.spec;
             // The plugin was unused until now, and may have been evicted.
             if !self.state.plugins.contains_key(&spec.plugin) {
-                self.register(fsm.plugin())?;
+                self.register_plugin(fsm.plugin())?;
             }
             let base = saved.index_above(fsm.header.last.index)?;
-            let on = |nodes| NewFsm {
+            let new_fsm_on = |nodes| NewFsm {
                 name: name.clone(),
                 plugin: spec.plugin,
                 config: spec.config.clone(),
@@ -169,8 +170,8 @@ impl<'a> Founding<'a> {
                 // With too few nodes, the fsm keeps its replica count and gains replicas as nodes join.
                 let chosen =
                     placer.choose(Instant(0), &self.state, slice::from_ref(name), replicas);
-                let (fsm, for_restore) = (on(chosen.concat()), false);
-                self.apply_placing(C::CreatePlacedFsm {
+                let (fsm, for_restore) = (new_fsm_on(chosen.concat()), false);
+                self.apply_with_placement_feature(C::CreatePlacedFsm {
                     fsm,
                     replicas,
                     base,
@@ -181,7 +182,7 @@ impl<'a> Founding<'a> {
             let placed = saved.placement(name, all);
             let nodes =
                 Vec::from_iter(placed.as_deref().unwrap_or(all).iter().copied().map(NodeId));
-            let fsm = on(nodes.clone());
+            let fsm = new_fsm_on(nodes.clone());
             self.apply(C::CreateFsmAbove { base, fsm })?;
             if placed.is_some() {
                 let (name, placement) = (name.clone(), Placement::Nodes(nodes));
@@ -223,30 +224,33 @@ impl<'a> Founding<'a> {
     }
 
     /// Enables the feature `placement`, which a partial backup does not list, and applies `command`.
-    fn apply_placing(&mut self, command: C) -> Result<(), BackupError> {
+    fn apply_with_placement_feature(&mut self, command: C) -> Result<(), BackupError> {
         self.state
             .features
             .insert(Feature::Placement.name().to_owned());
         self.apply(command)
     }
 
-    fn restrict_replicas(&mut self) -> Result<(), BackupError> {
+    fn restore_placement_rules(&mut self) -> Result<(), BackupError> {
         let saved = self.saved;
         let Some(rules) = &saved.inventory.placement else {
             return Ok(());
         };
-        self.apply_placing(C::Placement(PlacementStep::SetClusterRule {
+        self.apply_with_placement_feature(C::Placement(PlacementStep::SetClusterRule {
             rule: rule_of(rules.cluster),
             replace_after_seconds: rules.replace_after_seconds,
         }))?;
         for (tenant, rule) in &rules.tenants {
             let (tenant, rule) = (tenant.clone(), rule_of(*rule));
-            self.apply_placing(C::Placement(PlacementStep::SetTenantRule { tenant, rule }))?;
+            self.apply_with_placement_feature(C::Placement(PlacementStep::SetTenantRule {
+                tenant,
+                rule,
+            }))?;
         }
         Ok(())
     }
 
-    fn restrict_tenants(&mut self) -> Result<(), BackupError> {
+    fn restore_quotas_and_signers(&mut self) -> Result<(), BackupError> {
         let saved = self.saved;
         for (name, tenant) in &saved.inventory.tenants {
             let quotas = tenant.quotas.iter().map(|(word, quota_limit)| {
@@ -274,13 +278,13 @@ impl<'a> Founding<'a> {
 }
 
 /// Validates and converts a token record. The directory's command cannot be used, because it needs a creator token.
-fn token(record: &TokenRecord) -> Option<AccessToken> {
-    let scope = place_of(&record.scope);
-    let place = match &record.scope {
+fn to_access_token(record: &TokenRecord) -> Option<AccessToken> {
+    let scope = to_directory_scope(&record.scope);
+    let scope_name = match &record.scope {
         coracle_backup::Scope::Cluster => None,
         coracle_backup::Scope::Tenant(name) | coracle_backup::Scope::Fsm(name) => Some(&**name),
     };
-    let mut names = record.principal.splitn(2, '/').chain(place);
+    let mut names = record.principal.splitn(2, '/').chain(scope_name);
     names
         .all(|name| check_fsm_name(name).is_ok())
         .then_some(AccessToken {

@@ -21,7 +21,7 @@ pub struct Ends {
     highest_generation: u64,
 }
 
-/// The sender's end.
+/// The sender's end of a link.
 #[derive(Debug)]
 pub struct Queue {
     pub backlog: u64,
@@ -67,7 +67,8 @@ impl Ends {
         }))
     }
 
-    /// The links whose ends at this fsm, `to`, are not held, each with its generation.
+    /// Returns the incoming links that are not held, each with its generation, which increases when a link is recreated
+    /// or resumed. `to` is the name of this fsm.
     pub(super) fn received(&self, to: &str) -> Vec<(LinkRecord, u64)> {
         let tenant = &to[..to.find('/').map_or(0, |at| at + 1)];
         let unheld = self.incoming.iter().filter(|entry| !entry.1.is_held);
@@ -83,7 +84,8 @@ impl Ends {
         links.collect()
     }
 
-    /// Whether this sender may have closed a generation of a link. Its receiver learns of that later.
+    /// Returns whether this sender may have closed `generation` of `link`. The receiver is notified later, so its state
+    /// may still list the link.
     pub(super) fn may_have_closed(&self, link: &str, generation: u64) -> bool {
         match self.outgoing.get(link) {
             Some(queue) => queue.generation > generation,
@@ -121,6 +123,7 @@ pub(crate) fn continues(
             Ok(false)
         }
         Some((queue, end)) if end.continues(&queue.window) => Ok(true),
+        // One end does not exist, but no message was delivered either, so the states do not conflict.
         None if (settled, applied) == (0, 0) => Ok(false),
         _ => Err(Inconsistent {
             link: link.to_string(),
@@ -139,11 +142,11 @@ pub fn linked_sets<'a>(links: impl IntoIterator<Item = [&'a str; 2]>) -> Vec<BTr
         neighbours.entry(to).or_default().push(from);
     }
     let mut sets = Vec::new();
-    while let Some((first, mut next)) = neighbours.pop_first() {
+    while let Some((first, mut to_visit)) = neighbours.pop_first() {
         let mut set = BTreeSet::from([first.to_owned()]);
-        while let Some(fsm) = next.pop() {
+        while let Some(fsm) = to_visit.pop() {
             set.insert(fsm.to_owned());
-            next.extend(neighbours.remove(fsm).unwrap_or_default());
+            to_visit.extend(neighbours.remove(fsm).unwrap_or_default());
         }
         sets.push(set);
     }

@@ -1,11 +1,11 @@
-//! A snapshot on its way from a node into a backup, cut so that unchanged parts give the same pieces again.
+//! Splits a snapshot into chunks (*pieces*) for a backup. Unchanged data yields identical pieces.
 //!
 //! ```text
 //! piece    u8 kind | u32 length, little-endian | bytes
 //! ```
 //!
 //! The header comes first, then the sections in their order, and last an end or a failure. A reader refuses a kind that
-//! it does not know, so another format takes other numbers.
+//! it does not know, so a new format must use new kind numbers.
 
 use bytes::{Bytes, BytesMut};
 use coracle_backup::MAX_CHUNK_BYTES;
@@ -28,9 +28,10 @@ pub(crate) enum Kind {
     End = 5,
     /// The transfer failed. The piece contains a human-readable reason.
     Failed = 6,
-    /// Rows in their plain form.
+    /// Table rows, written inline instead of as references to table files.
     Rows = 7,
-    /// The JSON record of an open link. A cut starts with one per link, followed by `End` and then the states.
+    /// The JSON record of an open link. A stream of linked fsms starts with one record per link, followed by `End` and
+    /// then the states.
     Links = 8,
     /// The request's deadline has passed, but the node is still fetching a large snapshot.
     Waiting = 9,
@@ -60,9 +61,9 @@ impl Kind {
     }
 }
 
-/// Removes and returns the first piece in `arrived`, if it is complete.
-pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Unknown> {
-    let Some(&[number, ref length @ ..]) = arrived.first_chunk::<HEAD_BYTES>() else {
+/// Removes and returns the first piece in `buffer`, if it is complete.
+pub(crate) fn decode(buffer: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Unknown> {
+    let Some(&[number, ref length @ ..]) = buffer.first_chunk::<HEAD_BYTES>() else {
         return Ok(None);
     };
     let length = u32::from_le_bytes(*length) as usize;
@@ -71,7 +72,7 @@ pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Un
         .filter(|_| length <= MAX_CHUNK_BYTES)
         .ok_or(Unknown(number, length))?;
     let end = HEAD_BYTES + length;
-    Ok((arrived.len() >= end).then(|| (kind, arrived.split_to(end).freeze().slice(HEAD_BYTES..))))
+    Ok((buffer.len() >= end).then(|| (kind, buffer.split_to(end).freeze().slice(HEAD_BYTES..))))
 }
 
 /// A sink for pieces. Fails once the receiver is gone.
@@ -105,15 +106,16 @@ pub(crate) fn cut(mut snapshot: FlatSnapshot, emit: PieceSink<'_>) -> anyhow::Re
     emit(Kind::End.encode(&[]))
 }
 
-/// Emits pieces until at most `left` bytes remain. Content-defined chunking keeps insertions from shifting later cuts.
+/// Emits pieces until at most `max_remaining` bytes remain. Boundaries depend on the content, so an insertion does not
+/// change all later pieces.
 fn emit_pieces(
     window: &mut Vec<u8>,
-    left: usize,
+    max_remaining: usize,
     kind: Kind,
     emit: PieceSink<'_>,
 ) -> anyhow::Result<()> {
     let (min_size, average_size, max_size) = PIECE_SIZES;
-    while window.len() > left {
+    while window.len() > max_remaining {
         let first = FastCDC::new(window, min_size, average_size, max_size).next();
         let length = first.map_or(window.len(), |chunk| chunk.length);
         emit(kind.encode(window.drain(..length).as_slice()))?;

@@ -10,7 +10,9 @@ use coracle_driver::directory::tenant_of;
 
 use super::links::linked_sets;
 
-/// Fsms with their [`Inventory::last_joined`], so that a removal or a new link yields a different set.
+/// Maps each fsm's name to its link generation ([`Inventory::last_joined`]), a counter that increases whenever the fsm
+/// is linked to another fsm. After a new link or the removal of an fsm, a set therefore differs from the set that was
+/// saved, and is saved again.
 pub(super) type Set = BTreeMap<String, Option<u64>>;
 
 #[derive(Debug, Default)]
@@ -18,37 +20,45 @@ pub(super) struct Sets {
     /// All fsms in the latest inventory.
     fsms: Option<Set>,
     /// The pairs that may have been linked at any time since the first inventory.
-    joined: BTreeSet<[String; 2]>,
+    linked_pairs: BTreeSet<[String; 2]>,
     saved: BTreeSet<Set>,
 }
 
 impl Sets {
+    /// Updates the fsms and links from a newly read inventory.
     pub(super) fn refresh(&mut self, inventory: &Inventory) {
         let ends = inventory.links.iter().filter_map(LinkRecord::ends);
-        let within = ends.filter(|ends| ends.iter().all(|name| inventory.fsms.contains_key(*name)));
-        self.joined
-            .extend(within.map(|ends| ends.map(str::to_owned)));
-        if let Some(before) = &self.fsms {
-            // The link may already be gone, so assume that it joined any of the tenant's fsms whose number also
-            // changed.
-            let mut firsts = BTreeMap::new();
-            for (name, number) in &inventory.last_joined {
-                if before.get(name) != Some(&Some(*number)) {
-                    let first = *firsts.entry(tenant_of(name)).or_insert(name);
-                    self.joined.insert([first.clone(), name.clone()]);
+        let pairs_in_backup =
+            ends.filter(|ends| ends.iter().all(|name| inventory.fsms.contains_key(*name)));
+        self.linked_pairs
+            .extend(pairs_in_backup.map(|ends| ends.map(str::to_owned)));
+        if let Some(previous_fsms) = &self.fsms {
+            // A link that was created and removed between two reads appears in neither inventory, but may have
+            // delivered messages. Its only trace is a higher link generation in both of its fsms. The exact pairs are
+            // unknown, but links never cross tenants, so put all changed fsms of a tenant in one set by pairing each
+            // with the first.
+            let mut first_changed_by_tenant = BTreeMap::new();
+            for (name, generation) in &inventory.last_joined {
+                if previous_fsms.get(name) != Some(&Some(*generation)) {
+                    let first = *first_changed_by_tenant
+                        .entry(tenant_of(name))
+                        .or_insert(name);
+                    self.linked_pairs.insert([first.clone(), name.clone()]);
                 }
             }
         }
-        let numbered = |name: &String| (name.clone(), inventory.last_joined.get(name).copied());
-        self.fsms = Some(inventory.fsms.keys().map(numbered).collect());
+        let with_generation =
+            |name: &String| (name.clone(), inventory.last_joined.get(name).copied());
+        self.fsms = Some(inventory.fsms.keys().map(with_generation).collect());
     }
 
+    /// Returns the sets that have not been saved with their current members and link generations.
     pub(super) fn unsaved(&self) -> Vec<Set> {
         let existing = |name: String| {
-            let number = *self.fsms.as_ref()?.get(&name)?;
-            Some((name, number))
+            let generation = *self.fsms.as_ref()?.get(&name)?;
+            Some((name, generation))
         };
-        linked_sets(self.joined.iter().map(|[from, to]| [&**from, &**to]))
+        linked_sets(self.linked_pairs.iter().map(|[from, to]| [&**from, &**to]))
             .into_iter()
             .map(|names| Set::from_iter(names.into_iter().filter_map(existing)))
             .filter(|set| !set.is_empty() && !self.saved.contains(set))
@@ -66,16 +76,17 @@ mod tests {
 
     use super::*;
 
-    /// The sets that are cut after a look which shows these fsms, and no link.
-    fn cut(sets: &mut Sets, fsms: &[(&str, u64)]) -> Vec<String> {
+    /// Simulates an inventory with `fsms` (names and link generations) and no links. Marks the unsaved sets as saved,
+    /// and returns the concatenated fsm names of each.
+    fn refresh_and_save(sets: &mut Sets, fsms: &[(&str, u64)]) -> Vec<String> {
         let mut inventory = Inventory::default();
-        for &(name, number) in fsms {
+        for &(name, generation) in fsms {
             let record = FsmRecord {
                 placement: None,
                 replicas: None,
             };
             inventory.fsms.insert(name.into(), record);
-            inventory.last_joined.insert(name.into(), number);
+            inventory.last_joined.insert(name.into(), generation);
         }
         sets.refresh(&inventory);
         let mut names = Vec::new();
@@ -86,23 +97,30 @@ mod tests {
         names
     }
 
+    /// A link that existed only between two inventory reads groups the changed fsms by tenant.
     #[test]
     fn a_link_that_no_look_has_shown_joins_only_its_tenants_fsms() {
         let mut sets = Sets::default();
-        assert!(cut(&mut sets, &[("a", 1), ("b", 1), ("c", 2)]).is_empty());
-        for number in [3, 5] {
-            let fsms = [("a", number), ("b", number), ("c", 2), ("t/d", number + 1)];
-            assert_eq!(cut(&mut sets, &fsms), ["ab", "t/d"]);
-            assert!(cut(&mut sets, &fsms).is_empty());
+        assert!(refresh_and_save(&mut sets, &[("a", 1), ("b", 1), ("c", 2)]).is_empty());
+        for generation in [3, 5] {
+            let fsms = [
+                ("a", generation),
+                ("b", generation),
+                ("c", 2),
+                ("t/d", generation + 1),
+            ];
+            assert_eq!(refresh_and_save(&mut sets, &fsms), ["ab", "t/d"]);
+            assert!(refresh_and_save(&mut sets, &fsms).is_empty());
         }
     }
 
+    /// Removing an fsm causes the rest of its set to be saved again.
     #[test]
     fn a_set_is_cut_again_without_an_fsm_that_is_removed() {
         let mut sets = Sets::default();
-        sets.joined.insert(["a".into(), "b".into()]);
-        assert_eq!(cut(&mut sets, &[("a", 1), ("b", 1)]), ["ab"]);
-        assert_eq!(cut(&mut sets, &[("a", 1)]), ["a"]);
-        assert!(cut(&mut sets, &[]).is_empty());
+        sets.linked_pairs.insert(["a".into(), "b".into()]);
+        assert_eq!(refresh_and_save(&mut sets, &[("a", 1), ("b", 1)]), ["ab"]);
+        assert_eq!(refresh_and_save(&mut sets, &[("a", 1)]), ["a"]);
+        assert!(refresh_and_save(&mut sets, &[]).is_empty());
     }
 }

@@ -24,7 +24,7 @@ use super::saved::plugin_file;
 use super::sets::{Set, Sets};
 
 /// The maximum attempts for an fsm, a cut, or a backup interrupted by pruning. Retries reuse the stored chunks.
-const MAX_TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The maximum number of rounds of cuts. New links and removed fsms require another round.
@@ -108,40 +108,42 @@ pub async fn take<S: Source>(
     repository: &Repository,
     is_scheduled: bool,
 ) -> Result<Taken, TakeError<S::Error>> {
-    let how = if is_scheduled {
+    let read_back = if is_scheduled {
         ReadBack::Turn
     } else {
         ReadBack::Little
     };
-    take_after(source, repository, is_scheduled, how).await
+    take_after(source, repository, is_scheduled, read_back).await
 }
 
-/// Takes a backup, after verifying as much of the repository as `how` specifies.
+/// Takes a backup, after verifying as much of the repository as `read_back` specifies.
 pub async fn take_after<S: Source>(
     source: &S,
     repository: &Repository,
     is_scheduled: bool,
-    how: ReadBack,
+    read_back: ReadBack,
 ) -> Result<Taken, TakeError<S::Error>> {
-    let mut tries = 1;
+    let mut attempts = 1;
     loop {
-        let (writer, earlier) = Writer::surveying(repository, how).await?;
-        let taking = BackupJob {
+        let (writer, earlier_backups) = Writer::surveying(repository, read_back).await?;
+        let job = BackupJob {
             source,
             repository,
-            earlier,
+            earlier_backups,
             writer,
             manifest: Manifest {
                 release: crate::build::Build::current().release.to_owned(),
                 is_scheduled,
                 ..Manifest::default()
             },
-            lost: BTreeSet::new(),
+            unavailable_plugins: BTreeSet::new(),
             sets: Sets::default(),
-            open: Vec::new(),
+            open_links: Vec::new(),
         };
-        match taking.run().await {
-            Err(TakeError::Repository(Error::Pruned { .. })) if tries < MAX_TRIES => tries += 1,
+        match job.run().await {
+            Err(TakeError::Repository(Error::Pruned { .. })) if attempts < MAX_ATTEMPTS => {
+                attempts += 1
+            }
             done => return done,
         }
     }
@@ -150,13 +152,13 @@ pub async fn take_after<S: Source>(
 struct BackupJob<'a, S> {
     source: &'a S,
     repository: &'a Repository,
-    earlier: Survey,
+    earlier_backups: Survey,
     writer: Writer,
     manifest: Manifest,
-    lost: BTreeSet<Hash>,
+    unavailable_plugins: BTreeSet<Hash>,
     sets: Sets,
-    /// The links that are open in their cuts.
-    open: Vec<LinkRecord>,
+    /// The links that were open (delivering messages) when their fsms were saved together.
+    open_links: Vec<LinkRecord>,
 }
 
 impl<S: Source> BackupJob<'_, S> {
@@ -166,7 +168,7 @@ impl<S: Source> BackupJob<'_, S> {
             &self.manifest.inventory.cluster,
             self.manifest.inventory.time,
         );
-        self.manifest.sequence = catalog_of(&self.earlier).next_sequence(cluster, began);
+        self.manifest.sequence = catalog_of(&self.earlier_backups).next_sequence(cluster, began);
         let names = Vec::from_iter(self.manifest.inventory.fsms.keys().cloned());
         let linked = BTreeSet::from_iter(self.sets.unsaved().into_iter().flat_map(Set::into_keys));
         for name in names.iter().filter(|name| !linked.contains(*name)) {
@@ -180,21 +182,23 @@ impl<S: Source> BackupJob<'_, S> {
             uncut,
             ..
         } = &mut self.manifest;
+        // Drop the fsms that were removed during the backup, and list only the fsms that have a saved state.
         states.retain(|name, _| inventory.fsms.contains_key(name));
         missing.retain(|name, _| inventory.fsms.contains_key(name));
         inventory.fsms.retain(|name, _| states.contains_key(name));
         uncut.retain(|name, _| states.contains_key(name));
-        let open = BTreeSet::from_iter(
-            self.open
+        let open_links = BTreeSet::from_iter(
+            self.open_links
                 .iter()
                 .map(|link| (&link.from, &link.name, &link.to)),
         );
         for link in &mut inventory.links {
-            let is_cut = link
+            let is_consistent = link
                 .from
                 .as_ref()
                 .is_some_and(|sender| !uncut.contains_key(sender));
-            link.is_open = is_cut && open.contains(&(&link.from, &link.name, &link.to));
+            link.is_open =
+                is_consistent && open_links.contains(&(&link.from, &link.name, &link.to));
         }
         // The backup is only guaranteed to include what was acknowledged before it began.
         inventory.time = began;
@@ -204,7 +208,7 @@ impl<S: Source> BackupJob<'_, S> {
             id,
             manifest: self.manifest,
             written_bytes,
-            lost_plugins: self.lost,
+            lost_plugins: self.unavailable_plugins,
         })
     }
 
@@ -214,8 +218,8 @@ impl<S: Source> BackupJob<'_, S> {
         self.forget_removed_tenants(&inventory);
         for (digest, plugin) in &inventory.plugins {
             if plugin.is_readable && !self.manifest.plugins.contains_key(digest) {
-                let Some(mut file) = self.plugin(*digest).await? else {
-                    self.lost.insert(*digest);
+                let Some(mut file) = self.fetch_plugin(*digest).await? else {
+                    self.unavailable_plugins.insert(*digest);
                     continue;
                 };
                 let mut chunks = Vec::new();
@@ -224,16 +228,16 @@ impl<S: Source> BackupJob<'_, S> {
                     chunks.push(self.writer.add(chunk, Packing::Compress).await?);
                 }
                 self.manifest.plugins.insert(*digest, chunks);
-                self.lost.remove(digest);
+                self.unavailable_plugins.remove(digest);
             }
         }
-        self.lost
+        self.unavailable_plugins
             .retain(|digest| inventory.plugins.remove(digest).is_some());
         for (digest, plugin) in std::mem::take(&mut self.manifest.inventory.plugins) {
             inventory.plugins.entry(digest).or_insert(plugin);
         }
         self.sets.refresh(&inventory);
-        // A restore does not need this.
+        // The link generations only serve to detect new links during the backup, so they are not saved.
         inventory.last_joined.clear();
         self.manifest.inventory = inventory;
         Ok(())
@@ -259,23 +263,23 @@ impl<S: Source> BackupJob<'_, S> {
     }
 
     /// The file of a plugin, checked against its digest: from the cluster, or else from an earlier backup.
-    async fn plugin(&self, digest: Hash) -> Result<Option<Bytes>, TakeError<S::Error>> {
-        let passing = match self.source.plugin(digest).await {
+    async fn fetch_plugin(&self, digest: Hash) -> Result<Option<Bytes>, TakeError<S::Error>> {
+        let transient_error = match self.source.plugin(digest).await {
             Ok(file) if Hash::of(&file) == digest => return Ok(Some(file)),
             // Release 0.2.0 serves the file without verifying it.
-            given => given.err().filter(|error| !S::is_lost(error)),
+            fetched => fetched.err().filter(|error| !S::is_lost(error)),
         };
-        let earlier = self.earlier.backups.iter();
-        let ways = BTreeSet::from_iter(
-            earlier.filter_map(|backup| backup.manifest.plugins.get(&digest).cloned()),
+        let earlier_backups = self.earlier_backups.backups.iter();
+        let chunk_lists = BTreeSet::from_iter(
+            earlier_backups.filter_map(|backup| backup.manifest.plugins.get(&digest).cloned()),
         );
-        for chunks in ways {
+        for chunks in chunk_lists {
             if let Ok(Some(file)) = plugin_file(self.repository, digest, chunks).await {
                 self.source.found_plugin(digest, file.clone()).await;
                 return Ok(Some(file));
             }
         }
-        passing.map_or(Ok(None), |error| Err(TakeError::Source(error)))
+        transient_error.map_or(Ok(None), |error| Err(TakeError::Source(error)))
     }
 
     /// Saves the linked fsms, including those saved separately before they were linked. Finally refreshes the
@@ -301,13 +305,13 @@ impl<S: Source> BackupJob<'_, S> {
     }
 
     async fn save_set(&mut self, set: &Set) -> Result<(), TakeError<S::Error>> {
-        self.open.retain(|link| {
+        self.open_links.retain(|link| {
             link.from
                 .as_ref()
                 .is_none_or(|sender| !set.contains_key(sender))
         });
         let mut cause = String::new();
-        for _ in 0..MAX_TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             match self.save_cut(set).await {
                 Ok(()) => return Ok(()),
                 Err(TakeError::Source(reason)) => cause = reason,
@@ -325,29 +329,30 @@ impl<S: Source> BackupJob<'_, S> {
         Ok(())
     }
 
+    /// Makes one attempt to save the fsms of `set` together. The node sends the open links, and then each state.
     async fn save_cut(&mut self, set: &Set) -> Result<(), TakeError<String>> {
         let exists = |name: &&String| self.manifest.inventory.fsms.contains_key(*name);
         let names = Vec::from_iter(set.keys().filter(exists).cloned());
         let Some((first, linked)) = names.split_first() else {
             return Ok(());
         };
-        let mut stream = self.source.cut(first, linked).await.map_err(unsaved)?;
-        let (mut arrived, mut open) = (BytesMut::new(), Vec::new());
-        while let (Kind::Links, json) = next_piece(&mut stream, &mut arrived).await? {
-            open.push(serde_json::from_slice::<LinkRecord>(&json).map_err(unsaved)?);
+        let mut stream = self.source.cut(first, linked).await.map_err(source_error)?;
+        let (mut buffer, mut open_links) = (BytesMut::new(), Vec::new());
+        while let (Kind::Links, json) = next_piece(&mut stream, &mut buffer).await? {
+            open_links.push(serde_json::from_slice::<LinkRecord>(&json).map_err(source_error)?);
         }
         for name in names {
-            let state = self.read_state(&mut stream, &mut arrived).await?;
+            let state = self.read_state(&mut stream, &mut buffer).await?;
             self.manifest.missing.remove(&name);
             self.manifest.uncut.remove(&name);
             self.manifest.states.insert(name, state);
         }
-        self.open.extend(open);
+        self.open_links.extend(open_links);
         Ok(())
     }
 
     async fn save_fsm(&mut self, name: &str) -> Result<(), TakeError<S::Error>> {
-        for _ in 0..MAX_TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             if !self.manifest.inventory.fsms.contains_key(name) {
                 break;
             }
@@ -370,22 +375,22 @@ impl<S: Source> BackupJob<'_, S> {
     }
 
     async fn save_state(&mut self, name: &str) -> Result<State, TakeError<String>> {
-        let mut stream = self.source.state(name).await.map_err(unsaved)?;
+        let mut stream = self.source.state(name).await.map_err(source_error)?;
         self.read_state(&mut stream, &mut BytesMut::new()).await
     }
 
     async fn read_state(
         &mut self,
         stream: &mut BoxStream<'static, Bytes>,
-        arrived: &mut BytesMut,
+        buffer: &mut BytesMut,
     ) -> Result<State, TakeError<String>> {
-        let (_, header) = next_piece(stream, arrived).await?;
+        let (_, header) = next_piece(stream, buffer).await?;
         let plugin = SnapshotHeader::decode(&header)
-            .map_err(unsaved)?
+            .map_err(source_error)?
             .spec
             .plugin;
-        if self.lost.contains(&Hash(plugin.0)) {
-            return Err(unsaved(format!(
+        if self.unavailable_plugins.contains(&Hash(plugin.0)) {
+            return Err(source_error(format!(
                 "no node has a sound file of its plugin {plugin}: upload that again with `coracle plugin add`"
             )));
         }
@@ -395,7 +400,7 @@ impl<S: Source> BackupJob<'_, S> {
             .plugins
             .contains_key(&Hash(plugin.0))
         {
-            return Err(unsaved(format!(
+            return Err(source_error(format!(
                 "the directory does not list its plugin {plugin}"
             )));
         }
@@ -408,7 +413,7 @@ impl<S: Source> BackupJob<'_, S> {
             rows: Vec::new(),
         };
         loop {
-            let (kind, bytes) = next_piece(stream, arrived).await?;
+            let (kind, bytes) = next_piece(stream, buffer).await?;
             let (section, packing) = match kind {
                 Kind::Sessions => (&mut state.sessions, Packing::Compress),
                 Kind::Rows => (&mut state.rows, Packing::Compress),
@@ -416,7 +421,7 @@ impl<S: Source> BackupJob<'_, S> {
                 Kind::Pages => (&mut state.pages, Packing::AsIs),
                 Kind::End => return Ok(state),
                 Kind::Header | Kind::Failed | Kind::Links | Kind::Waiting => {
-                    return Err(unsaved("the node sends pieces out of order"));
+                    return Err(source_error("the node sends pieces out of order"));
                 }
             };
             state.bytes += bytes.len() as u64;
@@ -428,20 +433,22 @@ impl<S: Source> BackupJob<'_, S> {
 
 async fn next_piece(
     stream: &mut BoxStream<'static, Bytes>,
-    arrived: &mut BytesMut,
+    buffer: &mut BytesMut,
 ) -> Result<(Kind, Bytes), TakeError<String>> {
     loop {
-        match pieces::decode(arrived).map_err(unsaved)? {
-            Some((Kind::Failed, cause)) => return Err(unsaved(String::from_utf8_lossy(&cause))),
+        match pieces::decode(buffer).map_err(source_error)? {
+            Some((Kind::Failed, cause)) => {
+                return Err(source_error(String::from_utf8_lossy(&cause)));
+            }
             Some((Kind::Waiting, _)) => continue,
             Some(piece) => return Ok(piece),
             None => {}
         }
         let more = stream.next().await;
-        arrived.extend_from_slice(&more.ok_or_else(|| unsaved("the transfer broke off"))?);
+        buffer.extend_from_slice(&more.ok_or_else(|| source_error("the transfer broke off"))?);
     }
 }
 
-fn unsaved(cause: impl Display) -> TakeError<String> {
+fn source_error(cause: impl Display) -> TakeError<String> {
     TakeError::Source(cause.to_string())
 }

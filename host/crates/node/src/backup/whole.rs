@@ -39,8 +39,8 @@ impl FlatSnapshot {
             image.layers = 1;
         }
         let linked = header.rows.iter().filter(|_| !top.files().is_empty());
-        let own = layers.iter().map(|layer| unlinked_bytes(layer.as_ref()));
-        let bytes = own
+        let layer_sizes = layers.iter().map(|layer| unlinked_bytes(layer.as_ref()));
+        let bytes = layer_sizes
             .chain(linked.map(plain_bytes))
             .fold(0, u64::saturating_add);
         Ok(Self {
@@ -90,30 +90,30 @@ impl FlatSnapshot {
 
     /// Writes the snapshot file to `out`, and returns the digest in its trailer. Blocks.
     pub(crate) fn write(self, out: &mut dyn Write) -> anyhow::Result<Digest> {
-        let (header, mut made) = (&self.header, Vec::new());
+        let (header, mut buffer) = (&self.header, Vec::new());
         let mut file =
-            SnapshotStream::begin(header.group, header.last, &header.encode(), &mut made);
+            SnapshotStream::begin(header.group, header.last, &header.encode(), &mut buffer);
         self.sections(&mut |section, bytes| {
-            file.add(section, bytes, &mut made);
-            Ok(out.write_all(made.drain(..).as_slice())?)
+            file.add(section, bytes, &mut buffer);
+            Ok(out.write_all(buffer.drain(..).as_slice())?)
         })?;
-        let digest = file.finish(&mut made);
-        out.write_all(&made)?;
+        let digest = file.finish(&mut buffer);
+        out.write_all(&buffer)?;
         Ok(digest)
     }
 }
 
-/// The bytes of a snapshot without the files that it links.
+/// Returns the size of a snapshot, excluding the table files that it refers to.
 pub(crate) fn unlinked_bytes(file: &dyn SnapshotReader) -> u64 {
     let linked = file.files().iter().map(|file| file.bytes);
     linked.fold(file.file_len(), u64::saturating_sub)
 }
 
-/// The bytes of these rows when they are plain, without the names of their tables.
+/// Returns the size of `rows` when they are written inline, excluding table names.
 pub(crate) fn plain_bytes(rows: &RowsSummary) -> u64 {
     let counts = rows.tables.iter().flat_map(|table| table.versions.values());
-    let unwritten = counts.map(|count| count.saturating_mul(ROW_OVERHEAD - ROW_FRAME_BYTES));
-    unwritten.fold(rows.bytes(), u64::saturating_sub)
+    let excess_overhead = counts.map(|count| count.saturating_mul(ROW_OVERHEAD - ROW_FRAME_BYTES));
+    excess_overhead.fold(rows.bytes(), u64::saturating_sub)
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use crate::config::Config;
 use crate::files::{PUBLIC_FILE, replace};
 use crate::{access, text};
 
-const EFFECTIVE: &str = "effective.toml";
+const EFFECTIVE_FILE: &str = "effective.toml";
 
 /// The keys that define the node's identity and cannot be overridden.
-const IDENTITY: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];
+const IDENTITY_KEYS: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];
 
 /// A minimal valid configuration.
 const MINIMAL_CONFIG: &str = r#"
@@ -31,23 +31,27 @@ pub struct Settings(Table);
 impl Settings {
     /// Parses and validates the overrides early, because a node that joins but cannot start is still a member.
     pub fn new(text: &str) -> Result<Self, BootstrapError> {
-        let settings = Self(table(text)?);
-        if let Some(key) = IDENTITY.iter().find(|key| settings.0.contains_key(**key)) {
+        let settings = Self(parse_table(text)?);
+        if let Some(key) = IDENTITY_KEYS
+            .iter()
+            .find(|key| settings.0.contains_key(**key))
+        {
             return Err(BootstrapError::Identity(key));
         }
-        settings.over(MINIMAL_CONFIG)?;
+        settings.merge_and_validate(MINIMAL_CONFIG)?;
         Ok(settings)
     }
 
-    /// Writes a copy of `path` with the overrides, and returns its path. The original is kept, so that they are
-    /// reversible.
+    /// Merges the overrides with the configuration file at `path`, writes the result to `effective.toml` in the same
+    /// directory, and returns the new file's path. The original file does not change, so removing an override restores
+    /// the original value.
     pub fn beside(&self, path: &Path) -> Result<PathBuf, BootstrapError> {
         let failed = |source| BootstrapError::Copy {
             path: path.into(),
             source,
         };
-        let text = self.over(&text::read(path).map_err(failed)?)?;
-        let copy = path.with_file_name(EFFECTIVE);
+        let text = self.merge_and_validate(&text::read(path).map_err(failed)?)?;
+        let copy = path.with_file_name(EFFECTIVE_FILE);
         // Write only if the contents have changed, so that a node can also start on a full disk.
         if text::read(&copy).ok().as_ref() != Some(&text) {
             replace(&copy, &text, PUBLIC_FILE).map_err(failed)?;
@@ -55,18 +59,18 @@ impl Settings {
         Ok(copy)
     }
 
-    fn over(&self, configuration: &str) -> Result<String, BootstrapError> {
-        let mut all = table(configuration)?;
-        merge(&mut all, self.0.clone());
+    fn merge_and_validate(&self, configuration: &str) -> Result<String, BootstrapError> {
+        let mut merged = parse_table(configuration)?;
+        merge(&mut merged, self.0.clone());
         let text = format!(
-            "# Generated at each start from coracle.toml and CORACLE_SETTINGS. Do not edit.\n{all}"
+            "# Generated at each start from coracle.toml and CORACLE_SETTINGS. Do not edit.\n{merged}"
         );
-        Config::parse(&text, Path::new(EFFECTIVE)).map_err(BootstrapError::Settings)?;
+        Config::parse(&text, Path::new(EFFECTIVE_FILE)).map_err(BootstrapError::Settings)?;
         Ok(text)
     }
 }
 
-fn table(text: &str) -> Result<Table, BootstrapError> {
+fn parse_table(text: &str) -> Result<Table, BootstrapError> {
     text.parse::<Table>()
         .map_err(|error| BootstrapError::Toml(access::hide(&error.to_string())))
 }
@@ -84,6 +88,7 @@ fn merge(into: &mut Table, from: Table) {
 mod tests {
     use super::*;
 
+    /// Overrides merge into existing sections, and removing an override restores the original value.
     #[test]
     fn settings_join_their_section_and_can_be_taken_back() {
         let folder = tempfile::tempdir().unwrap();
@@ -95,6 +100,7 @@ mod tests {
         assert_eq!(with("").tls.names, [""; 0]);
     }
 
+    /// The error for an invalid override names the cause.
     #[test]
     fn wrong_ones_are_named() {
         for (text, named) in [

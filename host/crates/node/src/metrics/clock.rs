@@ -11,7 +11,7 @@ pub(crate) struct Clock {
     wrong: Gauge,
     held: Gauge,
     offset: Fraction,
-    /// The most that any group's time is ahead of the node's, in seconds.
+    /// The maximum number of seconds by which a Raft group's log timestamps are ahead of this node's time.
     pub(crate) log_ahead: Fraction,
 }
 
@@ -37,9 +37,9 @@ impl Clock {
         }
     }
 
-    pub(crate) fn update(&self, standing: ClockStatus, offset_seconds: f64) {
-        self.wrong.set((standing == ClockStatus::Wrong).into());
-        self.held.set((standing == ClockStatus::Held).into());
+    pub(crate) fn update(&self, status: ClockStatus, offset_seconds: f64) {
+        self.wrong.set((status == ClockStatus::Wrong).into());
+        self.held.set((status == ClockStatus::Held).into());
         self.offset.set(offset_seconds);
     }
 }

@@ -45,12 +45,12 @@ pub(super) struct OldLog {
 struct NewLog {
     store: Store,
     files: SnapshotFiles,
-    waiting: Vec<Write>,
+    pending_writes: Vec<Write>,
     bytes: usize,
 }
 
 /// The state of group 0 during replay.
-struct System {
+struct DirectoryReplay {
     directory: OldDirectory,
     /// The directory's specification, or `None` before its creation entry.
     spec: Option<MachineSpec>,
@@ -89,18 +89,18 @@ impl OldLog {
         let mut new = NewLog {
             store: Store::open(root, without_reserves(options))?.0,
             files: SnapshotFiles::open(Arc::clone(disk), snapshots)?,
-            waiting: Vec::new(),
+            pending_writes: Vec::new(),
             bytes: 0,
         };
         for (&group, &born) in &self.recovered.removed {
-            let floor = bare_floor(LogId::default(), Configuration::default());
+            let floor = floor_without_snapshot(LogId::default(), Configuration::default());
             new.write(group, WriteKind::Host { floor, born })?;
             new.write(group, WriteKind::Remove)?;
         }
         for (&group, found) in &self.recovered.groups {
             match group {
-                GroupId::SYSTEM => self.system(found, &mut new, options.accept_loss)?,
-                _ => self.fsm(group, found, &mut new)?,
+                GroupId::SYSTEM => self.migrate_directory(found, &mut new, options.accept_loss)?,
+                _ => self.migrate_fsm(group, found, &mut new)?,
             }
         }
         // A replica must be durable before its applied hint is written.
@@ -115,7 +115,7 @@ impl OldLog {
         Ok(Migrated { loss })
     }
 
-    fn fsm(
+    fn migrate_fsm(
         &self,
         group: GroupId,
         found: &RecoveredGroup,
@@ -123,7 +123,7 @@ impl OldLog {
     ) -> Result<(), MigrationError> {
         let mut floor = found.floor.clone();
         for file in self.files.list(group)? {
-            match self.snapshot(group, file.last, &file.digest, &new.files) {
+            match self.migrate_snapshot(group, file.last, &file.digest, &new.files) {
                 Ok(written) => {
                     let named = floor.snapshot.as_mut();
                     if let Some(named) = named.filter(|snapshot| snapshot.digest == file.digest) {
@@ -136,26 +136,26 @@ impl OldLog {
             }
         }
         let from = floor.last.index + 1;
-        new.host(group, found, floor)?;
-        self.each(group, from, found.initial.last, |entry| {
-            new.append(group, with_present_spec(entry))
+        new.create_replica(group, found, floor)?;
+        self.for_each_entry(group, from, found.initial.last, |entry| {
+            new.append(group, with_current_spec(entry))
         })
     }
 
-    fn snapshot(
+    fn migrate_snapshot(
         &self,
         group: GroupId,
         last: LogId,
         digest: &Digest,
         to: &SnapshotFiles,
     ) -> Result<SnapshotRef, SnapshotError> {
-        let mut old = self.translated(group, last, digest)?;
+        let mut old = self.open_translated(group, last, digest)?;
         let header = old.header.clone();
         let writer = to.create(group, last, &header.encode())?;
         Ok(header.reference(saved::copy(&mut old, writer)?))
     }
 
-    fn translated(
+    fn open_translated(
         &self,
         group: GroupId,
         last: LogId,
@@ -169,21 +169,21 @@ impl OldLog {
     }
 
     /// Migrates group 0. Entries known to be committed are applied under the old rules and saved as a snapshot. Later
-    /// entries are translated to equivalent current commands. `settle` treats the whole log as committed.
-    fn system(
+    /// entries are translated to equivalent current commands. `assume_committed` treats the whole log as committed.
+    fn migrate_directory(
         &self,
         found: &RecoveredGroup,
         new: &mut NewLog,
-        settle: bool,
+        assume_committed: bool,
     ) -> Result<(), MigrationError> {
         let (group, last) = (GroupId::SYSTEM, found.initial.last);
-        let mut system = self.begin(found)?;
-        let committed = if settle {
+        let mut system = self.load_directory(found)?;
+        let committed = if assume_committed {
             last
         } else {
             found.applied.min(last)
         };
-        self.each(group, system.last.index + 1, committed, |entry| {
+        self.for_each_entry(group, system.last.index + 1, committed, |entry| {
             system.apply(entry);
             Ok(())
         })?;
@@ -193,24 +193,25 @@ impl OldLog {
                 writer.write(Section::State, &system.directory.state().encode())?;
                 Floor {
                     snapshot: Some(header.reference(writer.finish()?)),
-                    ..bare_floor(header.last, header.configuration)
+                    ..floor_without_snapshot(header.last, header.configuration)
                 }
             }
             None => {
-                system = self.begin(found)?;
+                system = self.load_directory(found)?;
                 found.floor.clone()
             }
         };
-        new.host(group, found, floor)?;
-        self.each(group, system.last.index + 1, last, |entry| {
-            let mut present = system.directory.state().clone();
+        new.create_replica(group, found, floor)?;
+        self.for_each_entry(group, system.last.index + 1, last, |entry| {
+            let mut converted = system.directory.state().clone();
             let index = entry.index;
             let (entry, commands) = system.apply(entry);
             for command in commands {
                 // Only the resulting state matters.
-                let _ = present.apply(index, system.time, command);
+                let _ = converted.apply(index, system.time, command);
             }
-            match present == *system.directory.state() {
+            // An entry that may be uncommitted is kept only if the old and the current rules yield the same state.
+            match converted == *system.directory.state() {
                 true => new.append(group, entry),
                 false => Err(MigrationError::Unsettled { index }),
             }
@@ -218,9 +219,9 @@ impl OldLog {
     }
 
     /// Loads group 0 from its snapshot.
-    fn begin(&self, found: &RecoveredGroup) -> Result<System, MigrationError> {
+    fn load_directory(&self, found: &RecoveredGroup) -> Result<DirectoryReplay, MigrationError> {
         let Some(snapshot) = &found.floor.snapshot else {
-            return Ok(System {
+            return Ok(DirectoryReplay {
                 directory: OldDirectory::of(OldState::default()),
                 spec: None,
                 last: found.floor.last,
@@ -228,7 +229,7 @@ impl OldLog {
             });
         };
         let read = || {
-            let mut old = self.translated(GroupId::SYSTEM, snapshot.last, &snapshot.digest)?;
+            let mut old = self.open_translated(GroupId::SYSTEM, snapshot.last, &snapshot.digest)?;
             let state = saved::section(&mut old, Section::State)?;
             Ok((old.header, state))
         };
@@ -239,7 +240,7 @@ impl OldLog {
         })?;
         let state =
             encoding::state(&state).ok_or_else(|| no_directory("the state is malformed".into()))?;
-        Ok(System {
+        Ok(DirectoryReplay {
             directory: OldDirectory::of(state),
             spec: Some(header.spec),
             last: header.last,
@@ -247,28 +248,28 @@ impl OldLog {
         })
     }
 
-    fn each(
+    fn for_each_entry(
         &self,
         group: GroupId,
         mut from: Index,
         through: Index,
-        mut take: impl FnMut(Entry) -> Result<(), MigrationError>,
+        mut visit: impl FnMut(Entry) -> Result<(), MigrationError>,
     ) -> Result<(), MigrationError> {
         while from <= through {
             for entry in self.reader.entries(group, from, through, BATCH_BYTES)? {
                 from = entry.index + 1;
-                take(entry)?;
+                visit(entry)?;
             }
         }
         Ok(())
     }
 }
 
-impl System {
+impl DirectoryReplay {
     /// Applies an entry under the old rules. Returns the converted entry and its commands.
     fn apply(&mut self, entry: Entry) -> (Entry, Vec<DirectoryCommand>) {
         self.last = entry.id();
-        let mut entry = with_present_spec(entry);
+        let mut entry = with_current_spec(entry);
         let mut commands = Vec::new();
         let normal = Some(&entry.payload).filter(|_| entry.kind == EntryKind::Normal);
         let Some(Ok(old)) = normal.map(payload::decode) else {
@@ -298,8 +299,8 @@ impl System {
                     key: None,
                     caller: None,
                 };
-                let present: Vec<_> = bodies.into_iter().map(command).collect();
-                entry.payload = payload::encode_commands(old.time, old.seed, &present);
+                let converted: Vec<_> = bodies.into_iter().map(command).collect();
+                entry.payload = payload::encode_commands(old.time, old.seed, &converted);
             }
             _ => {}
         }
@@ -315,7 +316,7 @@ impl System {
 }
 
 impl NewLog {
-    fn host(
+    fn create_replica(
         &mut self,
         group: GroupId,
         found: &RecoveredGroup,
@@ -347,8 +348,8 @@ impl NewLog {
 
     fn write(&mut self, group: GroupId, kind: WriteKind) -> Result<(), MigrationError> {
         let id = None;
-        self.waiting.push(Write { group, id, kind });
-        match self.bytes >= BATCH_BYTES || self.waiting.len() >= BATCH_WRITES {
+        self.pending_writes.push(Write { group, id, kind });
+        match self.bytes >= BATCH_BYTES || self.pending_writes.len() >= BATCH_WRITES {
             true => self.flush(),
             false => Ok(()),
         }
@@ -356,12 +357,14 @@ impl NewLog {
 
     fn flush(&mut self) -> Result<(), MigrationError> {
         self.bytes = 0;
-        Ok(self.store.commit(&std::mem::take(&mut self.waiting))?)
+        Ok(self
+            .store
+            .commit(&std::mem::take(&mut self.pending_writes))?)
     }
 }
 
 /// Converts an entry's fsm specification. A malformed entry is kept, so the fsm halts there as it did before.
-fn with_present_spec(mut entry: Entry) -> Entry {
+fn with_current_spec(mut entry: Entry) -> Entry {
     if entry.kind == EntryKind::Normal
         && let Some(payload) = encoding::payload_with_spec(&entry.payload)
     {
@@ -370,7 +373,7 @@ fn with_present_spec(mut entry: Entry) -> Entry {
     entry
 }
 
-fn bare_floor(last: LogId, configuration: Configuration) -> Floor {
+fn floor_without_snapshot(last: LogId, configuration: Configuration) -> Floor {
     Floor {
         last,
         configuration,

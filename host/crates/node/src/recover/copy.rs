@@ -42,19 +42,19 @@ pub(super) fn copy_survivors(
             continue;
         }
         let path = &folder.path;
-        let full = fs::canonicalize(path).map_err(io_error("cannot find", path))?;
+        let canonical_path = fs::canonicalize(path).map_err(io_error("cannot find", path))?;
         let copy = match to {
             Some(to) => to.join(format!("{node}-before-recovery-{now}")),
-            None => beside(&full, now),
+            None => sibling_copy_path(&canonical_path, now),
         };
         progress(&format!("copying {} to {}", path.display(), copy.display()));
-        copy_folder(&full, &copy)?;
+        copy_folder(&canonical_path, &copy)?;
         copies.push(copy);
     }
     Ok(copies)
 }
 
-fn beside(folder: &Path, now: u64) -> PathBuf {
+fn sibling_copy_path(folder: &Path, now: u64) -> PathBuf {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     folder.with_file_name(format!("{name}-before-recovery-{now}"))
 }
@@ -65,7 +65,7 @@ fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
         return Err(RecoverError::CopyExists { path: to.into() });
     }
     create_private_folder(to).map_err(io_error("cannot create", to))?;
-    let needed = size(from, MAX_DEPTH, &mut BTreeSet::new())? + SPARE_BYTES;
+    let needed = tree_size(from, MAX_DEPTH, &mut BTreeSet::new())? + SPARE_BYTES;
     let free =
         coracle_log::free_bytes(to).map_err(io_error("cannot determine the free space of", to))?;
     if free < needed {
@@ -82,7 +82,9 @@ fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
     sync_folder(parent)
 }
 
-fn entries(folder: &Path) -> Result<Vec<(PathBuf, bool)>, RecoverError> {
+/// Lists the entries of `folder`, each with whether it is a directory. Follows symbolic links only to files and to the
+/// directories that a recovery changes.
+fn entries_to_copy(folder: &Path) -> Result<Vec<(PathBuf, bool)>, RecoverError> {
     let failed = || io_error("cannot read", folder);
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed())? {
@@ -101,15 +103,16 @@ fn entries(folder: &Path) -> Result<Vec<(PathBuf, bool)>, RecoverError> {
     Ok(found)
 }
 
-fn size(folder: &Path, depth: u32, seen: &mut BTreeSet<Inode>) -> Result<u64, RecoverError> {
+fn tree_size(folder: &Path, depth: u32, seen: &mut BTreeSet<Inode>) -> Result<u64, RecoverError> {
     let mut bytes = 0;
-    for (path, is_folder) in entries(folder)? {
+    for (path, is_folder) in entries_to_copy(folder)? {
         bytes += match is_folder {
             true if depth == 0 => 0,
-            true => size(&path, depth - 1, seen)?,
+            true => tree_size(&path, depth - 1, seen)?,
             false => {
                 let file =
                     fs::metadata(&path).map_err(io_error("cannot read the metadata of", &path))?;
+                // Count a file with several hard links only once.
                 file.len() * u64::from(seen.insert((file.dev(), file.ino())))
             }
         };
@@ -123,7 +126,7 @@ fn copy_tree(
     depth: u32,
     copied: &mut BTreeMap<Inode, PathBuf>,
 ) -> Result<(), RecoverError> {
-    for (path, is_folder) in entries(from)? {
+    for (path, is_folder) in entries_to_copy(from)? {
         let target = to.join(path.file_name().unwrap_or_default());
         if !is_folder {
             let failed = || io_error("cannot copy to", &target);
@@ -149,7 +152,7 @@ fn copy_tree(
 /// Gives a copy its original's owner, so that a node can start from a copy made by root. Errors are ignored, because
 /// only root can do this and some file systems have no owners.
 fn copy_owner(copy: &Path, original: &fs::Metadata) {
-    let _as_it_is = lchown(copy, Some(original.uid()), Some(original.gid()));
+    let _ignored = lchown(copy, Some(original.uid()), Some(original.gid()));
 }
 
 pub(super) fn sync_folder(folder: &Path) -> Result<(), RecoverError> {
@@ -171,7 +174,7 @@ mod tests {
         fs::write(from.join("b"), b"two").unwrap();
         fs::hard_link(from.join("b"), from.join("log/c")).unwrap();
 
-        let to = beside(&from, 7);
+        let to = sibling_copy_path(&from, 7);
         copy_folder(&from, &to).unwrap();
 
         assert!(to.ends_with("data-before-recovery-7"));

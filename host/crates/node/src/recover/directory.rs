@@ -1,4 +1,4 @@
-//! The directory, read from a log without a running node.
+//! Reads the cluster directory from a stopped node's log, and builds the commands that a recovery applies to it.
 //!
 //! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
@@ -23,13 +23,13 @@ use super::hosts::Hosts;
 use super::links::KnownLinks;
 
 /// Number of entries that are applied at once.
-const BUDGET: usize = 1024;
+const APPLY_BATCH_ENTRIES: usize = 1024;
 
 /// Replays the best log of group 0 to its end. Returns `None` if no data directory yields a cluster directory.
 pub(super) fn best(folders: &[DataDir]) -> Option<DirectoryState> {
     let mut folders: Vec<&DataDir> = folders.iter().collect();
     folders.sort_by_key(|folder| std::cmp::Reverse(last(folder)));
-    folders.into_iter().find_map(read)
+    folders.into_iter().find_map(replay_log)
 }
 
 /// Last entry of a data directory's group 0.
@@ -39,7 +39,7 @@ fn last(folder: &DataDir) -> Option<(u64, u64)> {
     Some((last.term, last.index))
 }
 
-fn read(folder: &DataDir) -> Option<DirectoryState> {
+fn replay_log(folder: &DataDir) -> Option<DirectoryState> {
     let found = folder.recovered.groups.get(&GroupId::SYSTEM)?;
     let handle = DirectoryHandle::default();
     let context = WorkerContext {
@@ -53,9 +53,9 @@ fn read(folder: &DataDir) -> Option<DirectoryState> {
     worker.push(Task::Apply {
         through: found.initial.last,
     });
-    while worker.run(BUDGET).1 {}
-    let runs = worker.status().state == WorkerState::Running;
-    runs.then(|| (*handle.state()).clone())
+    while worker.run(APPLY_BATCH_ENTRIES).1 {}
+    let is_running = worker.status().state == WorkerState::Running;
+    is_running.then(|| (*handle.state()).clone())
 }
 
 /// Returns the ids of all members.
@@ -81,7 +81,7 @@ pub(super) fn settle(
             .map(DirectoryCommand::Operation),
     );
     for command in &commands {
-        // The nodes will refuse the same commands.
+        // Ignore a rejection: the nodes will reject the same command, and so reach the same state.
         let _refused = state.apply(state.members.index + 1, 0, command.clone());
     }
     commands
@@ -93,7 +93,7 @@ pub(super) fn settle(
 pub(super) fn removals(
     state: &DirectoryState,
     survivors: &BTreeSet<NodeId>,
-    left: &BTreeSet<NodeId>,
+    removed_nodes: &BTreeSet<NodeId>,
     lost: &BTreeMap<GroupId, String>,
     links: &KnownLinks,
     now_micros: u64,
@@ -117,8 +117,10 @@ pub(super) fn removals(
         .fsms
         .iter()
         .filter(|entry| !lost.contains_key(&entry.1.group));
-    commands.extend(kept.filter_map(|(name, fsm)| vacated(name, fsm, survivors, &mut hosts)));
-    let known = left
+    commands.extend(
+        kept.filter_map(|(name, fsm)| move_off_lost_nodes(name, fsm, survivors, &mut hosts)),
+    );
+    let known = removed_nodes
         .iter()
         .filter(|node| state.members.nodes.contains_key(node));
     for node in known.copied() {
@@ -148,12 +150,12 @@ pub(super) fn removals(
 
 /// The commands that make every survivor a voter.
 fn promotions(state: &DirectoryState, survivors: &BTreeSet<NodeId>) -> Vec<DirectoryCommand> {
-    let votes = |node: &NodeId| {
+    let is_voter = |node: &NodeId| {
         let named = state.members.nodes.get(node);
         named.is_none_or(|member| member.role == NodeRole::Voter && member.staged.is_none())
     };
-    let others = survivors.iter().copied().filter(|node| !votes(node));
-    let promoted = others.flat_map(|node| {
+    let non_voters = survivors.iter().copied().filter(|node| !is_voter(node));
+    let promoted = non_voters.flat_map(|node| {
         let (role, expected) = (NodeRole::Voter, None);
         [
             DirectoryCommand::SetNodeRole {
@@ -167,8 +169,8 @@ fn promotions(state: &DirectoryState, survivors: &BTreeSet<NodeId>) -> Vec<Direc
     promoted.collect()
 }
 
-/// The command that takes the lost nodes out of an fsm's placement, if that has any.
-fn vacated(
+/// Returns the command that removes lost nodes from an fsm's placement, or `None` if the placement lists none.
+fn move_off_lost_nodes(
     name: &str,
     fsm: &Fsm,
     survivors: &BTreeSet<NodeId>,
@@ -203,7 +205,7 @@ fn recreation_commands(
     hosts: &mut Hosts,
     base: Index,
 ) -> DirectoryCommand {
-    let on = |nodes| NewFsm {
+    let new_fsm_on = |nodes| NewFsm {
         name: name.to_owned(),
         plugin: fsm.plugin,
         config: fsm.config.clone(),
@@ -211,14 +213,14 @@ fn recreation_commands(
         nodes,
     };
     let Some(set) = fsm.replica_set() else {
-        let fsm = on(survivors.iter().copied().collect());
+        let fsm = new_fsm_on(survivors.iter().copied().collect());
         return DirectoryCommand::CreateFsmForRestore { fsm, base };
     };
     // The rule may be newer than the fsm, and would then reject its replica count.
     let (min, max) = state.placement.of(tenant_of(name)).bounds().into_inner();
     let replicas = set.count.max(min).min(max);
     DirectoryCommand::CreatePlacedFsm {
-        fsm: on(hosts.complete(Vec::new(), replicas)),
+        fsm: new_fsm_on(hosts.complete(Vec::new(), replicas)),
         replicas,
         base,
         for_restore: true,

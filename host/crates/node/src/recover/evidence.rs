@@ -1,4 +1,4 @@
-//! Reads what the replicas of the fsms know about links and operations. The directory may have lost some of it.
+//! Collects links and operations from the fsms' replicas, because the cluster directory may have lost recent entries.
 //!
 //! A *link* is a queue on which an fsm sends messages to one receiver. An *operation* is a restore or removal that must
 //! take effect atomically in several fsms, its *members*. The cluster's replicated metadata records it, and it either
@@ -15,9 +15,9 @@ use super::folder::DataDir;
 use super::links::KnownLinks;
 
 /// The batch size for reading a log.
-const PIECE_BYTES: usize = 4 << 20;
+const READ_BATCH_BYTES: usize = 4 << 20;
 
-/// What the snapshots and logs of all data directories contain. The plan reports the files that cannot be read.
+/// What the snapshots and logs of all data directories contain. Unreadable files are skipped.
 #[derive(Debug)]
 pub(super) struct Evidence {
     pub(super) links: KnownLinks,
@@ -72,7 +72,7 @@ impl Evidence {
         while after < log.last {
             let entries = folder
                 .reader
-                .entries(group, after + 1, log.last, PIECE_BYTES)
+                .entries(group, after + 1, log.last, READ_BATCH_BYTES)
                 .ok()?;
             for entry in entries
                 .iter()

@@ -12,7 +12,7 @@ use coracle_driver::payload::Body;
 use coracle_driver::recovery::link_holds;
 use coracle_proto::GroupId;
 
-/// What the fsms know of links. The directory may have lost some of it.
+/// The links found in the cluster directory and in the fsms' own logs and snapshots, which may be more recent.
 #[derive(Debug, Default)]
 pub(super) struct KnownLinks {
     linked: BTreeSet<GroupId>,
@@ -28,7 +28,7 @@ impl KnownLinks {
         }
     }
 
-    /// The generation of the recovery itself, which passes every fence.
+    /// Returns a generation above all known ones, so that no fsm rejects the recovery's entries as stale.
     fn next_generation(&self) -> u64 {
         self.generation.saturating_add(1)
     }
@@ -51,25 +51,29 @@ impl KnownLinks {
     }
 }
 
-/// Returns the forced entries that hold an fsm's links, if any. Delivery resumes only in a later term, after them.
+/// Returns the log entries that hold an fsm's links, if it has any. Messages can only be delivered in a later Raft
+/// term, so these entries take effect first.
 pub(super) fn holds(
-    remembered: &KnownLinks,
+    known_links: &KnownLinks,
     directory: Option<&DirectoryState>,
     group: GroupId,
 ) -> Vec<Body> {
-    if !remembered.linked.contains(&group) {
+    if !known_links.linked.contains(&group) {
         return Vec::new();
     }
-    link_holds(directory, group, Some(remembered.next_generation()))
+    link_holds(directory, group, Some(known_links.next_generation()))
 }
 
 /// Returns the commands that stop existing routes from ending a hold. A route may have seen an index that its sender's
 /// recovered log has not reached.
-pub(super) fn fences(directory: &DirectoryState, remembered: &KnownLinks) -> Vec<DirectoryCommand> {
-    if remembered.generation == 0 {
+pub(super) fn fences(
+    directory: &DirectoryState,
+    known_links: &KnownLinks,
+) -> Vec<DirectoryCommand> {
+    if known_links.generation == 0 {
         return Vec::new();
     }
-    let through = remembered.next_generation();
+    let through = known_links.next_generation();
     let mut commands = vec![DirectoryCommand::Links(LinkStep::SkipGenerations {
         through,
     })];
@@ -99,10 +103,10 @@ mod tests {
 
     #[test]
     fn the_directory_skips_the_generations_that_it_has_lost() {
-        let (mut directory, mut remembered) = (DirectoryState::default(), KnownLinks::default());
-        assert!(fences(&directory, &remembered).is_empty());
-        remembered.generation = 900;
-        for command in fences(&directory, &remembered) {
+        let (mut directory, mut known_links) = (DirectoryState::default(), KnownLinks::default());
+        assert!(fences(&directory, &known_links).is_empty());
+        known_links.generation = 900;
+        for command in fences(&directory, &known_links) {
             directory.apply(1, 0, command).unwrap();
         }
         assert_eq!(directory.link_generation(), 901);

@@ -29,11 +29,11 @@ use super::folder::DataDir;
 /// The maximum number of data directories: one per node.
 pub(super) const MAX_FOLDERS: usize = MAX_CLUSTER_NODES;
 
-/// Why a log that is better than the source's is not used.
+/// The reason reported when a witness has a newer log than the source, but cannot be used.
 const WITNESS_REASON: &str = "a witness stores no data";
 
 /// A source of random bytes.
-const RANDOM: &str = "/dev/urandom";
+const RANDOM_DEVICE: &str = "/dev/urandom";
 
 /// The changes that a recovery makes.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(super) struct Plan {
     pub(super) groups: BTreeMap<GroupId, GroupPlan>,
     /// Groups of which no data directory has any data, with the names of their fsms, which then wait for a restore.
     pub(super) lost: BTreeMap<GroupId, String>,
-    /// Groups whose links are held.
+    /// The groups whose message links are paused until an operator resumes them.
     pub(super) held: BTreeSet<GroupId>,
     /// Nanoseconds since the Unix epoch.
     now: u64,
@@ -56,7 +56,7 @@ pub(super) struct Plan {
 /// The plan for one group.
 #[derive(Debug)]
 pub(super) struct GroupPlan {
-    /// The node whose log it continues from.
+    /// The node whose log the group continues from.
     pub(super) source: NodeId,
     /// The last entry of the source's log.
     pub(super) last: LogId,
@@ -64,7 +64,8 @@ pub(super) struct GroupPlan {
     pub(super) forced: Vec<Entry>,
     /// What the directory records about an fsm; none for group 0.
     recovery: Option<Recovery>,
-    /// The replica of each survivor, and whether its log is replaced by that of the source.
+    /// For each survivor: the log index at which its replica joined the group (`born`), and whether its log must be
+    /// replaced by the source's log.
     pub(super) replicas: BTreeMap<NodeId, (Index, bool)>,
     /// Logs that could not be used, with the reasons.
     pub(super) unusable: BTreeMap<NodeId, String>,
@@ -90,8 +91,8 @@ impl Plan {
             });
         }
         let survivors = match survivors {
-            Some(survivors) => given(survivors, folders)?,
-            None => BTreeSet::from([best_folder(folders, directory)]),
+            Some(survivors) => validate_survivors(survivors, folders)?,
+            None => BTreeSet::from([default_survivor(folders, directory)]),
         };
         let term = highest_term(folders) + TERMS_AHEAD;
         let evidence = Evidence::read(folders, directory);
@@ -122,8 +123,8 @@ impl Plan {
             .copied()
             .collect();
         for group in all {
-            let made = plan.group(folders, (directory, &evidence), group)?;
-            plan.groups.insert(group, made);
+            let group_plan = plan.group(folders, (directory, &evidence), group)?;
+            plan.groups.insert(group, group_plan);
         }
         plan.lost = plan.lost_groups(directory);
         if let Some((directory, decisions)) = directory.zip(decisions) {
@@ -158,7 +159,7 @@ impl Plan {
         let mut unusable = BTreeMap::new();
         for source in candidates.iter().copied() {
             let snapshot = source.found.floor.snapshot.as_ref();
-            if let Err(reason) = has_intact_snapshot(folders, group, snapshot) {
+            if let Err(reason) = check_snapshot_available(folders, group, snapshot) {
                 unusable.insert(source.node, reason);
                 continue;
             }
@@ -271,7 +272,7 @@ impl Plan {
         }
     }
 
-    /// See [`GroupPlan::replicas`]. `index` is that of the forced configuration.
+    /// Computes [`GroupPlan::replicas`]. New replicas join at `index`, the index of the forced configuration entry.
     fn replicas(
         &self,
         folders: &[DataDir],
@@ -288,16 +289,16 @@ impl Plan {
         for node in &self.survivors {
             let member = latest.and_then(|latest| retained_replica(*node, latest, reported));
             let born = member.map_or(index, |member| member.born);
-            let own = folders
+            let local_replica = folders
                 .iter()
                 .find(|folder| folder.node == *node && folder.with_data.contains(&group))
                 .and_then(|folder| folder.recovered.groups.get(&group));
-            let same = own.is_some_and(|own| {
-                own.born == born
-                    && self::last(own) == last
-                    && is_intact_on(folders, *node, group, own.floor.snapshot.as_ref())
+            let matches_source = local_replica.is_some_and(|local_replica| {
+                local_replica.born == born
+                    && self::last(local_replica) == last
+                    && is_intact_on(folders, *node, group, local_replica.floor.snapshot.as_ref())
             });
-            replicas.insert(*node, (born, !same));
+            replicas.insert(*node, (born, !matches_source));
         }
         replicas
     }
@@ -340,7 +341,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The commands that record the recovery of each fsm, and the members that it has meanwhile.
+    /// Returns the commands that record each fsm's recovery, and the fsm's members during that recovery.
     fn records(&self, directory: &DirectoryState) -> Vec<DirectoryCommand> {
         let mut commands = Vec::new();
         for (&group, plan) in &self.groups {
@@ -397,9 +398,9 @@ impl GroupPlan {
         });
     }
 
-    /// Returns the forced voters at the index of `reported`, if the log does not pass that index.
-    ///
-    /// Nodes delete replicas that the directory does not list, and these may be the last ones.
+    /// Returns a member list to replace `reported`, the list in the cluster directory, or `None` if the forced
+    /// configuration has a higher index and so supersedes that list. Without the replacement, nodes would delete the
+    /// unlisted replicas, which may be the only ones left.
     fn members_in_place_of(&self, reported: &GroupMembers) -> Option<GroupMembers> {
         let mut forced = self.forced.iter();
         let configuration = forced.find(|entry| entry.kind == EntryKind::Configuration)?;
@@ -413,9 +414,9 @@ impl GroupPlan {
 
 fn random_seed() -> Result<[u8; 32], RecoverError> {
     let mut seed = [0; 32];
-    File::open(RANDOM)
+    File::open(RANDOM_DEVICE)
         .and_then(|mut random| random.read_exact(&mut seed))
-        .map_err(io_error("cannot read", RANDOM.as_ref()))?;
+        .map_err(io_error("cannot read", RANDOM_DEVICE.as_ref()))?;
     Ok(seed)
 }
 
@@ -449,7 +450,7 @@ fn retained_replica(
     (!has_left && !latest.witnesses.contains(&replica)).then_some(replica)
 }
 
-fn given(
+fn validate_survivors(
     survivors: &BTreeSet<NodeId>,
     folders: &[DataDir],
 ) -> Result<BTreeSet<NodeId>, RecoverError> {
@@ -465,7 +466,7 @@ fn given(
 
 /// The node with the best log of group 0, and among equals the one with the most entries in all
 /// groups. A witness comes last, since its machine may be too small for the data.
-fn best_folder(folders: &[DataDir], directory: Option<&DirectoryState>) -> NodeId {
+fn default_survivor(folders: &[DataDir], directory: Option<&DirectoryState>) -> NodeId {
     let rank = |folder: &DataDir| {
         let groups = &folder.recovered.groups;
         let system = groups.get(&GroupId::SYSTEM).map(last);
@@ -504,7 +505,7 @@ fn members(folders: &[DataDir], directory: Option<&DirectoryState>) -> BTreeSet<
 }
 
 /// Whether any data directory has the file of a snapshot undamaged.
-fn has_intact_snapshot(
+fn check_snapshot_available(
     folders: &[DataDir],
     group: GroupId,
     snapshot: Option<&SnapshotRef>,

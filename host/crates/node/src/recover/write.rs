@@ -49,14 +49,14 @@ pub(super) fn write(
         for (group, group_plan) in &plan.groups {
             if let Some((born, true)) = group_plan.replicas.get(node) {
                 let plan = (group_plan, plan.hard_state());
-                replace(&mut folders, *node, *group, *born, plan)?;
+                replace_replica(&mut folders, *node, *group, *born, plan)?;
             }
         }
     }
     for node in &plan.survivors {
         if let Some(folder) = folders.get_mut(node) {
-            force(folder, plan)?;
-            mark(&folder.path, plan, report)?;
+            commit_forced_entries(folder, plan)?;
+            write_marker(&folder.path, plan, report)?;
         }
     }
     Ok(())
@@ -77,10 +77,10 @@ fn copy_plugins(folders: &DataDirs, node: NodeId) -> Result<(), RecoverError> {
             let file = file.map_err(io_error("cannot read", &source))?;
             let name = file.file_name();
             let to = target.join(&name);
-            let finished = Path::new(&name)
+            let is_complete_plugin = Path::new(&name)
                 .extension()
                 .is_some_and(|extension| extension == "wasm");
-            if finished && !to.exists() {
+            if is_complete_plugin && !to.exists() {
                 // The node verifies the plugin's digest before using it.
                 let failed = || io_error("cannot copy to", &to);
                 fs::copy(file.path(), &to).map_err(failed())?;
@@ -93,7 +93,7 @@ fn copy_plugins(folders: &DataDirs, node: NodeId) -> Result<(), RecoverError> {
 }
 
 /// Replaces a survivor's replica by that of another data directory.
-fn replace(
+fn replace_replica(
     folders: &mut DataDirs,
     node: NodeId,
     group: GroupId,
@@ -115,8 +115,8 @@ fn replace_from(
     born: Index,
     (plan, hard_state): (&GroupPlan, HardState),
 ) -> Result<(), RecoverError> {
-    let own = target.node == plan.source;
-    let source = folders.get(&plan.source).filter(|_| !own);
+    let is_own_source = target.node == plan.source;
+    let source = folders.get(&plan.source).filter(|_| !is_own_source);
     let recovered = source.map_or(&target.recovered, |source| &source.recovered);
     let Some(found) = recovered.groups.get(&group).cloned() else {
         return Ok(());
@@ -125,7 +125,7 @@ fn replace_from(
         copy_snapshot(folders, target, group, snapshot)?;
     }
     // The log is already correct, and only the snapshot needed repair.
-    if own && found.born == born {
+    if is_own_source && found.born == born {
         return Ok(());
     }
     let path = target.path.clone();
@@ -135,7 +135,11 @@ fn replace_from(
         floor: found.floor.clone(),
     };
     // Replacing a replica deletes its entries, so read them all first if it is its own source.
-    let at_once = if own { usize::MAX } else { CHUNK_BYTES };
+    let max_read_bytes = if is_own_source {
+        usize::MAX
+    } else {
+        CHUNK_BYTES
+    };
     let reader = source
         .map_or(&target.reader, |source| &source.reader)
         .clone();
@@ -144,7 +148,7 @@ fn replace_from(
     let mut replaced = false;
     loop {
         if next <= plan.last.index {
-            let entries = reader.entries(group, next, plan.last.index, at_once);
+            let entries = reader.entries(group, next, plan.last.index, max_read_bytes);
             chunk = entries.map_err(log_error(&path))?;
             next += chunk.len() as Index;
         }
@@ -178,8 +182,8 @@ fn copy_snapshot(
     if target.check(group, snapshot).is_ok() {
         return Ok(());
     }
-    let mut has = folders.values();
-    let Some(source) = has.find(|folder| folder.check(group, snapshot).is_ok()) else {
+    let mut candidates = folders.values();
+    let Some(source) = candidates.find(|folder| folder.check(group, snapshot).is_ok()) else {
         let reason = "the snapshot file became unreadable during the recovery".to_owned();
         return Err(RecoverError::NoSource { group, reason });
     };
@@ -202,7 +206,7 @@ fn copy_snapshot(
 }
 
 /// Commits the forced entries of all groups.
-fn force(folder: &mut DataDir, plan: &Plan) -> Result<(), RecoverError> {
+fn commit_forced_entries(folder: &mut DataDir, plan: &Plan) -> Result<(), RecoverError> {
     let writes: Vec<Write> = plan
         .groups
         .iter()
@@ -220,7 +224,7 @@ fn force(folder: &mut DataDir, plan: &Plan) -> Result<(), RecoverError> {
     folder.store.close().map_err(failed())
 }
 
-fn mark(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
+fn write_marker(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let groups = plan.groups.iter().map(|(group, plan)| MemberReport {
         group: group.0,

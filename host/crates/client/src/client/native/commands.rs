@@ -44,17 +44,17 @@ pub(in crate::client) struct Commands {
     is_extended: bool,
     /// Whether the session was resumed, and the next commands may already have been applied.
     resumed: bool,
-    /// The sequence number of the next command. `answered` is that of the first command without a response.
+    /// The sequence number of the next command. `first_unanswered` is that of the first command without a response.
     next: u64,
-    answered: u64,
+    first_unanswered: u64,
     /// Commands below this sequence number were processed before the session was resumed, and need not be sent.
-    forgotten: u64,
+    forgotten_below: u64,
     in_flight: VecDeque<(Vec<Job<Applied>>, Pending)>,
     window: usize,
     leader: Option<u64>,
     /// The index of the leader's endpoint, while pipelining is possible. Runs cannot be pipelined through a follower,
     /// because forwarding does not preserve their order.
-    direct: Option<usize>,
+    leader_endpoint: Option<usize>,
 }
 
 /// Opens a session and returns its id, or `None` if commands must fall back to HTTP.
@@ -81,12 +81,12 @@ impl Commands {
             is_extended: false,
             resumed: false,
             next: 0,
-            answered: 0,
-            forgotten: 0,
+            first_unanswered: 0,
+            forgotten_below: 0,
             in_flight: VecDeque::new(),
             window: MAX_BATCH * MAX_RUNS,
             leader: None,
-            direct: None,
+            leader_endpoint: None,
         }
     }
 
@@ -105,7 +105,8 @@ impl Commands {
     pub(in crate::client) async fn run(mut self) {
         while self.session.is_some() || !self.ordered {
             let (is_busy, max_jobs) = (!self.in_flight.is_empty(), self.window.min(MAX_BATCH));
-            let has_room = self.direct.is_some() && self.in_flight.len() < self.window / MAX_BATCH;
+            let can_send =
+                self.leader_endpoint.is_some() && self.in_flight.len() < self.window / MAX_BATCH;
             let oldest = async {
                 Some(
                     self.client
@@ -117,14 +118,14 @@ impl Commands {
             tokio::select! {
                 biased;
                 Some(received) = oldest => self.finish_oldest_run(received).await,
-                Some(jobs) = self.queue.next(max_jobs, is_busy), if has_room || !is_busy => self.begin(jobs).await,
+                Some(jobs) = self.queue.next(max_jobs, is_busy), if can_send || !is_busy => self.start_run(jobs).await,
                 else => return,
             }
         }
     }
 
     /// Sends a run for the first time.
-    async fn begin(&mut self, mut jobs: Vec<Job<Applied>>) {
+    async fn start_run(&mut self, mut jobs: Vec<Job<Applied>>) {
         jobs.retain(|job| self.ordered || job.is_wanted());
         if jobs.is_empty() {
             return;
@@ -142,16 +143,16 @@ impl Commands {
         };
         self.next += jobs.len() as u64;
         if self.in_flight.is_empty() {
-            if self.next <= self.forgotten {
-                self.answered = self.next;
+            if self.next <= self.forgotten_below {
+                self.first_unanswered = self.next;
                 return complete(jobs, &Some(ClientError::Forgotten));
             }
-            self.direct = self
+            self.leader_endpoint = self
                 .leader
                 .and_then(|node| self.client.connections.find(node));
         }
-        let usual = || self.client.route(Some(&self.fsm));
-        let at = self.direct.unwrap_or_else(usual);
+        let default_endpoint = || self.client.route(Some(&self.fsm));
+        let at = self.leader_endpoint.unwrap_or_else(default_endpoint);
         let pending = self.send(
             at,
             (session, first),
@@ -171,7 +172,7 @@ impl Commands {
         let run = Run {
             session,
             first,
-            acknowledged: self.answered,
+            acknowledged: self.first_unanswered,
             strict: self.strict,
             bodies: jobs.iter().map(|job| job.body.clone()).collect(),
         };
@@ -193,13 +194,21 @@ impl Commands {
         else {
             return;
         };
-        if let Err(why) = self.repeat(session, &mut jobs, pending.at, received).await {
+        if let Err(reason) = self
+            .retry_until_answered(session, &mut jobs, pending.at, received)
+            .await
+        {
             // Later runs share this outcome: they cannot have been applied unless this run was.
-            complete(jobs, &why);
+            complete(jobs, &reason);
             self.in_flight
                 .drain(..)
-                .for_each(|(jobs, _)| complete(jobs, &why));
-            (self.session, self.next, self.answered, self.forgotten) = (None, 0, 0, 0);
+                .for_each(|(jobs, _)| complete(jobs, &reason));
+            (
+                self.session,
+                self.next,
+                self.first_unanswered,
+                self.forgotten_below,
+            ) = (None, 0, 0, 0);
         } else if self.ordered {
             self.window = match pending.sent.elapsed() < TARGET_LATENCY {
                 true => (self.window * 2).min(MAX_BATCH * MAX_RUNS),
@@ -208,7 +217,7 @@ impl Commands {
         }
     }
 
-    async fn repeat(
+    async fn retry_until_answered(
         &mut self,
         session: SessionId,
         jobs: &mut Vec<Job<Applied>>,
@@ -218,7 +227,7 @@ impl Commands {
         let client = Arc::clone(&self.client);
         let mut retry = RetryState::new(&client, self.deadline(jobs));
         retry.outcome_unknown = self.resumed;
-        let (mut max_jobs, mut is_first) = (jobs.len(), true);
+        let (mut max_jobs, mut is_first_attempt) = (jobs.len(), true);
         loop {
             match received {
                 Ok(Some(Response::Answers(answers))) => {
@@ -241,7 +250,9 @@ impl Commands {
                     retry.wait_to_retry(at, Failed::NotSent(attempt)).await?;
                 }
                 Ok(_) => return Err(retry.outcome_unknown.then(|| retry.give_up(None))),
-                Err(Failed::Problem(problem)) if is_first && problem.code == Code::OutOfOrder => {}
+                // An earlier run was missing when this run arrived. That run is now complete, so resend without delay.
+                Err(Failed::Problem(problem))
+                    if is_first_attempt && problem.code == Code::OutOfOrder => {}
                 Err(mut failed) => {
                     if let Failed::Problem(problem) = &mut failed {
                         // An ordered session retries, because a checkpoint that is already in progress will end the
@@ -261,12 +272,12 @@ impl Commands {
                     }
                 }
             }
-            (self.direct, is_first) = (None, false);
+            (self.leader_endpoint, is_first_attempt) = (None, false);
             let leader = self.leader.and_then(|node| client.connections.find(node));
             at = leader.unwrap_or_else(|| client.current());
             let mut pending = self.send(
                 at,
-                (session, self.answered),
+                (session, self.first_unanswered),
                 &jobs[..max_jobs.min(jobs.len())],
                 &retry,
             );
@@ -287,12 +298,12 @@ impl Commands {
     fn deliver(&mut self, jobs: &mut Vec<Job<Applied>>, answers: Answers) {
         self.client.leaders.note(&self.fsm, answers.node);
         if std::mem::replace(&mut self.leader, answers.node) != answers.node {
-            self.direct = None;
+            self.leader_endpoint = None;
         }
-        self.answered += answers.each.len() as u64;
+        self.first_unanswered += answers.each.len() as u64;
         for (job, answer) in jobs.drain(..answers.each.len()).zip(answers.each) {
             if let Answer::Forgotten(below) = answer {
-                (self.forgotten, self.direct) = (below, None);
+                (self.forgotten_below, self.leader_endpoint) = (below, None);
             }
             self.resumed &= !matches!(answer, Answer::Ok(..));
             job.complete(Some(applied(answer)));
@@ -312,9 +323,9 @@ impl Commands {
     }
 }
 
-fn complete(jobs: Vec<Job<Applied>>, why: &AbortReason) {
+fn complete(jobs: Vec<Job<Applied>>, reason: &AbortReason) {
     jobs.into_iter()
-        .for_each(|job| job.complete(why.clone().map(Err)));
+        .for_each(|job| job.complete(reason.clone().map(Err)));
 }
 
 fn queue_timeout() -> AbortReason {

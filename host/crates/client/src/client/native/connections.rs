@@ -26,7 +26,7 @@ const FAILURE_COOLDOWN: Duration = Duration::from_secs(10);
 pub(in crate::client) struct Connections {
     /// The endpoints, which are never empty. An index may refer to a different endpoint after a membership change,
     /// which wastes at most one attempt.
-    all: Mutex<Vec<Arc<EndpointState>>>,
+    states: Mutex<Vec<Arc<EndpointState>>>,
     tls: Arc<ClientConfig>,
     token: Option<Token>,
     has_responded: AtomicBool,
@@ -128,7 +128,7 @@ impl Connections {
         // unreachable.
         tls.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
         let connections = Self {
-            all: Mutex::default(),
+            states: Mutex::default(),
             tls: Arc::new(tls),
             token: token.cloned(),
             has_responded: AtomicBool::new(false),
@@ -139,13 +139,15 @@ impl Connections {
 
     /// Replaces the endpoints, which must not be empty. Unchanged endpoints keep their connections.
     pub(in crate::client) fn replace(&self, endpoints: &[Endpoint]) {
-        let mut all = lock(&self.all);
+        let mut states = lock(&self.states);
         let state = |endpoint: &Endpoint| {
-            let known = all.iter().find(|state| state.target.endpoint == *endpoint);
+            let known = states
+                .iter()
+                .find(|state| state.target.endpoint == *endpoint);
             known.map_or_else(|| self.new_state(endpoint), Arc::clone)
         };
         let connections = endpoints.iter().map(state).collect();
-        *all = connections;
+        *states = connections;
     }
 
     fn new_state(&self, endpoint: &Endpoint) -> Arc<EndpointState> {
@@ -164,8 +166,8 @@ impl Connections {
     }
 
     fn get(&self, at: usize) -> Arc<EndpointState> {
-        let all = lock(&self.all);
-        Arc::clone(&all[at % all.len()])
+        let states = lock(&self.states);
+        Arc::clone(&states[at % states.len()])
     }
 
     /// Returns whether any node has responded, in which case the next request may reuse a connection.
@@ -180,7 +182,7 @@ impl Connections {
     }
 
     pub(in crate::client) fn count(&self) -> usize {
-        lock(&self.all).len()
+        lock(&self.states).len()
     }
 
     pub(in crate::client) fn endpoint(&self, at: usize) -> Endpoint {
@@ -194,10 +196,13 @@ impl Connections {
     /// Returns the index of `node`'s endpoint. If that is unknown, connects to unidentified endpoints in the background
     /// so that a later call can succeed.
     pub(super) fn find(&self, node: u64) -> Option<usize> {
-        let is = |state: &EndpointState, node| state.node() == node;
-        let all = lock(&self.all);
-        let found = all.iter().position(|state| is(state, node));
-        for state in all.iter().filter(|state| found.is_none() && is(state, 0)) {
+        let has_node_id = |state: &EndpointState, node| state.node() == node;
+        let states = lock(&self.states);
+        let found = states.iter().position(|state| has_node_id(state, node));
+        for state in states
+            .iter()
+            .filter(|state| found.is_none() && has_node_id(state, 0))
+        {
             let began = lock(&state.connection).as_ref().map(|(_, began)| *began);
             if began.is_none_or(|began| began.elapsed() >= PROBE_INTERVAL) {
                 state.connect(CONNECT_TIMEOUT);
@@ -211,7 +216,7 @@ impl Connections {
     pub(in crate::client) fn find_healthy(&self, node: u64, may_probe: bool) -> Option<usize> {
         let at = match may_probe {
             true => self.find(node),
-            false => lock(&self.all)
+            false => lock(&self.states)
                 .iter()
                 .position(|state| state.node() == node),
         }?;
@@ -240,7 +245,7 @@ impl Connections {
         };
         let (caller, received) = oneshot::channel();
         let connection = self.get(at).connect(limit + GRACE / 2);
-        let _waits = match connection.as_ref() {
+        let _ignored = match connection.as_ref() {
             None => caller.send(Ok(None)),
             Some(open) => open.send((request, caller)).or_else(|closed| {
                 let attempt = self.attempt(at, "the connection was closed");
@@ -275,7 +280,7 @@ impl Connections {
         if matches!(received, Ok(Some(_))) {
             self.record_response();
         }
-        let fits = match &received {
+        let matches_request = match &received {
             Ok(Some(Response::Problem(problem))) => return Err(Failed::Problem(problem.clone())),
             Ok(Some(Response::Answers(answers))) => {
                 (1..=pending.bodies).contains(&answers.each.len())
@@ -286,7 +291,7 @@ impl Connections {
                 true
             }
         };
-        match fits {
+        match matches_request {
             true => received,
             false => Err(Failed::Protocol(
                 state
@@ -307,9 +312,9 @@ impl Inner {
     ) -> Result<Option<Response>, ClientError> {
         let mut retry = RetryState::new(self, deadline);
         retry.read_only = true;
-        let stays = matches!(ask, Ask::Query(options, _) if !options.prefers_leader());
+        let allows_stale_read = matches!(ask, Ask::Query(options, _) if !options.prefers_leader());
         loop {
-            let at = self.route((!stays).then_some(fsm));
+            let at = self.route((!allows_stale_read).then_some(fsm));
             let mut pending = self.connections.send(at, fsm, ask.clone(), retry.limit());
             match self.connections.receive(&mut pending).await {
                 Ok(response) => {

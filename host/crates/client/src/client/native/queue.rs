@@ -63,7 +63,7 @@ impl<T> Job<T> {
 pub(in crate::client) struct Queue<T> {
     receiver: mpsc::Receiver<Job<T>>,
     /// The oldest jobs, which have already been taken from the channel.
-    front: Vec<Job<T>>,
+    buffered: Vec<Job<T>>,
     ends_when_idle: bool,
 }
 
@@ -74,7 +74,7 @@ impl<T> Queue<T> {
             lane,
             Self {
                 receiver,
-                front: Vec::new(),
+                buffered: Vec::new(),
                 ends_when_idle: false,
             },
         )
@@ -94,7 +94,7 @@ impl<T> Queue<T> {
         max_jobs: usize,
         has_batches_in_flight: bool,
     ) -> Option<Vec<Job<T>>> {
-        while self.front.is_empty() {
+        while self.buffered.is_empty() {
             match timeout(LANE_IDLE_TIMEOUT, self.receive()).await {
                 Ok(false) => return None,
                 Err(_) if self.ends_when_idle => self.receiver.close(),
@@ -102,16 +102,16 @@ impl<T> Queue<T> {
             }
         }
         // Callers that were woken by the same response tend to submit together. Yield so that they share a batch.
-        while self.front.len() < max_jobs {
+        while self.buffered.len() < max_jobs {
             tokio::task::yield_now().await;
             if self.receiver.is_empty() || !self.receive().await {
                 break;
             }
         }
         if has_batches_in_flight {
-            let until = self.front[0].queued_at + BATCH_DELAY;
-            let fill = async { while self.front.len() < max_jobs && self.receive().await {} };
-            let _full = timeout_at(until, fill).await;
+            let until = self.buffered[0].queued_at + BATCH_DELAY;
+            let fill = async { while self.buffered.len() < max_jobs && self.receive().await {} };
+            let _timed_out = timeout_at(until, fill).await;
         }
         Some(self.take(max_jobs))
     }
@@ -119,23 +119,23 @@ impl<T> Queue<T> {
     /// Closes the queue and returns the remaining jobs.
     pub(super) fn close(&mut self) -> Vec<Job<T>> {
         self.receiver.close();
-        self.front
+        self.buffered
             .extend(std::iter::from_fn(|| self.receiver.try_recv().ok()));
-        std::mem::take(&mut self.front)
+        std::mem::take(&mut self.buffered)
     }
 
     async fn receive(&mut self) -> bool {
-        self.receiver.recv_many(&mut self.front, MAX_BATCH).await > 0
+        self.receiver.recv_many(&mut self.buffered, MAX_BATCH).await > 0
     }
 
     fn take(&mut self, max_jobs: usize) -> Vec<Job<T>> {
-        let (first, mut bytes) = (&self.front[0], 0);
+        let (first, mut bytes) = (&self.buffered[0], 0);
         let latest = first.queued_at + MAX_BATCH_SPAN;
         let fits = |job: &&Job<T>| {
             bytes += job.body.len();
             bytes <= MAX_BATCH_BYTES && job.options == first.options && job.queued_at <= latest
         };
-        let count = self.front.iter().take(max_jobs).take_while(fits).count();
-        self.front.drain(..count.max(1)).collect()
+        let count = self.buffered.iter().take(max_jobs).take_while(fits).count();
+        self.buffered.drain(..count.max(1)).collect()
     }
 }

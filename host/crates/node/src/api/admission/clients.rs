@@ -39,8 +39,9 @@ const IDLE_FLOOD_THRESHOLD: usize = 32;
 /// The registry of open connections and multiplexed requests.
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
+    /// The most recently assigned id, and the state of each connection and request.
     open: Mutex<(u64, BTreeMap<Key, Arc<State>>)>,
-    held: AtomicUsize,
+    buffered_bytes: AtomicUsize,
 }
 
 /// A connection id and a request id. Request id 0 denotes the connection itself.
@@ -63,7 +64,7 @@ pub(crate) struct Client {
 
 #[derive(Debug)]
 struct State {
-    now: Mutex<Activity>,
+    activity: Mutex<Activity>,
     /// Notified to close the connection.
     evicted: Arc<Notify>,
 }
@@ -79,15 +80,15 @@ struct Activity {
     /// Whether writes to the connection are blocked.
     write_blocked: bool,
     /// The bytes buffered for this client.
-    held: usize,
-    /// When `held` last became non-zero.
+    buffered_bytes: usize,
+    /// When `buffered_bytes` last became non-zero.
     since: Instant,
 }
 
 impl Activity {
     /// Returns the buffered bytes multiplied by their age. Use the same `at` for all compared clients.
-    fn weight(&self, at: Instant) -> u128 {
-        self.held as u128 * at.duration_since(self.since).as_micros()
+    fn eviction_score(&self, at: Instant) -> u128 {
+        self.buffered_bytes as u128 * at.duration_since(self.since).as_micros()
     }
 
     /// Returns when the idle timeout expires, if the client is idle.
@@ -109,19 +110,19 @@ impl Clients {
 
     fn register(self: &Arc<Self>, connection: Option<Arc<Client>>) -> Client {
         let since = Instant::now();
-        let now = Activity {
+        let activity = Activity {
             idle_since: Some(since),
             in_request: false,
             requests: 0,
             write_blocked: false,
-            held: 0,
+            buffered_bytes: 0,
             since,
         };
         let evicted = connection
             .as_ref()
             .map(|client| Arc::clone(&client.state.evicted));
         let state = Arc::new(State {
-            now: Mutex::new(now),
+            activity: Mutex::new(activity),
             evicted: evicted.unwrap_or_default(),
         });
         let mut open = self.open();
@@ -152,19 +153,23 @@ impl Clients {
 
     /// Evicts the longest-idle connection. Returns false if there is no candidate.
     fn evict_longest_idle(&self, grace: Duration) -> bool {
-        let idle_since = self
+        let idle_count = self
             .open()
             .1
             .values()
-            .filter(|state| state.now().idle_since.is_some())
+            .filter(|state| state.activity().idle_since.is_some())
             .take(IDLE_FLOOD_THRESHOLD)
             .count();
-        let is_spared =
-            |since: &Instant| idle_since < IDLE_FLOOD_THRESHOLD && since.elapsed() < grace;
-        self.evict(|now| {
+        let is_in_grace_period =
+            |since: &Instant| idle_count < IDLE_FLOOD_THRESHOLD && since.elapsed() < grace;
+        self.evict(|activity| {
             Some((
-                !now.in_request,
-                Reverse(now.idle_since.filter(|since| !is_spared(since))?),
+                !activity.in_request,
+                Reverse(
+                    activity
+                        .idle_since
+                        .filter(|since| !is_in_grace_period(since))?,
+                ),
             ))
         })
     }
@@ -175,28 +180,35 @@ impl Clients {
         let scored = open
             .1
             .iter()
-            .filter_map(|(key, state)| Some((score(&state.now())?, Reverse(*key))));
+            .filter_map(|(key, state)| Some((score(&state.activity())?, Reverse(*key))));
         let Some(state) = scored.max().and_then(|(_, key)| open.1.remove(&key.0)) else {
             return false;
         };
-        let held = std::mem::take(&mut state.now().held);
-        self.held.fetch_sub(held, Ordering::Relaxed);
+        let buffered_bytes = std::mem::take(&mut state.activity().buffered_bytes);
+        self.buffered_bytes
+            .fetch_sub(buffered_bytes, Ordering::Relaxed);
         state.evicted.notify_one();
         true
     }
 
     fn enforce_buffer_limit(&self) {
         let at = Instant::now();
-        let score =
-            |now: &Activity| (now.idle_since.is_some() && now.held > 0).then(|| now.weight(at));
-        while self.held.load(Ordering::Relaxed) > MAX_BUFFERED_BYTES && self.evict(score) {}
+        let score = |activity: &Activity| {
+            (activity.idle_since.is_some() && activity.buffered_bytes > 0)
+                .then(|| activity.eviction_score(at))
+        };
+        while self.buffered_bytes.load(Ordering::Relaxed) > MAX_BUFFERED_BYTES && self.evict(score)
+        {
+        }
     }
 
     /// Returns the earliest idle deadline of a connection and its requests.
     fn deadline(&self, connection: u64) -> Option<Instant> {
         let open = self.open();
         let states = open.1.range((connection, 0)..=(connection, u64::MAX));
-        states.filter_map(|(_, state)| state.now().deadline()).min()
+        states
+            .filter_map(|(_, state)| state.activity().deadline())
+            .min()
     }
 
     fn open(&self) -> MutexGuard<'_, (u64, BTreeMap<Key, Arc<State>>)> {
@@ -207,7 +219,7 @@ impl Clients {
 impl Client {
     /// Registers a multiplexed request. While requests exist, they track idleness instead of the connection.
     pub(crate) fn request(self: &Arc<Self>) -> Self {
-        self.state.change(|now| now.requests += 1);
+        self.state.change(|activity| activity.requests += 1);
         self.clients.register(Some(Arc::clone(self)))
     }
 
@@ -247,7 +259,7 @@ impl Client {
 
     /// Notes that the client has closed its side of the connection, and may be gone.
     pub(crate) fn record_hang_up(&self) {
-        let _again = self.hung_up.set(());
+        let _already_set = self.hung_up.set(());
     }
 
     /// Waits until the client has closed its side of the connection.
@@ -257,45 +269,52 @@ impl Client {
 
     /// Records the start of a request.
     pub(crate) fn begin_request(&self) {
-        self.state.now().in_request = true;
+        self.state.activity().in_request = true;
         self.stop_idle_timer();
     }
 
     /// Whether a request is in progress.
     pub(crate) fn has_active_request(&self) -> bool {
-        self.state.now().in_request
+        self.state.activity().in_request
     }
 
     /// Records the end of the response.
     pub(crate) fn end_request(&self) {
-        self.state.now().in_request = false;
+        self.state.activity().in_request = false;
         self.start_idle_timer();
     }
 
     /// Stops the idle timer, because the client is waiting for the node.
     pub(crate) fn stop_idle_timer(&self) {
-        self.state.now().idle_since = None;
+        self.state.activity().idle_since = None;
     }
 
     /// Starts the idle timer, unless it is already running.
     pub(crate) fn start_idle_timer(&self) {
-        self.state.now().idle_since.get_or_insert_with(Instant::now);
+        self.state
+            .activity()
+            .idle_since
+            .get_or_insert_with(Instant::now);
     }
 
     /// Records whether writes to the connection are blocked.
     pub(crate) fn set_write_blocked(&self, write_blocked: bool) {
-        self.state.change(|now| now.write_blocked = write_blocked);
+        self.state
+            .change(|activity| activity.write_blocked = write_blocked);
     }
 
     /// Charges buffered bytes to the client. This may evict connections.
     pub(crate) fn hold(&self, bytes: usize) {
-        let mut now = self.state.now();
-        if now.held == 0 {
-            now.since = Instant::now();
+        let mut activity = self.state.activity();
+        if activity.buffered_bytes == 0 {
+            activity.since = Instant::now();
         }
-        now.held += bytes;
-        drop(now);
-        let before = self.clients.held.fetch_add(bytes, Ordering::Relaxed);
+        activity.buffered_bytes += bytes;
+        drop(activity);
+        let before = self
+            .clients
+            .buffered_bytes
+            .fetch_add(bytes, Ordering::Relaxed);
         if before + bytes > MAX_BUFFERED_BYTES {
             self.clients.enforce_buffer_limit();
         }
@@ -303,11 +322,13 @@ impl Client {
 
     /// Releases bytes that were charged to the client.
     pub(crate) fn release(&self, bytes: usize) {
-        let mut now = self.state.now();
+        let mut activity = self.state.activity();
         // An eviction has already released the connection's bytes.
-        let bytes = bytes.min(now.held);
-        now.held -= bytes;
-        self.clients.held.fetch_sub(bytes, Ordering::Relaxed);
+        let bytes = bytes.min(activity.buffered_bytes);
+        activity.buffered_bytes -= bytes;
+        self.clients
+            .buffered_bytes
+            .fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Completes when the connection is evicted or times out.
@@ -335,16 +356,16 @@ impl Client {
 impl State {
     /// Applies `change` and updates the idle timer. A connection is idle if it has no requests or is not reading.
     fn change(&self, change: impl FnOnce(&mut Activity)) {
-        let mut now = self.now();
-        change(&mut now);
-        match now.write_blocked || now.requests == 0 {
-            true => now.idle_since = now.idle_since.or_else(|| Some(Instant::now())),
-            false => now.idle_since = None,
+        let mut activity = self.activity();
+        change(&mut activity);
+        match activity.write_blocked || activity.requests == 0 {
+            true => activity.idle_since = activity.idle_since.or_else(|| Some(Instant::now())),
+            false => activity.idle_since = None,
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Activity> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -352,7 +373,7 @@ impl Drop for Client {
     fn drop(&mut self) {
         self.clients.open().1.remove(&self.key);
         if let Some(connection) = &self.connection {
-            connection.state.change(|now| now.requests -= 1);
+            connection.state.change(|activity| activity.requests -= 1);
         }
     }
 }
@@ -386,9 +407,9 @@ impl BufferCharge {
 
     /// Splits off a guard for `bytes`, which can be released separately.
     pub(crate) fn split(&mut self, bytes: usize) -> Self {
-        let own = bytes.min(self.bytes);
-        self.bytes -= own;
-        self.client.hold(bytes - own);
+        let transferred = bytes.min(self.bytes);
+        self.bytes -= transferred;
+        self.client.hold(bytes - transferred);
         let client = Arc::clone(&self.client);
         Self { client, bytes }
     }
@@ -444,7 +465,7 @@ mod tests {
         let all: Vec<_> = (0..100).map(|_| clients.add()).collect();
         let since = Some(Instant::now());
         all.iter()
-            .for_each(|client| client.state.now().idle_since = since);
+            .for_each(|client| client.state.activity().idle_since = since);
         clients.evict_longest_idle(Duration::ZERO);
         assert!(!is_open(&all[0]));
     }
@@ -481,7 +502,7 @@ mod tests {
         assert_eq!(all.map(is_open), [true, false, false, true]);
         first.release(MAX_BUFFERED_BYTES / 2);
         third.release(MAX_BUFFERED_BYTES / 2 + 1);
-        assert_eq!(clients.held.load(Ordering::Relaxed), 0);
+        assert_eq!(clients.buffered_bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
@@ -495,7 +516,7 @@ mod tests {
         }
         assert_eq!(deadline(), None, "the node has to answer");
         stalled.start_idle_timer();
-        let idle_since = stalled.state.now().idle_since;
+        let idle_since = stalled.state.activity().idle_since;
         assert_eq!(
             deadline(),
             idle_since.map(|since| since + TRANSFER_IDLE_TIMEOUT)
@@ -505,13 +526,13 @@ mod tests {
         assert_eq!(deadline(), None);
         connection.set_write_blocked(true);
         drop(connection.request());
-        let idle_since = connection.state.now().idle_since;
+        let idle_since = connection.state.activity().idle_since;
         assert!(idle_since.is_some(), "further requests do not hide it");
         assert_eq!(deadline(), idle_since.map(|since| since + HEAD_TIMEOUT));
         connection.set_write_blocked(false);
         assert_eq!(deadline(), None);
         drop((stalled, busy));
-        let idle_since = connection.state.now().idle_since;
+        let idle_since = connection.state.activity().idle_since;
         assert_eq!(deadline(), idle_since.map(|since| since + HEAD_TIMEOUT));
     }
 }

@@ -68,12 +68,16 @@ impl Slots {
         let count = 1 + bytes / BYTES_PER_SLOT;
         let mut taken = self.taken();
         let free = (limit - limit / RESERVE_DIVISOR).saturating_sub(taken.all);
-        let has = |map: &BTreeMap<String, usize>, name| map.get(name).copied().unwrap_or_default();
-        let (used, owner_used) = (has(&taken.by_fsm, fsm), has(&taken.by_owner, owner(fsm)));
-        let is_within = used.max(owner_used) < free.saturating_mul(weight);
+        let slots_of =
+            |map: &BTreeMap<String, usize>, name| map.get(name).copied().unwrap_or_default();
+        let (used, owner_used) = (
+            slots_of(&taken.by_fsm, fsm),
+            slots_of(&taken.by_owner, owner(fsm)),
+        );
+        let is_within_share = used.max(owner_used) < free.saturating_mul(weight);
         let may_use_reserve =
             used < RESERVE_THRESHOLD && owner_used < limit / 2 && taken.all < limit;
-        if !is_within && !may_use_reserve {
+        if !is_within_share && !may_use_reserve {
             return None;
         }
         taken.all += count;

@@ -161,13 +161,13 @@ pub(super) async fn serve(
     commands
         .receive()
         .await
-        .map_err(|error| batch.ended(error))?;
+        .map_err(|error| batch.final_error(error))?;
     if parts.version == Version::HTTP_10 {
         // nginx uses HTTP/1.0, and stops sending the body once the response has begun.
         commands
             .read_ahead()
             .await
-            .map_err(|error| batch.ended(error))?;
+            .map_err(|error| batch.final_error(error))?;
     }
     let (mut replies, body) = Replies::new(format, &batch.conn.client, omitted);
     tokio::spawn(async move {
@@ -176,7 +176,9 @@ pub(super) async fn serve(
             ended = batch.apply(session, &mut commands, &mut replies) => ended,
             () = gone => return,
         };
-        replies.end(ended.map_err(|error| batch.ended(error))).await;
+        replies
+            .end(ended.map_err(|error| batch.final_error(error)))
+            .await;
         commands.discard().await;
     });
     let headers = [
@@ -188,7 +190,7 @@ pub(super) async fn serve(
 
 impl Batch {
     /// Returns the batch's final error, which applies to all unanswered commands.
-    fn ended(&self, error: ApiError) -> ApiError {
+    fn final_error(&self, error: ApiError) -> ApiError {
         match self.resumed {
             true => error.with_outcome(Outcome::Unknown),
             false => error,
@@ -219,20 +221,20 @@ impl Batch {
     }
 
     /// Submits a run after its predecessors. It releases its slots on completion, even if an older run is pending.
-    async fn begin(
+    async fn submit_run(
         self: &Arc<Self>,
         run: Ask,
         part: &Part,
     ) -> JoinHandle<(Result<Response, ApiError>, BufferCharge)> {
         let batch = Arc::clone(self);
-        let mut held = BufferCharge::new(
+        let mut buffer_charge = BufferCharge::new(
             &self.conn.client,
             part.bodies.iter().map(|body| body.len()).sum(),
         );
         let mut pending = Box::pin(async move {
             let result = batch.ask(run).await;
-            held.add(response_bytes(&result));
-            (result, held)
+            buffer_charge.add(response_bytes(&result));
+            (result, buffer_charge)
         });
         // Poll once here, because spawned tasks may start out of order.
         match poll_immediate(&mut pending).await {
@@ -248,31 +250,31 @@ impl Batch {
         replies: &mut Replies,
     ) -> Result<(), ApiError> {
         let node = self.api.service().version().await?.node;
-        let (mut out, mut window) = (FuturesOrdered::new(), 1);
-        let (mut next, mut read) = (replies.answered(), None);
+        let (mut in_flight, mut window) = (FuturesOrdered::new(), 1);
+        let (mut next, mut input_result) = (replies.answered(), None);
         loop {
-            let has_room = read.is_none() && out.len() < window;
+            let has_room = input_result.is_none() && in_flight.len() < window;
             tokio::select! {
                 biased;
-                Some((part, sent, result)) = out.next() => {
+                Some((part, sent, result)) = in_flight.next() => {
                     let lost = |error: JoinError| ApiError::new(Code::Internal, error.to_string());
-                    let (result, _held) = Result::map_err(result, lost)?;
+                    let (result, _buffer_charge) = Result::map_err(result, lost)?;
                     let leader = self.finish_oldest_run(session, part, result, replies).await?;
                     // A node that forwards runs does not keep their order.
-                    let goes_well = leader == Some(node) && Instant::now() - sent < TARGET_LATENCY;
-                    window = if goes_well { MAX_RUNS.min(window + 1) } else { 1 };
+                    let can_pipeline = leader == Some(node) && Instant::now() - sent < TARGET_LATENCY;
+                    window = if can_pipeline { MAX_RUNS.min(window + 1) } else { 1 };
                 }
                 part = commands.next(), if has_room => match part {
                     Ok(Some(part)) => {
-                        let (run, sent) = (run(session, next, replies, &part), Instant::now());
+                        let (run, sent) = (apply_request(session, next, replies, &part), Instant::now());
                         next = next.saturating_add(part.bodies.len() as u64);
-                        let pending = self.begin(run, &part).await;
-                        out.push_back(async move { (part, sent, pending.await) });
+                        let pending = self.submit_run(run, &part).await;
+                        in_flight.push_back(async move { (part, sent, pending.await) });
                     }
                     // Answer the in-flight runs first.
-                    end => read = Some(end.map(drop)),
+                    end => input_result = Some(end.map(drop)),
                 },
-                else => return read.unwrap_or(Ok(())),
+                else => return input_result.unwrap_or(Ok(())),
             }
         }
     }
@@ -285,7 +287,8 @@ impl Batch {
         mut result: Result<Response, ApiError>,
         replies: &mut Replies,
     ) -> Result<Option<u64>, ApiError> {
-        let (mut deadline, mut is_first, mut in_doubt) = (self.time.deadline(), true, self.resumed);
+        let (mut deadline, mut is_first_attempt, mut may_have_applied) =
+            (self.time.deadline(), true, self.resumed);
         loop {
             match result {
                 Ok(Response::Answers(mut answers))
@@ -295,13 +298,13 @@ impl Batch {
                     answers
                         .each
                         .iter_mut()
-                        .filter(|_| in_doubt)
+                        .filter(|_| may_have_applied)
                         .for_each(mark_outcome_unknown);
-                    in_doubt |= answers.withheld;
+                    may_have_applied |= answers.withheld;
                     part.bodies.drain(..count);
                     replies.answer(part.lines.drain(..count), answers).await;
                     if part.bodies.is_empty() {
-                        return Ok(leader.filter(|_| is_first));
+                        return Ok(leader.filter(|_| is_first_attempt));
                     }
                     deadline = self.time.deadline();
                 }
@@ -311,17 +314,18 @@ impl Batch {
                         "unexpected response type for a batch of commands",
                     ));
                 }
-                Err(error) if is_first && error.problem().code == Code::OutOfOrder => {}
+                // An earlier run was missing when this run arrived. That run is now complete, so resend without delay.
+                Err(error) if is_first_attempt && error.problem().code == Code::OutOfOrder => {}
                 Err(error) if should_retry(&error) && Instant::now() < deadline => {
-                    in_doubt |= error.problem().outcome == Outcome::Unknown;
+                    may_have_applied |= error.problem().outcome == Outcome::Unknown;
                     sleep(RETRY_DELAY).await;
                 }
-                Err(error) if in_doubt => return Err(error.with_outcome(Outcome::Unknown)),
+                Err(error) if may_have_applied => return Err(error.with_outcome(Outcome::Unknown)),
                 Err(error) => return Err(error),
             }
-            is_first = false;
+            is_first_attempt = false;
             result = self
-                .ask(run(session, replies.answered(), replies, &part))
+                .ask(apply_request(session, replies.answered(), replies, &part))
                 .await;
         }
     }
@@ -357,7 +361,7 @@ fn response_bytes(result: &Result<Response, ApiError>) -> usize {
     answers.each.iter().map(bytes).sum()
 }
 
-fn run(session: SessionId, first: u64, replies: &Replies, part: &Part) -> Ask {
+fn apply_request(session: SessionId, first: u64, replies: &Replies, part: &Part) -> Ask {
     Ask::Apply(Run {
         session,
         first,

@@ -19,8 +19,8 @@ use crate::api::admission::clients::Client;
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The maximum number of deferred EOFs. Few clients half-close, and a mass disconnect should not waste work.
-const MAX_KEPT: usize = 32;
-static HALF_CLOSED_SLOTS: Semaphore = Semaphore::const_new(MAX_KEPT);
+const MAX_DEFERRED_EOFS: usize = 32;
+static HALF_CLOSED_SLOTS: Semaphore = Semaphore::const_new(MAX_DEFERRED_EOFS);
 
 pub(super) struct HalfClosed<S> {
     stream: S,
@@ -45,9 +45,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClosed<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, room) = (self.get_mut(), buffer.remaining());
+        let (this, remaining_before) = (self.get_mut(), buffer.remaining());
         let read = ready!(Pin::new(&mut this.stream).poll_read(context, buffer));
-        if read.is_err() || buffer.remaining() < room || !this.client.has_active_request() {
+        // A successful read of zero bytes is EOF. Only an EOF during a request is deferred.
+        if read.is_err()
+            || buffer.remaining() < remaining_before
+            || !this.client.has_active_request()
+        {
             return Poll::Ready(read);
         }
         this.client.record_hang_up();

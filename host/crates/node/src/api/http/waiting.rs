@@ -58,14 +58,14 @@ pub(super) async fn wait(
     let until = Instant::now() + request::wait(&parts.headers, &api.limits())?;
     let (caller, time) = permit.leave();
     let mut woken = Woken::default();
-    let who = (gate::conn(&parts.extensions), &caller, time);
-    woken.woken = wait_for(&api, who, &fsm, (topic, index), (until, 0)).await?;
+    let requester = (gate::conn(&parts.extensions), &caller, time);
+    woken.woken = wait_for_topic(&api, requester, &fsm, (topic, index), (until, 0)).await?;
     Ok(Json(woken))
 }
 
 /// Applies an admitted command, retrying until `Coracle-Wait` expires.
 ///
-/// Only the last attempt can consume the key with "not yet". After that, no attempt with this key succeeds, including
+/// Only the last attempt records "not yet" under the idempotency key. No later attempt with this key succeeds, even
 /// one that is still waiting on another node.
 pub(super) async fn apply(
     api: &Api,
@@ -78,12 +78,12 @@ pub(super) async fn apply(
     let (scope, mut copy) = (Scope::Fsm(fsm.clone()), None);
     loop {
         let (permit, command) = admitted;
-        let is_last = Instant::now() >= until;
+        let is_last_attempt = Instant::now() >= until;
         let (message, deadline) = (
             permit.caller.message(command.clone()),
             permit.time.deadline(),
         );
-        let tried = match is_last {
+        let attempt = match is_last_attempt {
             true => api
                 .service()
                 .apply(fsm.clone(), message, key.clone(), deadline),
@@ -92,20 +92,21 @@ pub(super) async fn apply(
                 .methods()
                 .try_apply(fsm.clone(), message, key.clone(), deadline),
         };
-        let tried = tokio::select! {
+        let attempt = tokio::select! {
             biased;
             // The router would otherwise keep retrying, even across an election.
             () = conn.client.hung_up(), if copy.is_some() => {
                 let detail = "the connection was closed while the command was being retried";
                 return Err(ApiError::new(Code::OutcomeUnknown, detail));
             }
-            tried = permit.time.act(tried) => tried,
+            attempt = permit.time.act(attempt) => attempt,
         };
-        let error = match tried {
+        let error = match attempt {
             Ok(applied) => return Ok(applied),
             Err(error) => permit.caller.may_see_in(&scope, error),
         };
-        let Some(awaited) = awaited(&error).filter(|_| !is_last && !error.replayed()) else {
+        let Some(awaited) = awaited_topic(&error).filter(|_| !is_last_attempt && !error.replayed())
+        else {
             return Err(error);
         };
         // Copy the command, because the original holds the request slot.
@@ -115,7 +116,7 @@ pub(super) async fn apply(
         drop(command);
         let (caller, time) = permit.leave();
         // If this node cannot wait, the error sends the client to another node.
-        let waited = wait_for(
+        let waited = wait_for_topic(
             api,
             (conn, &caller, time),
             &fsm,
@@ -128,6 +129,7 @@ pub(super) async fn apply(
             () = conn.client.hung_up() => return Err(error),
             woken = waited => woken?,
         };
+        // After the wait expires, a command with an idempotency key needs one last attempt to record its result.
         if !woken && key.is_none() {
             return Err(error);
         }
@@ -159,14 +161,14 @@ pub(super) async fn query(
             Ok(queried) => return Ok(queried),
             Err(error) => permit.caller.may_see(&fsm, error),
         };
-        let Some(awaited) = awaited(&error).filter(|_| Instant::now() < until) else {
+        let Some(awaited) = awaited_topic(&error).filter(|_| Instant::now() < until) else {
             return Err(error);
         };
         // Copy the query, because the original holds the request slot.
         let copy = Bytes::copy_from_slice(&query);
         drop(query);
         let (caller, time) = permit.leave();
-        let waited = wait_for(
+        let waited = wait_for_topic(
             api,
             (conn, &caller, time),
             &fsm,
@@ -192,21 +194,21 @@ pub(super) async fn query(
 }
 
 /// The topic and the index to wait for, if the error says "not yet".
-fn awaited(error: &ApiError) -> Option<(String, u64)> {
+fn awaited_topic(error: &ApiError) -> Option<(String, u64)> {
     let problem =
         Some(error.problem()).filter(|problem| problem.exact_code() == exact_code::NOT_YET)?;
     problem.reply.clone().zip(problem.index)
 }
 
 /// Waits for a topic while holding a watcher slot for `bytes`. Returns whether it was woken before `until`.
-async fn wait_for(
+async fn wait_for_topic(
     api: &Api,
     (conn, caller, time): (&ConnectionInfo, &Caller, RequestTimeout),
     fsm: &str,
     awaited: (String, u64),
     (until, bytes): (Instant, usize),
 ) -> Result<bool, ApiError> {
-    let _place = api.admission.watcher_slot((conn, caller), fsm, bytes)?;
+    let _watcher_slot = api.admission.watcher_slot((conn, caller), fsm, bytes)?;
     let revoked = async {
         loop {
             tokio::time::sleep(TOKEN_CHECK_INTERVAL).await;
