@@ -1,10 +1,10 @@
-//! Removes an fsm only if it still waits for its restore.
+//! Cancels a restore by removing the empty fsm that was created as its target, provided that the fsm is still empty.
 //!
-//! That is a replicated operation. In a cluster without the feature `operations`, the fsm's leader instead retires the
-//! fsm in its own log, serialized with restores, and then has the directory remove the name.
+//! The check and the removal normally run as one atomic, replicated operation. In a cluster without the feature
+//! `operations`, the fsm's leader instead retires the fsm in its own log, serialized with restores, and then has the
+//! directory remove the name.
 //!
-//! Such an fsm was created empty as the target of a restore. To *retire* an fsm is to stop it permanently, as the first
-//! step of its removal.
+//! To *retire* an fsm is to stop it permanently, as the first step of its removal.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(600);
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-const HAS_STATE: &str = "it is not waiting for a restore";
+const HAS_STATE: &str = "the fsm is not waiting for a restore, so there is no restore to cancel";
 
 /// Cancels the restores for which new fsms wait.
 #[derive(Debug)]
