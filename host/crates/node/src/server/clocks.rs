@@ -87,11 +87,11 @@ impl Clocks {
 
     async fn request_peer_times(&self) -> JoinSet<()> {
         let mut answers = JoinSet::new();
-        let Some(company) = self.clock_peers().await else {
+        let Some(peer_set) = self.clock_peers().await else {
             return answers;
         };
         let time = &self.cluster.time;
-        for node in time.with(|keeper, now| keeper.poll(now, company)) {
+        for node in time.with(|keeper, now| keeper.poll(now, peer_set)) {
             let (peers, time) = (Arc::clone(&self.peers), Arc::clone(time));
             answers.spawn(async move {
                 let sent_at = time.with(|_, now| now.monotonic);
@@ -109,14 +109,16 @@ impl Clocks {
         let system = self.inbox.system_status().await??;
         let voters = system.raft.configuration.voters.iter();
         let voters: BTreeSet<NodeId> = voters.map(|voter| voter.node).collect();
-        let those = |is: fn(Option<bool>) -> bool| {
+        let voters_where = |predicate: fn(Option<bool>) -> bool| {
             let voters = voters.iter().copied();
-            voters.filter(|voter| is(self.compares(*voter))).collect()
+            voters
+                .filter(|voter| predicate(self.compares(*voter)))
+                .collect()
         };
         let directory = self.cluster.workers.get(GroupId::SYSTEM);
         Some(ClockPeers {
-            connected: those(|compares| compares.is_some()),
-            older: those(|compares| compares == Some(false)),
+            connected: voters_where(|compares| compares.is_some()),
+            older: voters_where(|compares| compares == Some(false)),
             has_leader: system.raft.leader.is_some(),
             logged: directory.map_or(0, |status| status.totals.time),
             voters,
@@ -181,13 +183,13 @@ impl Clocks {
         time.saturating_add(self.settings.file.clock.max_offset_ms * NANOS_PER_MILLI)
     }
 
-    /// Describes a group that is `by` nanoseconds ahead. Returns `None` for a removed fsm.
-    pub(crate) fn time_ahead(&self, group: GroupId, by: u64) -> Option<TimeAhead> {
+    /// Describes a group that is `offset_nanos` nanoseconds ahead. Returns `None` for a removed fsm.
+    pub(crate) fn time_ahead(&self, group: GroupId, offset_nanos: u64) -> Option<TimeAhead> {
         let fsm = match group {
             GroupId::SYSTEM => None,
             _ => Some(self.cluster.directory().fsm_of(group)?.0.to_owned()),
         };
-        Some(TimeAhead::new(fsm, by / NANOS_PER_MILLI))
+        Some(TimeAhead::new(fsm, offset_nanos / NANOS_PER_MILLI))
     }
 
     /// Returns the clock information for `status`, or `None` if there is no problem.

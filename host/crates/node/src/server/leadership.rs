@@ -136,7 +136,7 @@ impl LeadershipManager {
         if !directory.fsms.values().any(|fsm| is_remote(fsm.group)) {
             return found;
         }
-        let (deadline, mut asked) = (
+        let (deadline, mut requests) = (
             deadline.min(Instant::now() + ANSWER_TIMEOUT),
             JoinSet::new(),
         );
@@ -146,14 +146,14 @@ impl LeadershipManager {
                 && features.is_some_and(|features| features.contains(Feature::Placement.name()))
             {
                 let peers = Arc::clone(&self.peers);
-                asked.spawn(async move {
+                requests.spawn(async move {
                     let JsonReply(json) =
                         peers.request(node, request::Leading, deadline).await.ok()?;
                     Some((node, serde_json::from_str::<Leading>(&json).ok()?))
                 });
             }
         }
-        for (node, leading) in asked.join_all().await.into_iter().flatten() {
+        for (node, leading) in requests.join_all().await.into_iter().flatten() {
             for (group, term) in leading
                 .into_iter()
                 .filter(|entry| is_remote(GroupId(entry.0)))
@@ -298,8 +298,8 @@ impl LeadershipManager {
         check_may_lead(configuration.as_ref(), self.node)?;
         self.check_eligible()?;
         // A campaign that has not succeeded in this time counts as lost.
-        let patience = self.settings.get().raft.election_timeout() * CAMPAIGN_TIMEOUTS;
-        let deadline = deadline.min(Instant::now() + patience);
+        let time_limit = self.settings.get().raft.election_timeout() * CAMPAIGN_TIMEOUTS;
+        let deadline = deadline.min(Instant::now() + time_limit);
         if !self.inbox.offer(Event::Campaign { group }) {
             return Err(FailureKind::Busy.into());
         }
@@ -331,16 +331,16 @@ impl LeadershipManager {
 
     /// Starts or ends draining. A draining node transfers all its leaderships and takes no new ones.
     pub(crate) async fn set_draining(self: &Arc<Self>, on: bool, deadline: Instant) -> Drained {
-        let patience = deadline.saturating_duration_since(Instant::now());
-        self.drain_node(on, patience, deadline).await.0
+        let time_limit = deadline.saturating_duration_since(Instant::now());
+        self.drain_node(on, time_limit, deadline).await.0
     }
 
-    /// Like [`set_draining`](Self::set_draining), but transfers are retried only for `patience`, and the hooks that
+    /// Like [`set_draining`](Self::set_draining), but transfers are retried only for `time_limit`, and the hooks that
     /// remain on this node send nothing until the guards are dropped.
     pub(crate) async fn drain_node(
         self: &Arc<Self>,
         on: bool,
-        patience: Duration,
+        time_limit: Duration,
         deadline: Instant,
     ) -> (Drained, Vec<DrainGuard>) {
         let before = self.eligibility.set_draining(on);
@@ -358,7 +358,7 @@ impl LeadershipManager {
                 .publish_node_event(Happening::Draining { on });
         }
         let progress = match on {
-            true => self.hand_over_all(patience, deadline).await,
+            true => self.hand_over_all(time_limit, deadline).await,
             false => DrainProgress::default(),
         };
         let drained = Drained {
@@ -373,7 +373,7 @@ impl LeadershipManager {
     /// Hands over every group. A group with hooks first waits for its requests, without delaying the other groups.
     async fn hand_over_all(
         self: &Arc<Self>,
-        patience: Duration,
+        time_limit: Duration,
         deadline: Instant,
     ) -> DrainProgress {
         let (mut progress, mut drains) = (DrainProgress::default(), JoinSet::new());
@@ -385,7 +385,7 @@ impl LeadershipManager {
             }
         }
         loop {
-            let round_deadline = deadline.min(Instant::now() + patience);
+            let round_deadline = deadline.min(Instant::now() + time_limit);
             self.hand_over_ready(&mut progress, round_deadline).await;
             let Some(first) = drains.join_next().await else {
                 return progress;
@@ -398,7 +398,7 @@ impl LeadershipManager {
         }
     }
 
-    /// Hands over the groups that wait for no request, a few at a time.
+    /// Hands over the groups that have no webhook request in flight, a few at a time.
     async fn hand_over_ready(self: &Arc<Self>, progress: &mut DrainProgress, deadline: Instant) {
         loop {
             let mut led = self.led(&progress.stuck).await;
@@ -433,12 +433,12 @@ impl LeadershipManager {
     }
 
     /// Groups that this node leads and others could lead.
-    async fn led(&self, without: &[GroupId]) -> Vec<GroupId> {
+    async fn led(&self, excluded: &[GroupId]) -> Vec<GroupId> {
         let statuses = self.inbox.inspect(|node| node.statuses()).await;
         let led = statuses.into_iter().flatten().filter(|status| {
             status.raft.role == Role::Leader
                 && status.raft.configuration.voters.len() > 1
-                && !without.contains(&status.group)
+                && !excluded.contains(&status.group)
         });
         led.map(|status| status.group).collect()
     }
@@ -447,17 +447,17 @@ impl LeadershipManager {
     pub(crate) async fn find_successors(self: Arc<Self>) {
         loop {
             self.eligibility.wait_until_ineligible().await;
-            let mut asked = JoinSet::new();
+            let mut requests = JoinSet::new();
             let others = self.cluster.nodes.fsm_hosts().into_iter();
             for node in others.filter(|node| *node != self.node) {
                 let peers = Arc::clone(&self.peers);
-                asked.spawn(async move {
+                requests.spawn(async move {
                     let deadline = Instant::now() + ANSWER_TIMEOUT;
                     let answer = peers.request(node, request::Draining, deadline).await;
                     (!matches!(answer, Ok(Unwilling(false)))).then_some(node)
                 });
             }
-            let unwilling: BTreeSet<_> = asked.join_all().await.into_iter().flatten().collect();
+            let unwilling: BTreeSet<_> = requests.join_all().await.into_iter().flatten().collect();
             self.inbox.push(Event::Unwilling(unwilling));
             sleep(ANSWER_TIMEOUT).await;
         }
@@ -474,8 +474,9 @@ impl LeadershipManager {
         }
     }
 
-    /// Fails if `node` reports that it is unfit. The probe asks it to transfer the group to itself, to which a fit
-    /// node, and any node of release 944e5cb, only replies that it is not the leader.
+    /// Fails if `node` reports that it is unfit. There is no dedicated request for this, so the node is asked to
+    /// transfer the group to itself. An unfit node replies with a conflict. A fit node, or one of the old release at
+    /// commit 944e5cb, only replies that it is not the leader.
     async fn check_eligible_at(
         &self,
         node: NodeId,

@@ -107,28 +107,30 @@ impl Poller {
         let mut changes = self.cluster.changes.subscribe();
         let mut running_tasks = RunningTasks::default();
         let mut view = View::default();
-        let (mut is_unmarked, mut orders_timers) = (false, false);
-        let mut stores_known_in = false;
+        let (mut last_save_failed, mut sent_order_timers) = (false, false);
+        let mut sent_store_known_in = false;
         while !self.alarm.is_stopping() {
             let (directory, changed) =
                 (self.cluster.directory(), self.cluster.changes.take_marked());
             self.peers.transport.require(&directory.features);
-            let marked = required.add(&directory.features);
-            if let (Err(error), false) = (&marked, is_unmarked) {
+            let saved = required.add(&directory.features);
+            if let (Err(error), false) = (&saved, last_save_failed) {
                 tracing::warn!(
                     target: LOG_TARGET, %error,
                     "cannot record the required features in the data directory, so older releases can still open \
                      it"
                 );
             }
-            is_unmarked = marked.is_err();
-            // After a restart, `required` has the feature before the cluster directory is loaded.
+            last_save_failed = saved.is_err();
+            // Tell consensus, once each, when the next two features come into use. Check `required`, the list on disk,
+            // because after a restart it is available before the cluster directory is loaded.
             let is_in_use =
                 required.has(Feature::TimerOrder) || directory.uses(Feature::TimerOrder);
-            if is_in_use && !std::mem::replace(&mut orders_timers, true) {
+            if is_in_use && !std::mem::replace(&mut sent_order_timers, true) {
                 self.inbox.push(Event::OrderTimers);
             }
-            if required.has(Feature::Progress) && !std::mem::replace(&mut stores_known_in, true) {
+            if required.has(Feature::Progress) && !std::mem::replace(&mut sent_store_known_in, true)
+            {
                 self.inbox.push(Event::StoreKnownIn);
             }
             self.cluster.usage.forget_removed();
@@ -195,12 +197,12 @@ impl Poller {
                 let worker =
                     |group: &_| Some((*group, (*self.cluster.workers.get(*group)?).clone()));
                 view.workers = only.iter().filter_map(worker).collect();
-                let some = move |node: &Node| {
+                let selected_statuses = move |node: &Node| {
                     only.iter()
                         .filter_map(|group| node.status(*group))
                         .collect()
                 };
-                self.inbox.inspect(some).await
+                self.inbox.inspect(selected_statuses).await
             }
         };
         let Some(groups) = groups else {

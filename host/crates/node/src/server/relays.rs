@@ -60,8 +60,8 @@ pub(crate) struct RelayManager {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     alarm: Alarm,
-    /// The last entry of group 0 that `coracle recover` forced. Routes from before it could release links that the
-    /// recovery holds.
+    /// The last entry of group 0 that `coracle recover` forced. Relays wait until it is applied, because older routes
+    /// could resume links that the recovery has suspended.
     forced_until: Index,
     pub(crate) executor: Arc<RelayExecutor>,
     tasks: Mutex<BTreeMap<GroupId, RelayTask>>,
@@ -120,8 +120,8 @@ impl RelayManager {
 
     /// Starts, wakes or stops a group's outbox relay.
     ///
-    /// Within a term, an outbox relay stops only if its fsm has no route. Its successor therefore serves later
-    /// generations and needs none of its state.
+    /// Within a term, an outbox relay stops only if its fsm has no route. A relay that starts later in the same term
+    /// therefore serves only newly created links, and needs no state from the previous relay.
     fn reconcile(&self, group: GroupId) {
         let mut tasks = self.tasks();
         let is_linked = || self.cluster.directory().is_linked(group) || self.fsms.has_links(group);
@@ -155,19 +155,19 @@ impl RelayManager {
         self.reconcile(group);
         let mut guard = self.tasks().get(&group)?.drain();
         // Each wait leaves a third of the remaining time to the later steps.
-        let within = |limit: Duration| {
+        let step_deadline = |limit: Duration| {
             let now = Instant::now();
             now + limit.min(deadline.saturating_duration_since(now) * 2 / 3)
         };
         let responded = guard.until(|relay| !relay.has_requests());
-        if timeout_at(within(RESPONSE_TIMEOUT), responded)
+        if timeout_at(step_deadline(RESPONSE_TIMEOUT), responded)
             .await
             .is_err()
         {
             guard.abandon_requests();
         }
         let logged = guard.until(OutboxRelay::is_drained);
-        if timeout_at(within(DRAIN_COMMIT_TIMEOUT), logged)
+        if timeout_at(step_deadline(DRAIN_COMMIT_TIMEOUT), logged)
             .await
             .is_err()
         {
@@ -225,7 +225,7 @@ impl RelayManager {
     pub(crate) async fn pause(
         self: &Arc<Self>,
         group: GroupId,
-        at_most: Duration,
+        max_duration: Duration,
         deadline: Instant,
     ) -> Result<Pause, Failure> {
         if !self.cluster.directory().uses(Feature::Messages) {
@@ -237,7 +237,7 @@ impl RelayManager {
         let request = request::PauseCourier {
             group,
             id: u64::from_le_bytes(id),
-            for_ms: u32::try_from(at_most.as_millis()).unwrap_or(u32::MAX),
+            for_ms: u32::try_from(max_duration.as_millis()).unwrap_or(u32::MAX),
         };
         // Create the guard first, because even a failed request may have paused the outbox relay.
         let pause = Pause(Some((Arc::clone(self), request.clone())));
@@ -263,10 +263,13 @@ impl RelayManager {
         self.replicas.check_leads(group)?;
         // A newly elected leader may not have started its outbox relay yet.
         self.reconcile(group);
-        let length = Duration::from_millis(for_ms.into()).min(MAX_PAUSE);
-        let deadline = deadline.min(Instant::now() + length);
-        let quiet = self.tasks().get(&group).map(|task| task.pause(id, length));
-        let Some(quiet) = quiet.transpose()?.filter(|_| !length.is_zero()) else {
+        let duration = Duration::from_millis(for_ms.into()).min(MAX_PAUSE);
+        let deadline = deadline.min(Instant::now() + duration);
+        let quiet = self
+            .tasks()
+            .get(&group)
+            .map(|task| task.pause(id, duration));
+        let Some(quiet) = quiet.transpose()?.filter(|_| !duration.is_zero()) else {
             return Ok(());
         };
         match timeout_at(deadline, quiet).await {

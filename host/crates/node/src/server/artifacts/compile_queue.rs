@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 const MAX_COMPILATIONS: usize = 4;
 
 /// The maximum number of concurrent compilations of shared plugins per purpose. Many users may upload these.
-const MAX_COMMON: usize = 2;
+const MAX_SHARED_COMPILATIONS: usize = 2;
 
 /// The reason for a compilation. Separate limits keep uploads from delaying an fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(super) struct CompileQueue(Arc<Mutex<Queue>>);
 #[derive(Debug, Default)]
 struct Queue {
     entries: Vec<QueueEntry>,
-    issued: u64,
+    last_id: u64,
 }
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ struct QueueEntry {
 /// A permit to compile a plugin, which is released on drop.
 #[derive(Debug)]
 pub(crate) struct CompilePermit {
-    turns: CompileQueue,
+    compile_queue: CompileQueue,
     id: u64,
 }
 
@@ -63,9 +63,9 @@ impl CompileQueue {
         tenant: &str,
         plugin: Digest,
     ) -> CompilePermit {
-        let (turn, called) = self.join(purpose, tenant, plugin);
-        let _called = called.await;
-        turn
+        let (permit, granted) = self.join(purpose, tenant, plugin);
+        let _granted = granted.await;
+        permit
     }
 
     /// Blocks the current thread until a permit is available.
@@ -75,9 +75,9 @@ impl CompileQueue {
         tenant: &str,
         plugin: Digest,
     ) -> CompilePermit {
-        let (turn, called) = self.join(purpose, tenant, plugin);
-        let _called = called.blocking_recv();
-        turn
+        let (permit, granted) = self.join(purpose, tenant, plugin);
+        let _granted = granted.blocking_recv();
+        permit
     }
 
     /// Returns the stage of a plugin's most advanced compilation, and when that stage began.
@@ -97,10 +97,10 @@ impl CompileQueue {
         tenant: &str,
         plugin: Digest,
     ) -> (CompilePermit, oneshot::Receiver<()>) {
-        let (grant, called) = oneshot::channel();
+        let (grant, granted) = oneshot::channel();
         let mut queue = self.queue();
-        queue.issued += 1;
-        let (turns, id) = (self.clone(), queue.issued);
+        queue.last_id += 1;
+        let (compile_queue, id) = (self.clone(), queue.last_id);
         queue.entries.push(QueueEntry {
             id,
             purpose,
@@ -110,7 +110,7 @@ impl CompileQueue {
             grant: Some(grant),
         });
         queue.grant_next();
-        (CompilePermit { turns, id }, called)
+        (CompilePermit { compile_queue, id }, granted)
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -136,19 +136,19 @@ impl Queue {
             .filter(|entry| entry.is_running())
             .collect();
         let may_run = |entry: &QueueEntry| {
-            let alike = || {
+            let same_purpose = || {
                 running
                     .iter()
                     .filter(|other| other.purpose == entry.purpose)
             };
             let tenant_limit = if entry.tenant.is_empty() {
-                MAX_COMMON
+                MAX_SHARED_COMPILATIONS
             } else {
                 1
             };
             running.len() < MAX_COMPILATIONS
-                && alike().count() < MAX_COMPILATIONS - 1
-                && alike().filter(|other| other.tenant == entry.tenant).count() < tenant_limit
+                && same_purpose().count() < MAX_COMPILATIONS - 1
+                && same_purpose().filter(|other| other.tenant == entry.tenant).count() < tenant_limit
                 // Wait for a running compilation of the same plugin, and reuse its code.
                 && running.iter().all(|other| other.plugin != entry.plugin)
         };
@@ -164,11 +164,12 @@ impl QueueEntry {
 
 impl Drop for CompilePermit {
     fn drop(&mut self) {
-        let mut queue = self.turns.queue();
+        let mut queue = self.compile_queue.queue();
         let Some(at) = queue.entries.iter().position(|entry| entry.id == self.id) else {
             return;
         };
         let ended = queue.entries.remove(at);
+        // The stable sort moves this tenant's other entries to the back of the queue.
         if ended.is_running() {
             queue
                 .entries
@@ -184,18 +185,18 @@ mod tests {
 
     /// Each queued compilation uses a different plugin.
     fn queued<const N: usize>(
-        turns: &CompileQueue,
+        compile_queue: &CompileQueue,
         purpose: Purpose,
         tenants: [&str; N],
     ) -> [CompilePermit; N] {
         tenants.map(|tenant| {
-            let plugin = Digest([turns.queue().issued as u8; 32]);
-            turns.join(purpose, tenant, plugin).0
+            let plugin = Digest([compile_queue.queue().last_id as u8; 32]);
+            compile_queue.join(purpose, tenant, plugin).0
         })
     }
 
-    fn running(turns: &CompileQueue) -> Vec<String> {
-        let queue = turns.queue();
+    fn running(compile_queue: &CompileQueue) -> Vec<String> {
+        let queue = compile_queue.queue();
         let running = queue.entries.iter().filter(|entry| entry.is_running());
         let mut tenants: Vec<_> = running.map(|entry| entry.tenant.clone()).collect();
         tenants.sort();
@@ -204,42 +205,43 @@ mod tests {
 
     #[test]
     fn many_uploads_of_some_keep_no_other_waiting() {
-        let turns = CompileQueue::default();
-        let _slow = queued(&turns, Purpose::Upload, ["m", "m", "m", "m"]);
-        let _others = queued(&turns, Purpose::Upload, ["", "a"]);
-        assert_eq!(running(&turns), ["", "a", "m"]);
+        let compile_queue = CompileQueue::default();
+        let _slow = queued(&compile_queue, Purpose::Upload, ["m", "m", "m", "m"]);
+        let _others = queued(&compile_queue, Purpose::Upload, ["", "a"]);
+        assert_eq!(running(&compile_queue), ["", "a", "m"]);
     }
 
     #[test]
     fn who_has_had_a_turn_stands_behind_those_who_came_later() {
-        let turns = CompileQueue::default();
+        let compile_queue = CompileQueue::default();
         let tenants = ["m", "x", "y", "m", "m", "a"];
-        let [first, _x, _y, _second, _third, late] = queued(&turns, Purpose::Upload, tenants);
+        let [first, _x, _y, _second, _third, late] =
+            queued(&compile_queue, Purpose::Upload, tenants);
         drop(first);
-        assert_eq!(running(&turns), ["a", "x", "y"]);
+        assert_eq!(running(&compile_queue), ["a", "x", "y"]);
         drop(late);
-        assert_eq!(running(&turns), ["m", "x", "y"]);
+        assert_eq!(running(&compile_queue), ["m", "x", "y"]);
     }
 
     #[test]
     fn uploads_keep_no_fsm_waiting() {
-        let turns = CompileQueue::default();
-        let _uploads = queued(&turns, Purpose::Upload, ["a", "b", "c", "d"]);
-        let _needed = queued(&turns, Purpose::Run, ["a", "b"]);
-        assert_eq!(running(&turns), ["a", "a", "b", "c"]);
+        let compile_queue = CompileQueue::default();
+        let _uploads = queued(&compile_queue, Purpose::Upload, ["a", "b", "c", "d"]);
+        let _needed = queued(&compile_queue, Purpose::Run, ["a", "b"]);
+        assert_eq!(running(&compile_queue), ["a", "a", "b", "c"]);
     }
 
     #[test]
     fn a_plugin_is_compiled_once_at_a_time_and_who_gives_up_leaves() {
-        let (turns, plugin) = (CompileQueue::default(), Digest([7; 32]));
+        let (compile_queue, plugin) = (CompileQueue::default(), Digest([7; 32]));
         let [first, second] =
-            ["a", "b"].map(|tenant| turns.join(Purpose::Upload, tenant, plugin).0);
-        assert_eq!(running(&turns), ["a"]);
+            ["a", "b"].map(|tenant| compile_queue.join(Purpose::Upload, tenant, plugin).0);
+        assert_eq!(running(&compile_queue), ["a"]);
         assert_eq!(
-            turns.stage(&plugin).map(|stage| stage.0),
+            compile_queue.stage(&plugin).map(|stage| stage.0),
             Some(Stage::Compiling)
         );
         drop((second, first));
-        assert_eq!(turns.stage(&plugin), None);
+        assert_eq!(compile_queue.stage(&plugin), None);
     }
 }

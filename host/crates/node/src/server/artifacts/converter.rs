@@ -31,7 +31,7 @@ const LOG_TARGET: &str = "coracle_node::server::library::converter";
 const MAX_CONVERSIONS: usize = 4;
 
 /// The number of bytes written between disk space checks.
-const ROOM_STEP_BYTES: u64 = 4 << 20;
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Converter {
@@ -77,26 +77,29 @@ impl Converter {
     pub(crate) async fn convert(
         self: &Arc<Self>,
         conversion: Conversion,
-        turn: OwnedMutexGuard<()>,
+        group_guard: OwnedMutexGuard<()>,
         deadline: Instant,
     ) -> Result<(Digest, OwnedMutexGuard<()>), Failure> {
-        let place = timeout_at(deadline, Arc::clone(&self.permits).acquire_owned()).await;
-        let place = place.ok().and_then(Result::ok).ok_or(FailureKind::Busy)?;
+        let permit = timeout_at(deadline, Arc::clone(&self.permits).acquire_owned()).await;
+        let permit = permit.ok().and_then(Result::ok).ok_or(FailureKind::Busy)?;
         let (converter, plugin) = (Arc::clone(self), conversion.header.spec.plugin);
         let (answer, answered) = oneshot::channel();
         let thread = std::thread::Builder::new().name("converter".into());
         let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
-            let _place = place;
+            let _permit = permit;
             if let Err(error) = Urgency::Background.apply() {
                 warn!(target: LOG_TARGET, %error, "cannot change the thread priority");
             }
-            let _ignored = answer.send((converter.run(conversion), turn));
+            let _ignored = answer.send((converter.run(conversion), group_guard));
         });
         let internal = |reason: String| Failure::not_applied(Code::Internal, reason);
         spawned.map_err(|error| internal(format!("cannot start a thread: {error}")))?;
         let ended = |_| internal("the thread that converts the image has ended".into());
-        let (converted, turn) = answered.await.map_err(ended)?;
-        Ok((converted.map_err(|error| failure(plugin, error))?, turn))
+        let (converted, group_guard) = answered.await.map_err(ended)?;
+        Ok((
+            converted.map_err(|error| failure(plugin, error))?,
+            group_guard,
+        ))
     }
 
     fn run(&self, conversion: Conversion) -> Result<Digest, ConvertError> {
@@ -113,7 +116,7 @@ impl Converter {
                 file: self.files.create_image(group, last, header)?,
                 room: self.room.clone(),
                 written: 0,
-                granted: 0,
+                allowed_length: 0,
             });
             Ok(writer)
         };
@@ -151,22 +154,22 @@ struct SpaceCheckedWriter {
     room: SpaceChecker,
     written: u64,
     /// The length that the file may reach before the next disk space check.
-    granted: u64,
+    allowed_length: u64,
 }
 
 impl SnapshotWriter for SpaceCheckedWriter {
     fn write(&mut self, section: Section, bytes: &[u8]) -> Result<(), SnapshotError> {
         let (before, more) = (self.written, bytes.len() as u64);
         self.written += more;
-        if self.written > self.granted {
-            let more = more.max(ROOM_STEP_BYTES);
+        if self.written > self.allowed_length {
+            let more = more.max(SPACE_CHECK_INTERVAL_BYTES);
             self.room
                 .check(more, before)
                 .map_err(|full| SnapshotError::Io {
                     context: "writing its state".into(),
                     source: io::Error::new(io::ErrorKind::StorageFull, full),
                 })?;
-            self.granted = before + more;
+            self.allowed_length = before + more;
         }
         self.file.write(section, bytes)
     }
@@ -186,7 +189,7 @@ mod tests {
     #[test]
     fn a_file_that_would_fill_the_disk_is_given_up_in_time() {
         let disk = Arc::new(MemoryDisk::new());
-        disk.set_capacity(Some(8 * ROOM_STEP_BYTES));
+        disk.set_capacity(Some(8 * SPACE_CHECK_INTERVAL_BYTES));
         let files = SnapshotFiles::open(Arc::clone(&disk) as _, "snapshots".as_ref()).unwrap();
         let mut file = SpaceCheckedWriter {
             file: files
@@ -198,9 +201,9 @@ mod tests {
                 low_water_bytes: 0,
             },
             written: 0,
-            granted: 0,
+            allowed_length: 0,
         };
-        let step = vec![0; ROOM_STEP_BYTES as usize];
+        let step = vec![0; SPACE_CHECK_INTERVAL_BYTES as usize];
 
         let refused = (0..7).find_map(|_| file.write(Section::State, &step).err());
 

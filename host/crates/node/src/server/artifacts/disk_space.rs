@@ -41,29 +41,30 @@ pub(crate) struct SpaceChecker {
 }
 
 impl SpaceChecker {
-    /// Refuses an upload of `bytes` if the disk would be too full, or if it and the `others` bytes of earlier uploads
-    /// would take more than half of the available space.
-    pub(crate) fn check(&self, bytes: u64, others: u64) -> Result<(), NoSpace> {
+    /// Refuses an upload of `bytes` if the disk would be too full, or if this upload and the earlier uploads
+    /// (`earlier_bytes`) together would take more than half of the available space.
+    pub(crate) fn check(&self, bytes: u64, earlier_bytes: u64) -> Result<(), NoSpace> {
         let left = self.low_water_bytes.saturating_mul(UPLOAD_RESERVE_FACTOR);
-        self.must_leave(left.max(others.saturating_add(bytes)), bytes, 0)
+        self.check_remaining_space(left.max(earlier_bytes.saturating_add(bytes)), bytes, 0)
     }
 
     /// Refuses a temporary copy that does not fit even after `freed` bytes are removed. A copy may use more than half
     /// of the space.
     pub(crate) fn check_copy(&self, bytes: u64, freed: u64) -> Result<(), NoSpace> {
         let left = self.low_water_bytes.saturating_mul(UPLOAD_RESERVE_FACTOR);
-        self.must_leave(left, bytes, freed)
+        self.check_remaining_space(left, bytes, freed)
     }
 
     /// Refuses the rest of a peer's large snapshot if it would leave too little space to accept commands.
     pub(crate) fn check_transfer(&self, total: u64, received: u64) -> Result<(), NoSpace> {
         match total > SMALL_SNAPSHOT_BYTES && received < total {
-            true => self.must_leave(self.low_water_bytes, total - received, 0),
+            true => self.check_remaining_space(self.low_water_bytes, total - received, 0),
             false => Ok(()),
         }
     }
 
-    fn must_leave(&self, left: u64, bytes: u64, freed: u64) -> Result<(), NoSpace> {
+    /// Fails unless `left` bytes would remain free after writing `bytes` and deleting `freed` bytes.
+    fn check_remaining_space(&self, left: u64, bytes: u64, freed: u64) -> Result<(), NoSpace> {
         let Some(free) = self.disk.free_bytes()? else {
             return Ok(());
         };

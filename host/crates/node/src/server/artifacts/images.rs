@@ -29,7 +29,7 @@ const LOG_TARGET: &str = "coracle_node::server::library::images";
 /// The size allowed in addition to an image's state, for its header and remembered commands.
 const METADATA_BYTES: u64 = 64 << 20;
 
-/// The number of state bytes per allowed byte of chunk headers.
+/// An image may have one byte of chunk headers for this many bytes of state.
 const BYTES_PER_HEADER_BYTE: u64 = 1024;
 
 impl ArtifactStore {
@@ -66,7 +66,7 @@ impl ArtifactStore {
             .ok()
             .flatten()
             .map_or(0, |rows| rows.bytes().min(self.max_row_bytes()));
-        self.check_image(end, rows)?;
+        self.check_image_size(end, rows)?;
         let what = Attachment::Image(image);
         let check = |used| self.check_share(tenant, used, more, rows);
         self.uses
@@ -100,11 +100,11 @@ impl ArtifactStore {
         let most = quotas.and_then(|quotas| quotas.get(&quota));
         let most = most.map_or(u64::MAX, |most| {
             let has_store = directory.uses(Feature::Store);
-            let own = directory
+            let tenant_fsms = directory
                 .fsms
                 .iter()
                 .filter(|entry| has_store && Some(tenant_of(entry.0)) == tenant);
-            let rows = own
+            let rows = tenant_fsms
                 .map(|entry| directory.limits_of(entry.1).store_bytes)
                 .fold(rows, u64::saturating_add);
             let allowed = quotas.and_then(|quotas| quotas.get(&Quota::StoreBytes));
@@ -112,7 +112,7 @@ impl ArtifactStore {
             let messages =
                 messages.or_else(|| directory.usage(tenant?).remove(&Quota::MessageBytes));
             let most = most.saturating_add(messages.unwrap_or(0).saturating_mul(QUEUE_OVERSHOOT));
-            image_of(most.saturating_add(allowed.map_or(rows, |quota| rows.min(*quota))))
+            max_image_bytes(most.saturating_add(allowed.map_or(rows, |quota| rows.min(*quota))))
         });
         if used.saturating_add(more) > most {
             let tenant = tenant.unwrap_or_default().to_owned();
@@ -139,13 +139,13 @@ impl ArtifactStore {
     }
 
     /// Refuses an image that is longer than any valid snapshot with `rows` bytes of rows.
-    fn check_image(&self, length: u64, rows: u64) -> Result<(), Failure> {
+    fn check_image_size(&self, length: u64, rows: u64) -> Result<(), Failure> {
         let directory = self.cluster.directory();
         // The ceiling may have been lowered since an fsm was created.
         let fsms = directory.fsms.values();
         let limits = fsms.map(|fsm| directory.limits_of(fsm).snapshot_bytes);
         let state = limits.fold(self.max_snapshot_bytes, u64::max);
-        let most = image_of(state.saturating_add(rows));
+        let most = max_image_bytes(state.saturating_add(rows));
         if length <= most {
             return Ok(());
         }
@@ -170,7 +170,7 @@ impl ArtifactStore {
             self.cluster.directory().tenant_key(tenant),
         );
         let finished = on_disk(move || owners.finish(image, &owner)).await;
-        finished.map_err(|error| not_finished(image, &error))
+        finished.map_err(|error| finish_error(image, &error))
     }
 
     /// Verifies an image that was uploaded in full.
@@ -183,7 +183,7 @@ impl ArtifactStore {
                 false => files.finish_image(&image),
             }
         });
-        found.await.map_err(|error| not_finished(image, &error))
+        found.await.map_err(|error| finish_error(image, &error))
     }
 
     /// Ensures that an image is durable on this node, fetching it from `sources` if necessary.
@@ -216,8 +216,8 @@ impl ArtifactStore {
         Err(fetch_failed_everywhere(format!("upload {image}"), &tried))
     }
 
-    /// Returns true if reading a local image requires the feature `store`. All layers count, since a lower one may hold
-    /// deleted rows.
+    /// Returns true if reading a local image requires the feature `store`. An incremental snapshot has several layers.
+    /// All are checked, because an older layer may contain rows that were deleted later.
     pub(crate) async fn needs_store(&self, image: Digest) -> Result<bool, Failure> {
         let files = self.files.clone();
         let headers = blocking(move || files.image_layer_headers(&image))
@@ -300,12 +300,12 @@ impl ArtifactStore {
         let mut reader = self.peers.fetch(source, &wanted).await?;
         let failed = |failure: Failure| FetchError::Failed(failure.to_string());
         let length = reader.length();
-        self.check_image(length, self.max_row_bytes())
+        self.check_image_size(length, self.max_row_bytes())
             .map_err(failed)?;
         // Resume any earlier attempt, because a large image may take longer than one request from the leader.
         let files = self.files.clone();
-        let had = blocking(move || files.add_to_image(&image, 0, &[])).await;
-        let mut offset = had.map_err(FetchError::Failed)?.min(length);
+        let stored_bytes = blocking(move || files.add_to_image(&image, 0, &[])).await;
+        let mut offset = stored_bytes.map_err(FetchError::Failed)?.min(length);
         self.room
             .check(length - offset, 0)
             .map_err(|e| failed(e.into()))?;
@@ -329,14 +329,14 @@ impl ArtifactStore {
 }
 
 /// Returns the maximum size of an image with `state` bytes of state.
-fn image_of(state: u64) -> u64 {
+fn max_image_bytes(state: u64) -> u64 {
     state
         .saturating_add(state / BYTES_PER_HEADER_BYTE)
         .saturating_add(METADATA_BYTES)
 }
 
 /// Converts an error from completing an upload. Local disk errors are reported as internal, not as a bad upload.
-fn not_finished(image: Digest, error: &TransferError) -> Failure {
+fn finish_error(image: Digest, error: &TransferError) -> Failure {
     match error {
         TransferError::File(SnapshotError::Missing { .. }) => {
             let detail = format!("nothing of the upload {image} is on this node: send it first");
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn a_disk_that_fails_is_no_fault_of_the_upload() {
-        let code = |error| not_finished(Digest([7; 32]), &TransferError::File(error)).code();
+        let code = |error| finish_error(Digest([7; 32]), &TransferError::File(error)).code();
         let damaged = SnapshotError::Damaged {
             file: "upload".into(),
             reason: "its digest does not match".into(),

@@ -24,12 +24,12 @@ impl InboundTransfers {
     pub(crate) fn bytes(&self, group: GroupId) -> u64 {
         self.all()
             .get(&group)
-            .map_or(0, |arrival| arrival.bytes.load(Ordering::Relaxed))
+            .map_or(0, |transfer| transfer.bytes.load(Ordering::Relaxed))
     }
 
     pub(super) fn cancel(&self, group: GroupId) {
-        if let Some(arrival) = self.all().remove(&group) {
-            arrival.is_cancelled.store(true, Ordering::SeqCst);
+        if let Some(transfer) = self.all().remove(&group) {
+            transfer.is_cancelled.store(true, Ordering::SeqCst);
         }
     }
 

@@ -1,4 +1,4 @@
-//! This node's plugins as state machines, with their metrics.
+//! Runs this node's plugins as state machines, and records how long their snapshots and restores take.
 //!
 //! A *machine* or *guest* is a running instance of a plugin. To *freeze* it is to capture an image of its memory.
 
@@ -98,22 +98,22 @@ impl Sandboxes {
         machines
     }
 
-    fn started(
+    fn start_instance(
         &self,
         spec: &MachineSpec,
-        restores: bool,
+        is_restore: bool,
         start: impl FnOnce(&Plugin) -> Result<Instance, Fault>,
     ) -> Result<Box<dyn Machine>, Fault> {
         let (plugin, began) = (self.plugins.running(spec)?, Instant::now());
         let instance = start(&plugin.speaking_for(self.speaker.clone()))?;
-        if restores {
+        if is_restore {
             let took = began.elapsed().as_secs_f64();
             self.metrics.fsms.restore.observe(took);
         }
-        Ok(self.measured(instance, plugin))
+        Ok(self.with_metrics(instance, plugin))
     }
 
-    fn measured(&self, instance: Instance, plugin: Arc<Plugin>) -> Box<dyn Machine> {
+    fn with_metrics(&self, instance: Instance, plugin: Arc<Plugin>) -> Box<dyn Machine> {
         Box::new(TimedMachine {
             instance,
             metrics: Arc::clone(&self.metrics),
@@ -143,7 +143,7 @@ impl Machines for Sandboxes {
     ) -> Result<Box<dyn Machine>, Fault> {
         let plugin = self.plugins.running(spec)?;
         let named = plugin.speaking_for(self.speaker.clone());
-        Ok(self.measured(named.fork(spec, image, slack)?, plugin))
+        Ok(self.with_metrics(named.fork(spec, image, slack)?, plugin))
     }
 
     fn load(
@@ -166,8 +166,8 @@ impl Machines for Sandboxes {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
-        let restores = source.is_some();
-        self.started(spec, restores, |machines| {
+        let is_restore = source.is_some();
+        self.start_instance(spec, is_restore, |machines| {
             machines.start_again(spec, environment, source, slack)
         })
     }
@@ -179,8 +179,8 @@ impl Machines for Sandboxes {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
-        let restores = source.is_some();
-        self.started(spec, restores, |machines| {
+        let is_restore = source.is_some();
+        self.start_instance(spec, is_restore, |machines| {
             machines.start(spec, environment, source, slack)
         })
     }

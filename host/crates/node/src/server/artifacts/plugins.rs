@@ -62,14 +62,14 @@ struct CompileBackoff(Mutex<BTreeMap<(Digest, u32), (Instant, String)>>);
 
 impl CompileBackoff {
     fn begin(&self, plugin: (Digest, u32), reason: &str) {
-        let mut pauses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        pauses.retain(|_, (since, _)| since.elapsed() < COMPILE_PAUSE);
-        pauses.insert(plugin, (Instant::now(), reason.to_owned()));
+        let mut backoff = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        backoff.retain(|_, (since, _)| since.elapsed() < COMPILE_PAUSE);
+        backoff.insert(plugin, (Instant::now(), reason.to_owned()));
     }
 
     fn reason(&self, plugin: &(Digest, u32)) -> Option<String> {
-        let pauses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, reason) = pauses.get(plugin)?;
+        let backoff = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (since, reason) = backoff.get(plugin)?;
         (since.elapsed() < COMPILE_PAUSE).then(|| reason.clone())
     }
 }
@@ -82,9 +82,9 @@ pub(crate) struct Plugins {
     compiled: Mutex<BTreeMap<(Digest, u32), Arc<Plugin>>>,
     /// The directory, which records the owners of plugins.
     pub(crate) directory: DirectoryHandle,
-    turns: CompileQueue,
-    pauses: CompileBackoff,
-    storing: Mutex<()>,
+    queue: CompileQueue,
+    backoff: CompileBackoff,
+    file_lock: Mutex<()>,
     metrics: Arc<Metrics>,
 }
 
@@ -106,9 +106,9 @@ impl Plugins {
             disk,
             compiled: Mutex::default(),
             directory,
-            turns: CompileQueue::default(),
-            pauses: CompileBackoff::default(),
-            storing: Mutex::default(),
+            queue: CompileQueue::default(),
+            backoff: CompileBackoff::default(),
+            file_lock: Mutex::default(),
             metrics,
         })
     }
@@ -116,7 +116,7 @@ impl Plugins {
     /// Waits for a slot to compile an upload. `tenant` defaults to the plugin's owner in the directory.
     pub(crate) async fn turn(&self, digest: Digest, tenant: Option<&str>) -> CompilePermit {
         let tenant = tenant.map_or_else(|| self.owner(&digest).unwrap_or_default(), str::to_owned);
-        self.turns.take(Purpose::Upload, &tenant, digest).await
+        self.queue.take(Purpose::Upload, &tenant, digest).await
     }
 
     /// Returns a plugin's owner, if the directory lists the plugin. A shared plugin's owner is the empty string.
@@ -148,9 +148,9 @@ impl Plugins {
 
     /// Returns a stored plugin, compiling it if necessary.
     pub(crate) fn get(&self, digest: Digest) -> Result<Option<Arc<Plugin>>, PluginError> {
-        // A running plugin may still be compiled after its file was removed.
+        // Check the file first, because compiled code can remain in memory after the file was removed.
         match self.is_stored(&digest) {
-            true => self.get_for(digest, self.engine.newest()),
+            true => self.get_for_epoch(digest, self.engine.newest()),
             false => Ok(None),
         }
     }
@@ -167,7 +167,7 @@ impl Plugins {
 
     /// Returns a plugin's stage on this node, and the seconds that it has spent waiting or compiling.
     pub(crate) fn stage(&self, digest: &Digest) -> (Stage, u64) {
-        match self.turns.stage(digest) {
+        match self.queue.stage(digest) {
             Some((stage, since)) => (stage, since.elapsed().as_secs()),
             None if self.is_stored(digest) => (Stage::Ready, 0),
             None => (Stage::Missing, 0),
@@ -176,7 +176,10 @@ impl Plugins {
 
     /// Removes a plugin and its compiled code. Returns the file's size, or 0 if it was not stored.
     pub(crate) fn remove(&self, digest: Digest) -> Result<u64, PluginError> {
-        let _turn = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self
+            .file_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
         compiled.retain(|(plugin, _), _| *plugin != digest);
         drop(compiled);
@@ -195,14 +198,18 @@ impl Plugins {
     }
 
     /// Returns a plugin, compiled for the epoch that a state machine runs under.
-    fn get_for(&self, digest: Digest, epoch: u32) -> Result<Option<Arc<Plugin>>, PluginError> {
+    fn get_for_epoch(
+        &self,
+        digest: Digest,
+        epoch: u32,
+    ) -> Result<Option<Arc<Plugin>>, PluginError> {
         if let Some(plugin) = self.compiled(&digest, epoch) {
             return Ok(Some(plugin));
         }
         match self.stored(digest)? {
             Some(bytes) => {
                 let owner = self.owner(&digest).unwrap_or_default();
-                let turn = self.turns.take_blocking(Purpose::Run, &owner, digest);
+                let turn = self.queue.take_blocking(Purpose::Run, &owner, digest);
                 self.compile(digest, &bytes, epoch, None, &turn).map(Some)
             }
             None => Ok(None),
@@ -213,10 +220,10 @@ impl Plugins {
     pub(crate) fn running(&self, spec: &MachineSpec) -> Result<Arc<Plugin>, Fault> {
         self.engine.knows(spec)?;
         let plugin = (spec.plugin, spec.epoch);
-        if let Some(reason) = self.pauses.reason(&plugin) {
+        if let Some(reason) = self.backoff.reason(&plugin) {
             return Err(Fault::NoRoom(reason));
         }
-        let found = self.get_for(spec.plugin, spec.epoch);
+        let found = self.get_for_epoch(spec.plugin, spec.epoch);
         let found = found.map_err(|error| match error {
             PluginError::Invalid(error) if error.is_local() => {
                 let reason = error.to_string();
@@ -224,7 +231,7 @@ impl Plugins {
                     error,
                     StageError::TooDear { .. } | StageError::Compiler(_) | StageError::Lacks(_)
                 ) {
-                    self.pauses.begin(plugin, &reason);
+                    self.backoff.begin(plugin, &reason);
                 }
                 Fault::NoRoom(reason)
             }
@@ -241,7 +248,10 @@ impl Plugins {
 
     /// Returns a plugin's verified bytes, if stored. A corrupt file is deleted, so that it is fetched again.
     pub(crate) fn stored(&self, digest: Digest) -> Result<Option<Bytes>, PluginError> {
-        let _turn = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self
+            .file_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         self.read_verified(digest)
     }
 
@@ -343,7 +353,10 @@ impl Plugins {
 
     fn store(&self, digest: Digest, bytes: &[u8]) -> Result<(), PluginError> {
         // The same plugin may arrive twice at once, and would share a temporary file.
-        let _turn = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self
+            .file_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if self.read_verified(digest)?.is_some() {
             return Ok(());
         }
@@ -417,10 +430,10 @@ mod tests {
 
     #[test]
     fn what_could_not_be_compiled_rests_and_nothing_else() {
-        let pauses = CompileBackoff::default();
+        let backoff = CompileBackoff::default();
         let plugin = (Digest([1; 32]), 2);
-        pauses.begin(plugin, "too dear");
-        assert_eq!(pauses.reason(&plugin).as_deref(), Some("too dear"));
-        assert_eq!(pauses.reason(&(plugin.0, 1)), None);
+        backoff.begin(plugin, "too dear");
+        assert_eq!(backoff.reason(&plugin).as_deref(), Some("too dear"));
+        assert_eq!(backoff.reason(&(plugin.0, 1)), None);
     }
 }

@@ -16,15 +16,15 @@ impl ArtifactStore {
     /// Requires copies on a majority of the asked nodes, or on a quorum of the group. Returns the other nodes' errors.
     pub(super) fn check_copies(
         &self,
-        asked: BroadcastResult,
+        responses: BroadcastResult,
         group: Option<GroupId>,
         what: &str,
     ) -> Result<Vec<String>, Failure> {
         let configuration = group.and_then(|group| self.configuration_of(group));
         let is_up = |node| self.peers.reaches(node);
-        match configuration.is_some_and(|members| is_quorum(&members, &asked.have, is_up)) {
-            true => Ok(asked.missing),
-            false => asked.by_a_majority(what),
+        match configuration.is_some_and(|members| is_quorum(&members, &responses.have, is_up)) {
+            true => Ok(responses.missing),
+            false => responses.by_a_majority(what),
         }
     }
 
@@ -56,16 +56,16 @@ fn is_quorum(
     is_up: impl Fn(NodeId) -> bool,
 ) -> bool {
     let is_majority = |voters: &BTreeSet<ReplicaId>| {
-        let full = voters - &configuration.witnesses;
-        let (with, without): (Vec<NodeId>, Vec<NodeId>) = full
+        let full_voters = voters - &configuration.witnesses;
+        let (with_file, without_file): (Vec<NodeId>, Vec<NodeId>) = full_voters
             .iter()
             .map(|voter| voter.node)
             .partition(|node| have.contains(node));
-        let witnesses = match with.is_empty() || without.into_iter().any(&is_up) {
+        let witnesses = match with_file.is_empty() || without_file.into_iter().any(&is_up) {
             true => 0,
-            false => voters.len() - full.len(),
+            false => voters.len() - full_voters.len(),
         };
-        with.len() + witnesses >= majority(voters.len())
+        with_file.len() + witnesses >= majority(voters.len())
     };
     is_majority(&configuration.voters)
         && (!configuration.is_joint() || is_majority(&configuration.outgoing))

@@ -1,4 +1,4 @@
-//! Remembers the last index of each removed fsm with methods, by name.
+//! Remembers the last index of each removed fsm, by name. Fsms whose plugins accept only raw commands are not recorded.
 //!
 //! The next fsm of that name starts its log above this index. An index from the old fsm is therefore invalid in the new
 //! one, and a watch that resumes from it is reset.

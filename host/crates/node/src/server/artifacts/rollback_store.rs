@@ -1,7 +1,9 @@
-//! Retains the snapshots of upgrades, restores and rollbacks under a second name, so that they outlive later snapshots.
+//! Retains the snapshots of upgrades, restores and rollbacks in a separate directory, so that they are not deleted when
+//! newer snapshots are taken.
 //!
-//! An upgrade's snapshot is the state that the old plugin wrote. The others only prove that their entry succeeded. A
-//! replica retains each snapshot, and the log after it, until it learns that the directory no longer needs it.
+//! An upgrade's snapshot is the state that the old plugin wrote. The snapshot of a restore or rollback only serves as
+//! proof that its log entry succeeded. A replica retains each snapshot, and the log after it, until it learns that the
+//! directory no longer needs it.
 //!
 //! A rollback by replay needs this data: it starts from the retained snapshot and reapplies the later commands with the
 //! old plugin. *Segments* are files of log entries copied from another node. A log's *floor* is its last compacted
@@ -64,27 +66,36 @@ impl RollbackStore {
         let files = SnapshotFiles::open(Arc::clone(disk), Path::new(FOLDER))?;
         let scratch = data.join(FOLDER).join(SCRATCH);
         empty_folder(&scratch).with_context(|| format!("cannot empty {}", scratch.display()))?;
-        let mut unread = BTreeSet::from_iter(disk.list(Path::new(FOLDER))?);
-        let groups: BTreeSet<_> = unread.iter().filter_map(|path| group_of(path)).collect();
+        let mut unclaimed_files = BTreeSet::from_iter(disk.list(Path::new(FOLDER))?);
+        let groups: BTreeSet<_> = unclaimed_files
+            .iter()
+            .filter_map(|path| group_of(path))
+            .collect();
         let mut all = Snapshots::new();
         for group in groups {
             for file in files.list(group)? {
                 if let Ok(header) = SnapshotHeader::decode(&file.header) {
-                    unread.remove(&files.path(group, file.last, &file.digest));
+                    unclaimed_files.remove(&files.path(group, file.last, &file.digest));
                     all.insert((group, file.last.index), header.reference(file.digest));
                 }
             }
         }
         let mut copied = CopiedSegments::new();
-        for segment in BTreeSet::from_iter(unread.iter().filter_map(|file| Segment::named(file))) {
-            let place = (segment.group, segment.upgrade);
-            if all.contains_key(&place) {
-                unread.remove(&Path::new(FOLDER).join(segment.name()));
-                copied.entry(place).or_default().push(segment);
+        for segment in BTreeSet::from_iter(
+            unclaimed_files
+                .iter()
+                .filter_map(|file| Segment::named(file)),
+        ) {
+            let key = (segment.group, segment.upgrade);
+            if all.contains_key(&key) {
+                unclaimed_files.remove(&Path::new(FOLDER).join(segment.name()));
+                copied.entry(key).or_default().push(segment);
             }
         }
         // Delete corrupt files. This only costs this node a rollback option.
-        let mut damaged = unread.iter().filter(|path| group_of(path).is_some());
+        let mut damaged = unclaimed_files
+            .iter()
+            .filter(|path| group_of(path).is_some());
         damaged.try_for_each(|path| disk.remove(path))?;
         Ok(Self {
             files,
@@ -97,19 +108,19 @@ impl RollbackStore {
         })
     }
 
-    /// Retains a new snapshot if its entry names a plugin or an upload. Call this before the log is compacted; after an
-    /// earlier crash, the entry is applied again.
+    /// Retains a new snapshot if its entry names a plugin or an upload. Call this before the log is compacted, so that
+    /// a crash before this call causes the entry to be applied, and its snapshot retained, after the restart.
     pub(crate) fn retain_if_needed(
         &self,
         group: GroupId,
         snapshot: &SnapshotRef,
         inbox: &Inbox,
     ) -> io::Result<()> {
-        let (place, mut linked) = ((group, snapshot.last.index), Ok(()));
-        if self.named_by(group, place.1).is_some() && !self.all().contains_key(&place) {
+        let (key, mut linked) = ((group, snapshot.last.index), Ok(()));
+        if self.attachment_at(group, key.1).is_some() && !self.all().contains_key(&key) {
             linked = self.link(group, snapshot);
             self.all()
-                .extend(linked.is_ok().then(|| (place, snapshot.clone())));
+                .extend(linked.is_ok().then(|| (key, snapshot.clone())));
         }
         let all = self.all();
         if snapshots_of(&all, group).next().is_some() {
@@ -129,11 +140,11 @@ impl RollbackStore {
         (files, folder): (&SnapshotFiles, &Path),
         inbox: &Inbox,
     ) -> anyhow::Result<()> {
-        let place = (group, snapshot.last.index);
-        if self.get(group, place.1).is_some() {
+        let key = (group, snapshot.last.index);
+        if self.get(group, key.1).is_some() {
             return Ok(());
         }
-        self.remove(group, place.1, inbox)?;
+        self.remove(group, key.1, inbox)?;
         self.files
             .copy_from(files, group, snapshot.last, &snapshot.digest)?;
         let mut names = segments.iter().map(|segment| segment.name());
@@ -142,12 +153,12 @@ impl RollbackStore {
         });
         let moved = moved.and_then(|()| self.disk.sync_dir(Path::new(FOLDER)));
         let mut all = self.all();
-        all.insert(place, snapshot);
-        self.copied().insert(place, segments);
+        all.insert(key, snapshot);
+        self.copied().insert(key, segments);
         self.hold_log(&all, group, inbox);
         drop(all);
-        if moved.is_err() || !self.has_log(group, place.1) {
-            self.remove(group, place.1, inbox)?;
+        if moved.is_err() || !self.has_log(group, key.1) {
+            self.remove(group, key.1, inbox)?;
             moved?;
             anyhow::bail!("the log was compacted during the copy");
         }
@@ -218,7 +229,7 @@ impl RollbackStore {
     }
 
     /// The plugin or upload that an entry names.
-    fn named_by(&self, group: GroupId, index: Index) -> Option<Attachment> {
+    fn attachment_at(&self, group: GroupId, index: Index) -> Option<Attachment> {
         let entry = self.log.entries(group, index, index, 0).ok()?.pop()?;
         attachment_of(&entry.payload).filter(|_| entry.kind == EntryKind::Normal)
     }
@@ -239,7 +250,7 @@ impl RollbackStore {
         let places: Vec<_> = self.all().keys().copied().collect();
         let places = places.into_iter();
         places
-            .map(|place| (place, self.has_log(place.0, place.1)))
+            .map(|key| (key, self.has_log(key.0, key.1)))
             .collect()
     }
 
@@ -249,7 +260,7 @@ impl RollbackStore {
         let indexes: Vec<_> = snapshots_of(&self.all(), group)
             .map(|snapshot| snapshot.last.index)
             .collect();
-        let named = |index| Some((index, self.named_by(group, index)?));
+        let named = |index| Some((index, self.attachment_at(group, index)?));
         indexes.into_iter().filter_map(named).collect()
     }
 

@@ -106,9 +106,9 @@ impl Transfers {
     /// Processes requests from consensus until the node stops.
     ///
     /// Deletions finish before the next offer is answered, so that they cannot remove the incoming file.
-    pub(crate) async fn run(self: Arc<Self>, mut wishes: mpsc::Receiver<Transfer>) {
+    pub(crate) async fn run(self: Arc<Self>, mut requests: mpsc::Receiver<Transfer>) {
         let mut sending = JoinSet::new();
-        while let Some(transfer) = wishes.recv().await {
+        while let Some(transfer) = requests.recv().await {
             while sending.try_join_next().is_some() {}
             match transfer {
                 Transfer::Send(what) => {
@@ -144,8 +144,8 @@ impl Transfers {
         let began = Instant::now();
         let raft = &self.metrics.raft;
         raft.snapshot_begins(Direction::Sent);
-        let (suspect, mut suspected) = oneshot::channel();
-        let result = self.try_send(&what, suspect).await;
+        let (request_check, mut check_requested) = oneshot::channel();
+        let result = self.try_send(&what, request_check).await;
         raft.snapshot_ends(Direction::Sent, began, result.as_ref().ok().copied());
         match &result {
             Ok(bytes) => {
@@ -157,7 +157,7 @@ impl Transfers {
             Err(reason) => {
                 warn!(target: LOG_TARGET, %group, %to, %reason, "snapshot not sent; will retry");
                 let file = (last, what.snapshot.digest);
-                if suspected.try_recv().is_ok() && self.detect_damage(group, file).await {
+                if check_requested.try_recv().is_ok() && self.detect_damage(group, file).await {
                     tokio::time::sleep(DAMAGE_PAUSE).await;
                 }
             }
@@ -197,11 +197,12 @@ impl Transfers {
     async fn try_send(
         &self,
         what: &SendSnapshot,
-        suspect: oneshot::Sender<()>,
+        request_check: oneshot::Sender<()>,
     ) -> Result<u64, TransferError> {
         let (files, group) = (self.files.clone(), what.group);
         let file = (what.snapshot.last, what.snapshot.digest);
-        let source = on_disk(move || SnapshotSource::open(&files, group, file, suspect)).await?;
+        let source =
+            on_disk(move || SnapshotSource::open(&files, group, file, request_check)).await?;
         let len = source.length();
         let header = Bulk::Snapshot(SnapshotOffer::new(what)).encode();
         let header = LinkedLengths::of(source.reader.files()).append_to(header);
@@ -294,7 +295,7 @@ impl Transfers {
         (last, digest, mut linked): (LogId, Digest, LinkedLengths),
         mut reader: BulkReader,
     ) -> Result<(u64, SnapshotRef), TransferError> {
-        let arrival = self.inbound.of(group);
+        let transfer_state = self.inbound.of(group);
         let total = reader.length();
         if total <= SMALL_SNAPSHOT_BYTES {
             // `SpaceChecker` does not check a small snapshot, and announced files would bypass the disk's reserve for
@@ -313,7 +314,7 @@ impl Transfers {
             total,
             received: had,
             room: self.room.clone(),
-            arrival,
+            transfer_state,
         };
         let mut incoming = on_disk(move || incoming.check_capacity()).await?;
         if had > 0 {
@@ -359,19 +360,20 @@ impl Transfers {
             return Err(TransferError::TooOld { last, at_least });
         }
         let (files, transfers) = (self.files.clone(), Arc::clone(self));
-        let (suspect, suspected) = oneshot::channel();
+        let (request_check, check_requested) = oneshot::channel();
         // Verify the file here, because the peer does not report corruption.
         tokio::spawn(async move {
-            if suspected.await.is_ok() {
+            if check_requested.await.is_ok() {
                 transfers.detect_damage(group, file).await;
             }
         });
-        let source = on_disk(move || SnapshotSource::open(&files, group, file, suspect)).await?;
+        let source =
+            on_disk(move || SnapshotSource::open(&files, group, file, request_check)).await?;
         Ok(Box::new(source))
     }
 
-    /// Proposes a checkpoint for a peer with corrupt rows. It needs a snapshot after its last entry, which an idle fsm
-    /// would never take.
+    /// Proposes a checkpoint for a peer with corrupt rows. The peer needs a snapshot after its last entry, which an
+    /// idle fsm would never take.
     fn checkpoint_for_peer(&self, group: GroupId, at_least: Index) {
         let can_help = self.cluster.workers.get(group).is_some_and(|status| {
             status.rows.is_some()
@@ -403,14 +405,14 @@ impl Transfers {
             at_least,
         };
         let reader = self.peers.fetch(peer, &wanted).await?;
-        let given =
+        let snapshot_id =
             FetchedSnapshot::decode(reader.description()).map_err(TransferError::Description)?;
-        let last = given.last();
+        let last = snapshot_id.last();
         if last.index < at_least {
             return Err(TransferError::TooOld { last, at_least });
         }
         let linked = LinkedLengths::behind::<FetchedSnapshot>(reader.description());
-        let what = (last, given.digest, linked);
+        let what = (last, snapshot_id.digest, linked);
         self.receive_file(peer, group, what, reader).await
     }
 
@@ -427,14 +429,14 @@ impl Transfers {
             upgrade,
         };
         let reader = self.peers.fetch(peer, &wanted).await?;
-        let given =
+        let snapshot_id =
             FetchedSnapshot::decode(reader.description()).map_err(TransferError::Description)?;
-        if given.last().index != upgrade {
-            return Err(TransferError::NotWanted(given.last()));
+        if snapshot_id.last().index != upgrade {
+            return Err(TransferError::NotWanted(snapshot_id.last()));
         }
         let what = (
-            given.last(),
-            given.digest,
+            snapshot_id.last(),
+            snapshot_id.digest,
             LinkedLengths::behind::<FetchedSnapshot>(reader.description()),
         );
         let (_, snapshot) = self
@@ -452,9 +454,9 @@ impl Transfers {
 #[derive(Debug)]
 pub(crate) struct SnapshotSource {
     reader: Box<dyn SnapshotReader>,
-    given: FetchedSnapshot,
+    snapshot_id: FetchedSnapshot,
     offset: u64,
-    suspect: Option<oneshot::Sender<()>>,
+    request_check: Option<oneshot::Sender<()>>,
 }
 
 impl SnapshotSource {
@@ -462,13 +464,13 @@ impl SnapshotSource {
     pub(crate) fn new(reader: Box<dyn SnapshotReader>, last: LogId, digest: Digest) -> Self {
         Self {
             reader,
-            given: FetchedSnapshot::new(last, digest),
+            snapshot_id: FetchedSnapshot::new(last, digest),
             offset: 0,
-            suspect: None,
+            request_check: None,
         }
     }
 
-    /// Opens a snapshot, and signals `suspect` once a corruption check is worthwhile.
+    /// Opens a snapshot, and signals `request_check` once a corruption check is worthwhile.
     ///
     /// That is the case if the file cannot be opened or read, or was read to its end. A peer that gives up earlier has
     /// not found corruption, and may retry every second.
@@ -476,15 +478,15 @@ impl SnapshotSource {
         files: &SnapshotFiles,
         group: GroupId,
         (last, digest): (LogId, Digest),
-        suspect: oneshot::Sender<()>,
+        request_check: oneshot::Sender<()>,
     ) -> Result<Self, SnapshotError> {
         match files.open(group, last, &digest) {
             Ok(reader) => Ok(Self {
-                suspect: Some(suspect),
+                request_check: Some(request_check),
                 ..Self::new(reader, last, digest)
             }),
             Err(error) => {
-                let _ignored = suspect.send(());
+                let _ignored = request_check.send(());
                 Err(error)
             }
         }
@@ -497,7 +499,7 @@ impl BulkSource for SnapshotSource {
     }
 
     fn description(&self) -> Bytes {
-        LinkedLengths::of(self.reader.files()).append_to(self.given.encode())
+        LinkedLengths::of(self.reader.files()).append_to(self.snapshot_id.encode())
     }
 
     fn seek(&mut self, offset: u64) -> std::io::Result<()> {
@@ -512,9 +514,9 @@ impl BulkSource for SnapshotSource {
             .min(usize::try_from(left).unwrap_or(usize::MAX));
         let read = self.reader.read_raw(self.offset, &mut buffer[..count]);
         if (read.is_err() || count as u64 == left)
-            && let Some(suspect) = self.suspect.take()
+            && let Some(request_check) = self.request_check.take()
         {
-            let _ignored = suspect.send(());
+            let _ignored = request_check.send(());
         }
         read.map_err(std::io::Error::other)?;
         self.offset += count as u64;
@@ -529,7 +531,7 @@ struct Incoming {
     total: u64,
     received: u64,
     room: SpaceChecker,
-    arrival: Arc<InboundTransfer>,
+    transfer_state: Arc<InboundTransfer>,
 }
 
 impl Incoming {
@@ -544,10 +546,12 @@ impl Incoming {
         Ok(self)
     }
 
-    /// Removes the file if its replica was removed. The removal itself spares a file that is being written.
+    /// Removes the file if its replica was removed. Removing a replica does not delete files that are still being
+    /// written.
     fn check_wanted(self) -> Result<Self, TransferError> {
-        // A complete file would be published here. Consensus removes such a file when it arrives.
-        if self.arrival.is_cancelled() && self.received < self.total {
+        // `finish` deletes an incomplete file but installs a complete one, so handle only incomplete files here.
+        // Consensus deletes a complete file when it is told of its arrival.
+        if self.transfer_state.is_cancelled() && self.received < self.total {
             let _incomplete = self.receiver.finish(Some(self.offered));
             return Err(TransferError::NotWanted(self.offered.0));
         }
@@ -557,7 +561,7 @@ impl Incoming {
     fn write(mut self, chunk: &[u8]) -> Result<Self, TransferError> {
         self.receiver.write(chunk)?;
         self.received += chunk.len() as u64;
-        self.arrival.add(chunk.len());
+        self.transfer_state.add(chunk.len());
         self.check_wanted()?.check_capacity()
     }
 }
@@ -598,22 +602,22 @@ mod tests {
     fn a_snapshot_that_cannot_be_opened_is_suspect() {
         let (files, file) = one_snapshot();
         files.retain(GROUP, &[], 0).unwrap();
-        let (suspect, mut suspected) = oneshot::channel();
-        let opened = SnapshotSource::open(&files, GROUP, file, suspect);
+        let (request_check, mut check_requested) = oneshot::channel();
+        let opened = SnapshotSource::open(&files, GROUP, file, request_check);
         assert!(matches!(opened, Err(SnapshotError::Missing { .. })));
-        assert_eq!(suspected.try_recv(), Ok(()));
+        assert_eq!(check_requested.try_recv(), Ok(()));
     }
 
     #[test]
     fn a_snapshot_that_a_peer_has_not_read_to_its_end_is_not_suspect() {
         let (files, file) = one_snapshot();
         for (unread, is_suspect) in [(1, false), (0, true)] {
-            let (suspect, mut suspected) = oneshot::channel();
-            let mut source = SnapshotSource::open(&files, GROUP, file, suspect).unwrap();
+            let (request_check, mut check_requested) = oneshot::channel();
+            let mut source = SnapshotSource::open(&files, GROUP, file, request_check).unwrap();
             let mut buffer = vec![0; usize::try_from(source.length()).unwrap() - unread];
             assert_eq!(source.read(&mut buffer).unwrap(), buffer.len());
             drop(source);
-            assert_eq!(suspected.try_recv().is_ok(), is_suspect);
+            assert_eq!(check_requested.try_recv().is_ok(), is_suspect);
         }
     }
 }

@@ -74,7 +74,8 @@ impl UploadOwners {
         if parts == upload {
             return self.files.image(&upload);
         }
-        // The record precedes the file, so a concurrent request that misses the parts finds that the tenant owns it.
+        // Record the ownership before the temporary file is renamed. A concurrent request that no longer finds the
+        // temporary file then sees that the tenant owns the finished upload.
         let finished = self
             .files
             .finish_image_from(&parts, &upload, || self.record(upload, owner));
@@ -146,11 +147,15 @@ impl ArtifactStore {
         let Some(tenant) = tenant else {
             return Ok(());
         };
-        let asked = request::OwnsUpload {
+        let ownership_query = request::OwnsUpload {
             upload,
             owner: self.cluster.directory().tenant_key(tenant),
         };
-        if self.check_upload_owner_here(asked.clone()).await.is_ok() {
+        if self
+            .check_upload_owner_here(ownership_query.clone())
+            .await
+            .is_ok()
+        {
             return Ok(());
         }
         let nodes = Vec::from_iter(self.others(&self.cluster.nodes.serving()));
@@ -165,8 +170,13 @@ impl ArtifactStore {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let mut answers = FuturesUnordered::new();
         for node in nodes {
-            let asked = asked.clone();
-            answers.push(async move { (node, self.peers.request(node, asked, deadline).await) });
+            let ownership_query = ownership_query.clone();
+            answers.push(async move {
+                (
+                    node,
+                    self.peers.request(node, ownership_query, deadline).await,
+                )
+            });
         }
         let mut tried = Vec::new();
         while let Some((node, answer)) = answers.next().await {
@@ -188,10 +198,14 @@ impl ArtifactStore {
     /// Succeeds if the owner has sent the upload to this node.
     pub(crate) async fn check_upload_owner_here(
         &self,
-        asked: request::OwnsUpload,
+        ownership_query: request::OwnsUpload,
     ) -> Result<(), Failure> {
         let owners = self.upload_owners.clone();
-        match tokio::task::spawn_blocking(move || owners.owns(asked.upload, &asked.owner)).await {
+        match tokio::task::spawn_blocking(move || {
+            owners.owns(ownership_query.upload, &ownership_query.owner)
+        })
+        .await
+        {
             Ok(true) => Ok(()),
             Ok(false) => Err(Failure::not_applied(
                 Code::NotFound,

@@ -131,8 +131,8 @@ impl ArtifactTracker {
         Some(remove())
     }
 
-    fn touch(&self, artifact: Attachment, more: usize) {
-        self.used(&mut self.stored(), artifact).holders += more;
+    fn touch(&self, artifact: Attachment, new_holders: usize) {
+        self.used(&mut self.stored(), artifact).holders += new_holders;
     }
 
     fn used<'a>(
@@ -157,8 +157,8 @@ impl ArtifactTracker {
 
 fn uploaded_by(stored: &BTreeMap<Attachment, Use>, tenant: &str) -> u64 {
     let uploaded = stored.values().filter_map(|usage| usage.uploaded.as_ref());
-    let own = uploaded.filter(|(owner, _)| owner == tenant);
-    own.map(|(_, bytes)| bytes).sum()
+    let tenant_uploads = uploaded.filter(|(owner, _)| owner == tenant);
+    tenant_uploads.map(|(_, bytes)| bytes).sum()
 }
 
 impl Drop for ArtifactGuard {

@@ -51,7 +51,7 @@ impl InventoryBuilder {
         of: BackupOf,
         deadline: Instant,
     ) -> Result<Inventory, ApiError> {
-        let scope = allowed(access, of)?;
+        let scope = authorize_scope(access, of)?;
         self.router.catch_up(deadline).await?;
         let (index, directory) = self.cluster.latest_directory();
         // An fsm that an undecided restore has created has never had a state, so a backup is complete without it.
@@ -96,6 +96,7 @@ impl InventoryBuilder {
             ),
             ..Inventory::default()
         };
+        // Hide the names of linked fsms that the caller may not read.
         for end in inventory
             .links
             .iter_mut()
@@ -118,13 +119,15 @@ impl InventoryBuilder {
         }
         if scope == Scope::Cluster {
             inventory.tokens = tokens(&directory);
-            inventory.settings = self.chosen_settings();
+            inventory.settings = self.explicit_settings();
             inventory.features = directory.features.clone();
-            // Older programs refuse a backup that names an unknown feature, and they can skip all that these two add.
+            // Older programs refuse a backup that names an unknown feature, so omit these two features. Older programs
+            // can safely ignore the data that they add.
             inventory.features.remove(Feature::Operations.name());
             inventory.features.remove(Feature::Progress.name());
         } else {
-            // Only these features show that a plugin without rows may import the store or declare tables.
+            // A plugin may use tables even if its fsm has no rows yet. The saved states do not reveal that, so list the
+            // table features that the cluster uses.
             let used = [Feature::Store, Feature::SchemaChanges, Feature::Rows]
                 .into_iter()
                 .filter(|feature| directory.uses(*feature));
@@ -141,7 +144,7 @@ impl InventoryBuilder {
         Ok(inventory)
     }
 
-    fn chosen_settings(&self) -> BTreeMap<String, serde_json::Value> {
+    fn explicit_settings(&self) -> BTreeMap<String, serde_json::Value> {
         let (current, changed) = (self.settings.get(), self.settings.changed());
         let mut all = current.settings();
         all.retain(|key, _| {
@@ -155,7 +158,7 @@ impl InventoryBuilder {
 }
 
 /// Authorizes and returns the requested scope, which defaults to the token's scope.
-fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
+fn authorize_scope(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
     let scope = match (of.tenant, of.fsm) {
         (None, None) => access.scope.clone(),
         (Some(tenant), None) => Scope::Tenant(tenant),
@@ -248,7 +251,7 @@ fn rules(
     let tenants = all
         .tenants
         .iter()
-        .filter(|entry| has_tenant(scope, access, entry.0));
+        .filter(|entry| includes_tenant(scope, access, entry.0));
     let mut rules = PlacementRecord {
         tenants: tenants
             .map(|(name, rule)| (name.clone(), record(*rule)))
@@ -263,7 +266,7 @@ fn rules(
 }
 
 /// Returns true if the backup includes the tenant's settings.
-fn has_tenant(scope: &Scope, access: &AccessToken, name: &str) -> bool {
+fn includes_tenant(scope: &Scope, access: &AccessToken, name: &str) -> bool {
     scope.tenant().is_none_or(|tenant| tenant == name)
         && access.allows(Role::Read, &Scope::Tenant(name.to_owned()))
 }
@@ -311,7 +314,7 @@ fn tenants(
     access: &AccessToken,
 ) -> BTreeMap<String, TenantRecord> {
     let names = directory.tenants.keys().chain(directory.signers.keys());
-    let names = names.filter(|name| has_tenant(scope, access, name));
+    let names = names.filter(|name| includes_tenant(scope, access, name));
     let records = names.map(|name| {
         let quotas = directory.tenants.get(name).into_iter().flatten();
         let signers = directory.signers.get(name).into_iter().flatten();

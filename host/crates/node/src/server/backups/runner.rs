@@ -80,7 +80,7 @@ impl Runner {
         let mut scheduler = Scheduler::new(self.cluster.node);
         loop {
             sleep(POLL_INTERVAL).await;
-            let mut opened = RunState::default();
+            let mut run_state = RunState::default();
             while let Some(step) = self.poll(&mut scheduler) {
                 let replaced = async {
                     while !scheduler.is_replaced(&self.cluster.directory()) {
@@ -88,7 +88,7 @@ impl Runner {
                     }
                 };
                 let report = tokio::select! {
-                    report = self.execute(step, &scheduler, &mut opened) => report,
+                    report = self.execute(step, &scheduler, &mut run_state) => report,
                     () = replaced => break,
                 };
                 scheduler.report(report);
@@ -109,22 +109,22 @@ impl Runner {
         )
     }
 
-    async fn execute(&self, step: Step, scheduler: &Scheduler, opened: &mut RunState) -> Report {
+    async fn execute(&self, step: Step, scheduler: &Scheduler, run_state: &mut RunState) -> Report {
         let deadline = Instant::now() + ENTRY_TIMEOUT;
-        let in_directory = match (step, &opened.repository, &opened.contents) {
+        let directory_result = match (step, &run_state.repository, &run_state.contents) {
             (Step::CatchUp, ..) => {
-                *opened = RunState::default();
+                *run_state = RunState::default();
                 self.router.catch_up(deadline).await.map(|_| Report::Done)
             }
             (Step::Begin(step), ..) => self.begin(step, deadline).await,
             (Step::Record(step), ..) => self.record(step, deadline).await,
             (Step::Take(schedule), ..) => {
                 self.features.prepare_scheduled_backup(deadline).await;
-                return self.take_backup(&schedule, opened).await;
+                return self.take_backup(&schedule, run_state).await;
             }
             (Step::Survey, Some(repository), _) => {
                 let contents = Contents::of(repository).await.map(Arc::new);
-                opened.contents = contents.as_ref().ok().cloned();
+                run_state.contents = contents.as_ref().ok().cloned();
                 return contents.map_or_else(
                     |error| failure_report("", &error),
                     |contents| self.report_contents(&contents),
@@ -138,7 +138,7 @@ impl Runner {
                 unreachable!("invariant: {step:?} follows a step that has opened the repository")
             }
         };
-        in_directory.unwrap_or_else(|error| {
+        directory_result.unwrap_or_else(|error| {
             warn!(%error, "cannot record a scheduled backup run; the leader will repeat the run");
             Report::Failed(error.to_string())
         })
@@ -171,12 +171,12 @@ impl Runner {
         Ok(Report::Done)
     }
 
-    async fn take_backup(&self, schedule: &BackupSchedule, opened: &mut RunState) -> Report {
+    async fn take_backup(&self, schedule: &BackupSchedule, run_state: &mut RunState) -> Report {
         // Reuse the open repository, which remembers the writes that failed on a full disk.
-        let repository = match opened.repository.clone() {
+        let repository = match run_state.repository.clone() {
             Some(repository) => repository,
             None => match reopen(schedule).await {
-                Ok(repository) => opened.repository.insert(repository).clone(),
+                Ok(repository) => run_state.repository.insert(repository).clone(),
                 Err(error) => return Report::Failed(truncate_error(&error.to_string())),
             },
         };
@@ -202,13 +202,15 @@ impl Runner {
             warn!(backup = %printable(id), "the manifest of a backup is missing: see `coracle backup list`");
         }
         let (index, directory) = self.cluster.latest_directory();
-        let own = Catalog::identity_of(&self.cluster_name, directory.lineage.as_ref(), index);
-        Report::Surveyed(contents.catalog.clone(), own)
+        let cluster_identity =
+            Catalog::identity_of(&self.cluster_name, directory.lineage.as_ref(), index);
+        Report::Surveyed(contents.catalog.clone(), cluster_identity)
     }
 
     async fn verify(&self, contents: Arc<Contents>, id: String) -> Report {
-        let turn = Arc::clone(&self.verifying).lock_owned().await;
-        let verdict = scratch::verify(&self.source.artifacts, (contents, id.clone()), turn).await;
+        let verify_guard = Arc::clone(&self.verifying).lock_owned().await;
+        let verdict =
+            scratch::verify(&self.source.artifacts, (contents, id.clone()), verify_guard).await;
         let fsms = match verdict {
             Ok(verdict) => verdict.fsms.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
@@ -228,12 +230,12 @@ impl Runner {
     async fn prune(&self, repository: &Repository, scheduler: &Scheduler) -> Report {
         let choose =
             |survey: &Survey| scheduler.to_prune(&catalog_of(survey), &self.cluster.directory());
-        let how = if scheduler.makes_room() {
+        let pruning = if scheduler.makes_room() {
             Pruning::Real
         } else {
             Pruning::Routine
         };
-        match repository.remove(how, &choose).await {
+        match repository.remove(pruning, &choose).await {
             Ok(pruned) => Report::Pruned(pruned.removed, pruned.freed_bytes),
             Err(Error::MayNotDelete(_)) => Report::MayNotDelete,
             Err(error) => failure_report("old backups were not pruned: ", &error),

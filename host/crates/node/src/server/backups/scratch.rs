@@ -51,25 +51,28 @@ pub(super) enum VerifyTaskError {
     Ended,
 }
 
-/// Runs a trial restore of a backup. A guest cannot be interrupted, so the thread holds the `turn` lock until it exits.
+/// Runs a trial restore of a backup. A guest cannot be interrupted, so the thread holds `verify_guard` until it exits.
 pub(super) async fn verify(
     artifacts: &Arc<ArtifactStore>,
     (contents, id): (Arc<Contents>, String),
-    turn: OwnedMutexGuard<()>,
+    verify_guard: OwnedMutexGuard<()>,
 ) -> Result<Verdict, VerifyTaskError> {
-    let waiting = CancelOnDrop(Arc::new(AtomicBool::new(true)));
+    let cancel_guard = CancelOnDrop(Arc::new(AtomicBool::new(true)));
     // Use throwaway metrics, so that verification does not distort the latencies of guest calls.
-    let unread = Arc::new(Metrics::new());
+    let unused_metrics = Arc::new(Metrics::new());
     let mut scratch = NodeVerifier {
         artifacts: Arc::clone(artifacts),
-        sandboxes: Arc::new(Sandboxes::new(Arc::clone(&artifacts.plugins), unread)),
+        sandboxes: Arc::new(Sandboxes::new(
+            Arc::clone(&artifacts.plugins),
+            unused_metrics,
+        )),
         runtime: Handle::current(),
-        is_wanted: Arc::clone(&waiting.0),
+        is_wanted: Arc::clone(&cancel_guard.0),
     };
     let ((answer, answered), runtime) = (oneshot::channel(), Handle::current());
     let thread = std::thread::Builder::new().name("verify".into());
     let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
-        let _turn = turn;
+        let _verify_guard = verify_guard;
         if let Err(error) = Urgency::Background.apply() {
             warn!(%error, "cannot change the thread priority");
         }
@@ -110,7 +113,7 @@ impl Scratch for NodeVerifier {
         if used.saturating_add(bytes.saturating_mul(HEADROOM)) > limit {
             return Ok(None);
         }
-        // The fsm may have been upgraded or removed since.
+        // The fsm may have been upgraded or removed since the backup, in which case this node no longer has the plugin.
         if !plugins.is_stored(&digest) {
             let added = self.artifacts.add_plugin(digest, file.clone(), None);
             self.runtime

@@ -62,6 +62,7 @@ struct Opened {
     layers: Layers,
     /// A second reader, used to inspect the snapshot's links.
     file: Box<dyn SnapshotReader>,
+    /// The file's identity if it is this node's own snapshot, or `None` for a copy from another node.
     own: Option<LocalSnapshot>,
     /// The temporary directory that holds a copy from another node.
     scratch: Option<TempDir>,
@@ -172,8 +173,8 @@ impl States {
         may_fetch: bool,
         budget: &Budget,
     ) -> Result<SnapshotLocation, ApiError> {
-        // The error makes the backup incomplete, so that it does not push out the one from which the fsm is being
-        // restored.
+        // The error makes the backup incomplete, so that pruning does not count it and delete the older backup from
+        // which the fsm is being restored.
         if self.router.awaits_restore(group, budget.deadline()).await {
             let message = format!(
                 "{fsm} waits for a restore to give it its state: repeat that, or remove the fsm"
@@ -257,7 +258,7 @@ impl States {
         taken: SnapshotLocation,
         budget: &Budget,
     ) -> Result<Opened, ApiError> {
-        let (at_least, here) = match taken {
+        let (at_least, local_error) = match taken {
             // A copy from another node was compared when it arrived.
             SnapshotLocation::Opened(opened) => match opened.own {
                 None => return Ok(opened),
@@ -269,14 +270,15 @@ impl States {
                     Err(cause) => (last.index, cause),
                 },
             },
-            SnapshotLocation::Elsewhere(at_least, here) => (at_least, here),
+            SnapshotLocation::Elsewhere(at_least, local_error) => (at_least, local_error),
         };
         self.fetch_any(group, at_least, budget)
             .await
-            .map_err(|there| {
+            .map_err(|remote_error| {
                 let node = self.cluster.node;
-                let message =
-                    format!("no node gives the snapshot of {fsm}: {node}: {here}; {there}");
+                let message = format!(
+                    "no node gives the snapshot of {fsm}: {node}: {local_error}; {remote_error}"
+                );
                 ApiError::new(Code::Unavailable, message)
             })
     }
@@ -311,7 +313,7 @@ impl States {
         }
     }
 
-    /// Whether an imaged fsm has only a portable snapshot here, as after an upgrade.
+    /// Returns true if the fsm supports memory images but this snapshot has none, as happens right after an upgrade.
     fn lacks_image(&self, group: GroupId, layers: &Layers) -> bool {
         let header = layers
             .last()
@@ -416,22 +418,22 @@ impl States {
             group: group.0,
             at_least,
         };
-        let mut coming = self.peers.fetch(node, &wanted).await?;
+        let mut download = self.peers.fetch(node, &wanted).await?;
         let room = &self.artifacts.room;
-        room.check(coming.length(), 0)
+        room.check(download.length(), 0)
             .map_err(OpenSnapshotError::NoSpace)?;
         // All copies of a cut are stored at the same time, and the free disk space does not yet reflect those in
         // flight.
-        let all = budget.count_copy(group, coming.length());
+        let all = budget.count_copy(group, download.length());
         room.check_copy(all, 0)
             .map_err(OpenSnapshotError::NoRoomForCut)?;
-        budget.add(coming.length());
+        budget.add(download.length());
         let kept = Arc::clone(&self.artifacts.kept);
         let scratch = on_disk(move || Ok::<_, TransferError>(kept.scratch())).await?;
         let (files, folder) = scratch.map_err(OpenSnapshotError::Scratch)?;
         let (mut file, files) =
             on_disk(move || files.receive(group).map(|writer| (writer, files))).await?;
-        while let Some(bytes) = coming.read().await? {
+        while let Some(bytes) = download.read().await? {
             file = on_disk(move || file.write(&bytes).map(|()| file)).await?;
         }
         // Detect corruption now, while it is still possible to try another node.
@@ -449,8 +451,8 @@ impl States {
         self.reject_if_diverged(node, opened, budget).await
     }
 
-    /// Splits a snapshot into pieces on a background thread that yields to commands, like a saver. This also throttles
-    /// the reader.
+    /// Splits a snapshot into pieces on a background thread that pauses when it competes with commands for a processor.
+    /// This also throttles the reader.
     fn stream(
         self: &Arc<Self>,
         group: GroupId,

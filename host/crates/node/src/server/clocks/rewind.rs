@@ -81,12 +81,12 @@ impl TimeCorrector {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         for node in self.cluster.nodes.serving() {
             let peers = Arc::clone(&self.peers);
-            let own = (node == self.node).then(|| self.accept_here(back_only));
+            let local_reply = (node == self.node).then(|| self.accept_here(back_only));
             // Older releases never hold their time back, so they have nothing to accept.
             if self.clocks.compares(node) != Some(false) {
                 answers.spawn(async move {
                     let accept = request::AcceptClock { back_only };
-                    match own {
+                    match local_reply {
                         Some(reply) => (node, Ok(reply)),
                         None => (node, peers.request(node, accept, deadline).await),
                     }
@@ -125,15 +125,19 @@ impl TimeCorrector {
         self.router.catch_up(deadline).await?;
         let mut done = Rewound::default();
         let before = self.cluster.time.now();
-        // A clock that was corrected while its node was running has jumped backwards.
+        // A clock that was corrected while its node was running has jumped backwards, and the node ignores that jump
+        // until it is accepted.
         done.accepted = self.accept_everywhere(true, deadline).await.accepted;
 
         let directory = self.cluster.directory();
         let fsms = directory.fsms.values().filter(|fsm| !fsm.retiring);
         let groups = fsms.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         // Use only half of the remaining time, so that a group without a leader leaves time for the others.
-        let half = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let found = self.request_from_leaders(groups, false, half).await;
+        let probe_deadline =
+            Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        let found = self
+            .request_from_leaders(groups, false, probe_deadline)
+            .await;
 
         let (groups, times): (Vec<_>, Vec<_>) = found.ahead.into_iter().unzip();
         let (from, to) = (
@@ -172,15 +176,15 @@ impl TimeCorrector {
         write: bool,
         deadline: Instant,
     ) -> Round {
-        let (mut round, mut sent_at) = (Round::default(), JoinSet::new());
+        let (mut round, mut requests) = (Round::default(), JoinSet::new());
         let mut groups = groups.into_iter();
         loop {
             for group in groups
                 .by_ref()
-                .take(MAX_CONCURRENT_REQUESTS - sent_at.len())
+                .take(MAX_CONCURRENT_REQUESTS - requests.len())
             {
                 let this = Arc::clone(self);
-                sent_at.spawn(async move {
+                requests.spawn(async move {
                     let here = |request| this.rewind_here(request, deadline);
                     (
                         group,
@@ -191,7 +195,7 @@ impl TimeCorrector {
                     )
                 });
             }
-            match sent_at.join_next().await {
+            match requests.join_next().await {
                 None => return round,
                 Some(Ok((group, Ok(TimeIfAhead(time))))) => {
                     round.ahead.extend(time.map(|time| (group, time)));
@@ -259,17 +263,18 @@ impl TimeCorrector {
 
     /// Logs the rewind. Without the feature `progress`, a second entry wakes the timers that wait for queue space.
     ///
-    /// `seen` is applied. The rewind is refused if the fsm is frozen, or if a later entry may freeze it.
+    /// `seen` is an entry that this node has applied. The rewind is refused if the fsm is frozen for a restore, or if
+    /// an entry after `seen` may freeze it.
     async fn rewind(&self, group: GroupId, seen: LogId, deadline: Instant) -> Result<(), Failure> {
         let is_prepared = self.prepare(group, deadline).await?;
-        let look = || self.fsms.links(group)?.entry_after_rewind();
+        let timer_retry_entry = || self.fsms.links(group)?.entry_after_rewind();
         // Check before and after the rewind, because a queue may drain or fill in between.
-        let before = look();
+        let before = timer_retry_entry();
         self.replicas
             .revision_entry(group, Body::Rewind, seen, deadline)
             .await?;
         warn!(%group, "an operator rewound the group's time");
-        if !is_prepared && let Some(entry) = before.or_else(look) {
+        if !is_prepared && let Some(entry) = before.or_else(timer_retry_entry) {
             let retried = self.replicas.host_entry(group, Body::Link(entry), deadline);
             // Only warn: the time is now correct, so repeating the command would not help.
             if let Err(failure) = retried.await {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a node admits clients while group 0 is leaderless or lagging here. Until then it serves stale queries. The
-/// limit exists because an isolated node does not learn of revoked tokens.
+/// How long a node admits clients while group 0 is leaderless or lagging here. During this period the node still serves
+/// stale queries. The limit exists because an isolated node does not learn of revoked tokens.
 const MAX_ISOLATION: Duration = Duration::from_secs(30);
 
 /// This node's contact with a majority of group 0, which replicates the cluster directory.

@@ -1,4 +1,5 @@
-//! Publishes the node's events, labelled with the names of their fsms.
+//! Publishes the node's events, labelled with the names of their fsms. `Happening` is the client API's type for an
+//! event's kind and details.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

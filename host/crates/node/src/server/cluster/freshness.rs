@@ -31,9 +31,9 @@ impl Freshness {
         self.clock.now()
     }
 
-    /// Records that a leader confirmed `index`, for a request sent no earlier than `asked`.
-    pub(crate) fn confirmed(&self, group: GroupId, index: Index, asked: Instant) {
-        self.points().confirmed(group, index, asked);
+    /// Records that a leader confirmed `index`, for a request sent no earlier than `requested_at`.
+    pub(crate) fn confirmed(&self, group: GroupId, index: Index, requested_at: Instant) {
+        self.points().confirmed(group, index, requested_at);
     }
 
     /// Returns the maximum age of the state at index `applied`, if known.

@@ -39,7 +39,8 @@ impl EventLabeler {
     ) -> Vec<LabeledEvent> {
         let mut named = Vec::new();
         for (group, event) in std::mem::take(&mut self.unnamed) {
-            // The restore of a halted fsm renames two groups.
+            // The restore of a halted fsm gives its name to a new group and renames the old group, so a cached name can
+            // be outdated.
             if let Some((name, _)) = directory.fsm_of(group)
                 && self.name(group) != Some(name)
             {

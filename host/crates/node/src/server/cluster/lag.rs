@@ -1,8 +1,9 @@
 //! Tracks which local replicas are lagging.
 //!
 //! A follower cannot detect lag from its own log, so it polls the leader's applied index. It is behind if it lacks what
-//! the leader had applied [`TOLERANCE`] ago. An fsm that is slow everywhere is therefore not behind anywhere, and does
-//! not remove all nodes from a load balancer. After startup, a replica counts as behind until confirmed otherwise.
+//! the leader had applied [`TOLERANCE`] ago. Because lag is relative to the leader, an fsm that is slow on all nodes
+//! does not count as lagging. Otherwise it would fail every node's readiness check at once. After startup, a replica
+//! counts as behind until confirmed otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,7 +53,7 @@ pub(crate) enum Behind {
     Stalled,
 }
 
-/// Whether a worker has no state machine yet.
+/// Returns true if a worker is still starting or waiting for its plugin.
 pub(crate) fn loads(status: &WorkerStatus) -> bool {
     matches!(
         status.state,
@@ -132,6 +133,7 @@ impl Lag {
         }
     }
 
+    /// Returns why the replica counts as behind, or `None` if it is up to date.
     pub(crate) fn behind(&self, status: &WorkerStatus, now: Instant) -> Option<Behind> {
         self.evaluate(status.group, status.applied, loads(status), now)
     }

@@ -1,4 +1,4 @@
-//! The groups whose outbox relay may need to start or stop. Unlike worker notifications, these wake their consumer.
+//! The groups whose outbox relay may need to start or stop. Adding a group wakes the task that manages the relays.
 //!
 //! An *outbox relay* runs on an fsm's leader and delivers the messages that the fsm has queued.
 
@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use coracle_proto::GroupId;
 use tokio::sync::Notify;
 
-/// A set of changed groups. Group 0 stands for a change of the directory.
+/// A set of changed groups. Group 0 in the set means that the cluster's metadata, which defines the links, has changed.
 #[derive(Debug, Default)]
 pub(crate) struct LinkChanges {
     groups: Mutex<BTreeSet<GroupId>>,

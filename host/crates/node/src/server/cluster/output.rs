@@ -1,4 +1,4 @@
-//! Buffers the recent log output of this node's guests.
+//! Buffers the recent log output of this node's plugin instances.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -45,6 +45,7 @@ impl Output {
         lines.push(group, line, size_of::<OutputLine>() + text.len());
     }
 
+    /// Returns the group's buffered lines whose line number is greater than `number`.
     pub(crate) fn after(&self, group: GroupId, number: u64) -> Vec<OutputLine> {
         self.lines()
             .of(group)

@@ -5,44 +5,46 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coracle_proto::GroupId;
 
-/// A buffer of weighted records, limited to `EACH` per fsm and `ALL` in total.
+/// A buffer of records that each have a weight, such as their size. The weight is limited to `MAX_PER_FSM` per fsm and
+/// `MAX_TOTAL` in total.
 #[derive(Debug)]
-pub(crate) struct Recent<T, const EACH: usize, const ALL: usize> {
+pub(crate) struct Recent<T, const MAX_PER_FSM: usize, const MAX_TOTAL: usize> {
     groups: BTreeMap<GroupId, Records<T>>,
     /// The eviction order. The last item goes first: the heaviest fsm, or on a tie the least recently active.
     order: BTreeSet<(usize, Reverse<u64>, GroupId)>,
     weight: usize,
-    added: u64,
+    push_count: u64,
 }
 
 #[derive(Debug)]
 struct Records<T> {
-    each: VecDeque<(T, usize)>,
+    entries: VecDeque<(T, usize)>,
     weight: usize,
-    /// The value of `added` when the newest record was pushed.
+    /// The value of `push_count` when the newest record was pushed.
     last: u64,
 }
 
-impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
+impl<T, const MAX_PER_FSM: usize, const MAX_TOTAL: usize> Recent<T, MAX_PER_FSM, MAX_TOTAL> {
     pub(crate) fn new() -> Self {
         Self {
             groups: BTreeMap::new(),
             order: BTreeSet::new(),
             weight: 0,
-            added: 0,
+            push_count: 0,
         }
     }
 
     pub(crate) fn push(&mut self, group: GroupId, record: T, weight: usize) {
         let mut records = self.take(group);
-        self.added += 1;
-        records.each.push_back((record, weight));
-        (records.weight, records.last) = (records.weight + weight, self.added);
-        self.put(group, records, EACH);
-        while self.weight > ALL
+        self.push_count += 1;
+        records.entries.push_back((record, weight));
+        (records.weight, records.last) = (records.weight + weight, self.push_count);
+        self.put(group, records, MAX_PER_FSM);
+        while self.weight > MAX_TOTAL
             && let Some(&(weight, _, heaviest)) = self.order.last()
         {
             let records = self.take(heaviest);
+            // A limit just below the current weight evicts the oldest record.
             self.put(heaviest, records, weight - 1);
         }
     }
@@ -52,7 +54,7 @@ impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
         self.groups
             .get(&group)
             .into_iter()
-            .flat_map(|records| &records.each)
+            .flat_map(|records| &records.entries)
             .map(|record| &record.0)
     }
 
@@ -62,7 +64,7 @@ impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
 
     fn take(&mut self, group: GroupId) -> Records<T> {
         let records = self.groups.remove(&group).unwrap_or(Records {
-            each: VecDeque::new(),
+            entries: VecDeque::new(),
             weight: 0,
             last: 0,
         });
@@ -74,12 +76,12 @@ impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
 
     fn put(&mut self, group: GroupId, mut records: Records<T>, max_weight: usize) {
         while records.weight > max_weight
-            && let Some((_, weight)) = records.each.pop_front()
+            && let Some((_, weight)) = records.entries.pop_front()
         {
             records.weight -= weight;
         }
-        if records.each.capacity() > 4 * records.each.len() {
-            records.each.shrink_to_fit();
+        if records.entries.capacity() > 4 * records.entries.len() {
+            records.entries.shrink_to_fit();
         }
         if records.weight > 0 {
             self.weight += records.weight;

@@ -45,12 +45,14 @@ impl WorkerRegistry {
         self.workers().later_than(time)
     }
 
-    /// Returns the workers that are [stuck](super::workers::stands_still), in group order, without scanning the others.
+    /// Returns the workers that are [stuck](super::workers::is_stuck_replica), in group order, without scanning the
+    /// others.
     pub(crate) fn stuck(&self) -> Vec<Arc<WorkerStatus>> {
         self.workers().stuck()
     }
 
-    /// Returns whether the fsm's epoch enables `gate`, or `None` if this node does not know.
+    /// Returns whether the fsm's engine epoch (its version of the rules for running plugins) enables the behaviour
+    /// `gate`, or `None` if this node does not know.
     pub(crate) fn has_gate(&self, group: GroupId, gate: Gate) -> Option<bool> {
         Some(self.get(group)?.spec.as_ref()?.has(gate))
     }

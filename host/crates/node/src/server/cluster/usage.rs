@@ -1,4 +1,5 @@
-//! Accounts for each tenant's usage of this node. The driver's `Shares` makes the throttling decisions.
+//! Accounts for each tenant's usage of this node. The driver's `Shares` tracks each tenant's share of the node and
+//! makes the throttling decisions.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -45,7 +46,7 @@ impl Usage {
         poll: impl FnOnce(&mut Shares, Instant, &DirectoryState) -> T,
     ) -> T {
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
-        accounts.follow(self.directory.state());
+        accounts.update_directory(self.directory.state());
         let Accounts { shares, directory } = &mut *accounts;
         poll(shares, self.clock.now(), directory)
     }
@@ -84,11 +85,12 @@ struct Accounts {
 
 impl Accounts {
     /// Advances to a newer directory, and discards the tenants removed in between.
-    fn follow(&mut self, directory: Arc<DirectoryState>) {
+    fn update_directory(&mut self, directory: Arc<DirectoryState>) {
         if Arc::ptr_eq(&self.directory, &directory) {
             return;
         }
-        // A name may be reused between two polls. For a tenant without an id, only the audit trail shows that.
+        // A tenant may have been removed and recreated under the same name since the last call, and must not inherit
+        // the old usage. If the tenant has no id to compare, only the audit trail reveals the removal.
         let deeds = directory.trail.deeds.iter();
         let new_records =
             Vec::from_iter(deeds.filter(|record| record.number > self.directory.trail.last));
@@ -152,7 +154,7 @@ mod tests {
             for command in commands {
                 directory.apply(1, 0, command).expect("is applied");
             }
-            accounts.follow(Arc::new(directory.clone()));
+            accounts.update_directory(Arc::new(directory.clone()));
             let checked = accounts.shares.check(Instant(0), &directory, "shop");
             assert_eq!(checked.is_err(), directory.tenants.contains_key("shop"));
         }

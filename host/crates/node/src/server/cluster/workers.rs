@@ -30,14 +30,14 @@ const SUBSCRIBERS: usize = Subscriber::Sleep as usize + 1;
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     all: BTreeMap<GroupId, Worker>,
-    /// The distinct changed groups not yet copied to `pending`. Capacity is reserved for all, so that commands do not
-    /// allocate.
+    /// The distinct changed groups not yet copied to `pending`. Capacity is reserved for all groups, so that the status
+    /// update after a command does not allocate.
     dirty: Vec<GroupId>,
     /// The pending notifications of each subscriber.
     pending: [BTreeSet<GroupId>; SUBSCRIBERS],
     stuck: BTreeSet<GroupId>,
     /// An upper bound on the log time of all workers.
-    latest: u64,
+    max_log_time: u64,
 }
 
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Workers {
         };
         self.all.insert(group, worker);
         self.dirty.reserve(self.all.len());
-        self.index_status(group, &status);
+        self.update_summaries(group, &status);
     }
 
     /// Replaces a worker's status. Returns the previous status, or `None` if the group is not hosted here.
@@ -87,12 +87,12 @@ impl Workers {
         status: &Arc<WorkerStatus>,
     ) -> Option<Arc<WorkerStatus>> {
         let before = self.get(group)?.send_replace(Arc::clone(status));
-        self.index_status(group, status);
+        self.update_summaries(group, status);
         Some(before)
     }
 
-    fn index_status(&mut self, group: GroupId, status: &WorkerStatus) {
-        self.latest = self.latest.max(status.totals.time);
+    fn update_summaries(&mut self, group: GroupId, status: &WorkerStatus) {
+        self.max_log_time = self.max_log_time.max(status.totals.time);
         if is_stuck_replica(status) {
             self.stuck.insert(group);
         } else {
@@ -114,7 +114,7 @@ impl Workers {
                 worker.is_dirty = true;
                 self.dirty.push(group);
             }
-            None => self.deliver(group),
+            None => self.notify_subscribers(group),
         }
     }
 
@@ -123,12 +123,12 @@ impl Workers {
             if let Some(worker) = self.all.get_mut(&group) {
                 worker.is_dirty = false;
             }
-            self.deliver(group);
+            self.notify_subscribers(group);
         }
         std::mem::take(&mut self.pending[subscriber as usize])
     }
 
-    fn deliver(&mut self, group: GroupId) {
+    fn notify_subscribers(&mut self, group: GroupId) {
         for pending in &mut self.pending {
             pending.insert(group);
         }
@@ -141,14 +141,14 @@ impl Workers {
 
     /// Returns the groups whose log time is after `time`, with their log times.
     pub(super) fn later_than(&mut self, time: u64) -> Vec<(GroupId, u64)> {
-        if self.latest <= time {
+        if self.max_log_time <= time {
             return Vec::new();
         }
         let times = self
             .statuses()
             .map(|(group, status)| (group, status.totals.time));
         let later: Vec<_> = times.filter(|(_, logged)| *logged > time).collect();
-        self.latest = later.iter().map(|entry| entry.1).max().unwrap_or(time);
+        self.max_log_time = later.iter().map(|entry| entry.1).max().unwrap_or(time);
         later
     }
 }

@@ -1,4 +1,5 @@
-//! Chooses the writes of each log transaction, so that a group's small write does not wait for other groups' megabytes.
+//! Chooses the writes of each log transaction, so that a group's small write is not delayed by other groups' large
+//! writes.
 //!
 //! A group's writes keep their order. Raft groups are independent, so the order between their appends does not matter.
 //! Nothing is reordered while a replica is being created, replaced or removed.

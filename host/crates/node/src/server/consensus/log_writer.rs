@@ -137,7 +137,7 @@ fn run<S: Store>(
         alarm.raise(error.to_string());
     };
     let (mut batches, mut batch) = (Batches::default(), Vec::new());
-    let (mut room, mut tended) = (store.room(), Instant::now());
+    let (mut room, mut last_reclaim) = (store.room(), Instant::now());
     loop {
         let (max_writes, timeout) = match batches.pending.len() {
             0 => (MAX_BATCH, SPACE_CHECK_INTERVAL),
@@ -154,13 +154,13 @@ fn run<S: Store>(
                 return fail(error);
             }
             metrics.timeline.stored(&batch);
-            let kept = &metrics.store;
-            kept.append.observe(began.elapsed().as_secs_f64());
-            kept.commits.inc();
-            kept.writes.inc_by(batch.len() as u64);
+            let store_metrics = &metrics.store;
+            store_metrics.append.observe(began.elapsed().as_secs_f64());
+            store_metrics.commits.inc();
+            store_metrics.writes.inc_by(batch.len() as u64);
             let bytes: usize = batch.iter().map(Write::bytes).sum();
             backlog.bytes.fetch_sub(bytes, Ordering::Relaxed);
-            kept.waiting.dec_by(bytes as i64);
+            store_metrics.waiting.dec_by(bytes as i64);
             metrics.raft.log_thread().since(began);
             inbox.push_and_run(batch.drain(..).filter_map(|write| {
                 write.id.map(|id| Event::Persisted {
@@ -171,11 +171,11 @@ fn run<S: Store>(
         }
         // Try to reclaim space from the log before reporting a shortage.
         let before = std::mem::replace(&mut room, store.room());
-        if room > before || tended.elapsed() >= SPACE_CHECK_INTERVAL {
+        if room > before || last_reclaim.elapsed() >= SPACE_CHECK_INTERVAL {
             if let Err(error) = store.tend() {
                 return fail(error);
             }
-            (room, tended) = (store.room(), Instant::now());
+            (room, last_reclaim) = (store.room(), Instant::now());
         }
         report_disk_space(room, inbox, eligibility, metrics);
         backlog.set_write_start(None);
@@ -191,13 +191,13 @@ fn report_disk_space(
     eligibility: &LeaderEligibility,
     metrics: &Metrics,
 ) {
-    let found = match room {
+    let problem = match room {
         Level::Ample | Level::Tight => None,
         Level::Low => Some("the free space on its disk is below storage.low_water_bytes"),
         Level::Exhausted => Some("its disk is full, so its replicas are falling behind"),
     };
-    metrics.store.low.set(i64::from(found.is_some()));
+    metrics.store.low.set(i64::from(problem.is_some()));
     inbox.set_accepts_commands(room < Level::Exhausted);
-    let remedy = |found| format!("{found}; free disk space, take a snapshot or remove an fsm");
-    eligibility.set(Unfit::Disk, found.map(remedy));
+    let remedy = |problem| format!("{problem}; free disk space, take a snapshot or remove an fsm");
+    eligibility.set(Unfit::Disk, problem.map(remedy));
 }

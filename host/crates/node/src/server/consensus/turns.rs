@@ -1,8 +1,8 @@
 //! Runs the node's turns, and chooses the thread for each.
 //!
-//! Waking a thread costs more than a short turn. A thread that submits an event and finds the node idle therefore
-//! *carries* the turn: it runs the turn inline. The consensus thread runs the turns that involve timers, log reads,
-//! many events, or an event for all groups. Items are dequeued only under the node's lock, which preserves their order.
+//! Waking a thread costs more than a short turn. A thread that submits an event and finds the node idle therefore runs
+//! the turn inline. The consensus thread runs the turns that involve timers, log reads, many events, or an event for
+//! all groups. Items are dequeued only under the node's lock, which preserves their order.
 //!
 //! A *turn* is one step of the consensus state machine: it consumes the queued events, and produces log writes,
 //! messages and other actions for this crate to perform.
@@ -138,7 +138,7 @@ impl Running {
 
     fn turn(&mut self, inbox: &Inbox, turn_thread: TurnThread) {
         let (began, polled) = (Instant::now(), &mut self.polled);
-        let mut looks = Vec::new();
+        let mut inspections = Vec::new();
         for item in self.items.drain(..) {
             match item {
                 Item::Event(event) => self.events.push(event),
@@ -146,7 +146,7 @@ impl Running {
                     inbox.received.remove(bytes);
                     self.events.push(Event::Received(envelopes));
                 }
-                Item::Inspect(look) => looks.push(look),
+                Item::Inspect(inspect) => inspections.push(inspect),
             }
         }
         if let Some(trace) = &mut polled.trace {
@@ -162,8 +162,8 @@ impl Running {
         }
         (polled.dispatch)(&mut self.out);
         // Inspect after the turn, so that the closures see the effect of events queued without a wakeup.
-        for look in looks {
-            look(&polled.node);
+        for inspect in inspections {
+            inspect(&polled.node);
         }
         polled.metrics.raft.consensus_thread().since(began);
     }

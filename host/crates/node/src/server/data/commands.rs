@@ -87,7 +87,8 @@ impl Commands {
         let mut metered = self
             .meter
             .begin(group, sent, std::slice::from_ref(&command.body));
-        // Without the feature no method could say "not yet", and the leader may not know the request.
+        // A tentative command may return "not yet" to be retried after an event. That requires the feature `methods`;
+        // without it, send an ordinary command, which an older leader also understands.
         let applied =
             if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
                 let here = |request| self.try_here(request, deadline);
@@ -237,8 +238,8 @@ impl Commands {
         })
     }
 
-    /// Converts a command's failure to an API error. If the command ran out of memory, a fork measures how much it
-    /// needs, because recommending the maximum would waste node memory and tenant quota.
+    /// Converts a command's failure to an API error. If the command ran out of memory, a copy of the instance measures
+    /// how much it needs, because recommending the maximum would waste node memory and tenant quota.
     async fn explain(
         &self,
         (fsm, group): (&str, GroupId),
@@ -246,12 +247,12 @@ impl Commands {
         command: Message,
         deadline: Instant,
     ) -> ApiError {
-        let hit = failure
+        let exceeded_limit = failure
             .limit()
             .filter(|limit| limit.name == "memory_bytes")
             .cloned();
         let error = failure.of(fsm, &self.cluster.hints);
-        let Some(hit) = hit else {
+        let Some(exceeded_limit) = exceeded_limit else {
             return error;
         };
         match self
@@ -260,7 +261,11 @@ impl Commands {
             .await
         {
             Some(needed) => {
-                let needs = [("memory_bytes", needed.max(hit.value), hit.value)];
+                let needs = [(
+                    "memory_bytes",
+                    needed.max(exceeded_limit.value),
+                    exceeded_limit.value,
+                )];
                 error.with_hint(self.cluster.hints.for_needs(fsm, needs))
             }
             None => error,
@@ -280,8 +285,9 @@ impl Commands {
         request::Try(apply): request::Try,
         deadline: Instant,
     ) -> Result<Applied, Failure> {
-        // The deadline includes the client's wait. A deposed leader with a stalled disk or network would not learn the
-        // outcome by then. With a key, the next leader can report it.
+        // The deadline can be far away, because it includes the time that the client will wait for events, and a
+        // deposed leader may never learn the outcome. Give up on losing leadership if the command has an idempotency
+        // key, because a retry at the next leader is then safe.
         let (group, has_key) = (apply.group, apply.key.is_some());
         let deposed = async {
             sleep(LEADERSHIP_POLL_INTERVAL).await;
@@ -312,7 +318,7 @@ impl Commands {
             caller,
             body,
         } = apply;
-        let caller = self.if_readable(group, caller, deadline).await?;
+        let caller = self.caller_if_supported(group, caller, deadline).await?;
         let proposal = kind(Command { body, key, caller });
         self.propose(group, proposal, deadline).await
     }
@@ -324,7 +330,9 @@ impl Commands {
     ) -> Result<RunOutcomes, Failure> {
         let group = run.group;
         self.replicas.check_leads(group)?;
-        let caller = self.if_readable(group, run.caller, deadline).await?;
+        let caller = self
+            .caller_if_supported(group, run.caller, deadline)
+            .await?;
         if !self.has_sessions(group) {
             return Err(FailureKind::NotHosted.into());
         }
@@ -343,7 +351,7 @@ impl Commands {
 
     /// Returns `caller`, unless some replica might be unable to decode it. Consensus omits the caller for plugins that
     /// do not use it, because only consensus knows which plugin will apply the entry.
-    async fn if_readable(
+    async fn caller_if_supported(
         &self,
         group: GroupId,
         caller: Option<String>,
@@ -409,12 +417,12 @@ impl Commands {
         self.replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
-        let tell = |waiter| {
+        let send_task = |waiter| {
             self.fsms
                 .send(group, Task::Recall { waiter, key })
                 .is_none()
         };
-        let index: Index = self.inbox.wait_for(deadline, tell).await?;
+        let index: Index = self.inbox.wait_for(deadline, send_task).await?;
         Ok(Some(index).filter(|index| *index > 0))
     }
 
@@ -448,10 +456,10 @@ fn hash_key(key: &str) -> [u8; 16] {
 /// Embeds a checksum in the low bits of a session id. Otherwise a mistyped id, or another principal's, would start a
 /// new session and apply every command again. Forging the checksum affects only the forger.
 fn with_checksum(caller: &Caller, mut session: SessionId) -> SessionId {
-    let last_bits = u128::from(u32::MAX);
-    session.nonce &= !last_bits;
+    let checksum_mask = u128::from(u32::MAX);
+    session.nonce &= !checksum_mask;
     session.nonce |=
-        u128::from_le_bytes(hash_key(&caller.own_key(session.to_string()))) & last_bits;
+        u128::from_le_bytes(hash_key(&caller.own_key(session.to_string()))) & checksum_mask;
     session
 }
 

@@ -24,7 +24,7 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind, request};
 
 /// The maximum number of event requests in flight to leaders. Further readers queue.
-const MAX_REMOTE: usize = 128;
+const MAX_REMOTE_REQUESTS: usize = 128;
 
 /// How long a request for events waits at a leader.
 const REMOTE_WAIT: Duration = Duration::from_millis(250);
@@ -48,7 +48,8 @@ pub(crate) struct EventPoll<'a> {
     pub(crate) group: GroupId,
     pub(crate) start: Start,
     pub(crate) topics: &'a [String],
-    /// An empty page is returned once its `stirred` index exceeds this value.
+    /// An empty page is returned once its `stirred` index exceeds this value. That index is the last entry after which
+    /// a waiting command may succeed even without an event.
     pub(crate) stirred: Index,
     /// The time after which an empty page is returned.
     pub(crate) until: Instant,
@@ -62,7 +63,7 @@ impl Feeds {
             router: Arc::clone(&parts.router),
             fsms: Arc::clone(&parts.fsms),
             liveness: LivenessProbes::new(parts),
-            remote: Semaphore::new(MAX_REMOTE),
+            remote: Semaphore::new(MAX_REMOTE_REQUESTS),
             closed: watch::Sender::new(false),
         })
     }
@@ -89,42 +90,42 @@ impl Feeds {
             Start::Now => Start::Index(self.router.confirm(group, false, deadline).await?),
             start => start,
         };
-        let reading = EventPoll {
+        let poll = EventPoll {
             group,
             start,
             topics: &wanted.topics,
             stirred: Index::MAX,
             until: wanted.until,
         };
-        self.read(reading, deadline).await
+        self.read(poll, deadline).await
     }
 
     /// Reads the next page. An empty page asserts that no events occurred, so it requires a known leader.
     pub(crate) async fn read(
         &self,
-        mut reading: EventPoll<'_>,
+        mut poll: EventPoll<'_>,
         deadline: Instant,
     ) -> Result<Page, Failure> {
         // An index below the base belongs to an earlier fsm of this name, or to the fsm that this one was restored
         // from.
-        let base = || self.cluster.directory().base_of(reading.group);
-        if matches!(reading.start, Start::Index(index) if index > 0 && index < base()) {
+        let base = || self.cluster.directory().base_of(poll.group);
+        if matches!(poll.start, Start::Index(index) if index > 0 && index < base()) {
             return Err(FailureKind::Reset.into());
         }
         let mut closed = self.closed.subscribe();
         let read = async {
             loop {
-                let page = match self.read_here(reading, deadline).await {
+                let page = match self.read_here(poll, deadline).await {
                     Ok(Some(page)) => page,
-                    Err(failure) if !self.replicas.is_due_to_move(reading.group, &failure) => {
+                    Err(failure) if !self.replicas.is_due_to_move(poll.group, &failure) => {
                         return Err(failure);
                     }
-                    _ => Box::pin(self.forward_to_leader(reading, deadline)).await?,
+                    _ => Box::pin(self.forward_to_leader(poll, deadline)).await?,
                 };
-                if reading.is_served_by(&page) {
+                if poll.is_served_by(&page) {
                     return Ok(page);
                 }
-                reading.start = Start::After(page.next);
+                poll.start = Start::After(page.next);
             }
         };
         tokio::select! {
@@ -143,33 +144,33 @@ impl Feeds {
         self.replicas.check_leads(request.group)?;
         self.replicas.check_filled(request.group)?;
         let wait = Duration::from_millis(request.wait_ms.into()).min(REMOTE_WAIT);
-        let reading = EventPoll {
+        let poll = EventPoll {
             group: request.group,
             start: request.start,
             topics: &request.topics,
             stirred: request.stirred,
             until: Instant::now() + wait,
         };
-        let page = self.read_here(reading, deadline).await?;
+        let page = self.read_here(poll, deadline).await?;
         page.ok_or(FailureKind::NotHosted.into())
     }
 
     async fn forward_to_leader(
         &self,
-        reading: EventPoll<'_>,
+        poll: EventPoll<'_>,
         deadline: Instant,
     ) -> Result<Page, Failure> {
         if !self.router.uses(Feature::Methods, deadline).await? {
             return Err(FailureKind::NoMethods.into());
         }
-        let turn = timeout_at(deadline, self.remote.acquire()).await;
-        let _turn = turn.map_err(|_| FailureKind::Busy)?;
-        let wait = reading.until.saturating_duration_since(Instant::now());
+        let permit = timeout_at(deadline, self.remote.acquire()).await;
+        let _permit = permit.map_err(|_| FailureKind::Busy)?;
+        let wait = poll.until.saturating_duration_since(Instant::now());
         let request = request::Events {
-            group: reading.group,
-            start: reading.start,
-            topics: reading.topics.to_vec(),
-            stirred: reading.stirred,
+            group: poll.group,
+            start: poll.start,
+            topics: poll.topics.to_vec(),
+            stirred: poll.stirred,
             wait_ms: wait.min(REMOTE_WAIT).as_millis() as u32,
         };
         let here = |request| self.read_at_leader(request, deadline);
@@ -179,10 +180,10 @@ impl Feeds {
     /// Reads the next page from the local replica. Returns `None` unless the replica is settled and running.
     async fn read_here(
         &self,
-        mut reading: EventPoll<'_>,
+        mut poll: EventPoll<'_>,
         deadline: Instant,
     ) -> Result<Option<Page>, Failure> {
-        let group = reading.group;
+        let group = poll.group;
         let Some((mut status, feed)) = self.cluster.workers.watch(group).zip(self.fsms.feed(group))
         else {
             return Ok(None);
@@ -194,18 +195,18 @@ impl Feeds {
                 return Ok(None);
             }
             self.liveness.check(&seen)?;
-            let until = match feed.read(reading.start, reading.topics) {
-                Ok(page) if reading.is_served_by(&page) => {
+            let until = match feed.read(poll.start, poll.topics) {
+                Ok(page) if poll.is_served_by(&page) => {
                     self.check_quorum_contact(group, &page, deadline).await?;
                     return Ok(Some(page));
                 }
                 Ok(page) => {
-                    reading.start = Start::After(page.next);
+                    poll.start = Start::After(page.next);
                     if page.has_more {
                         tokio::task::yield_now().await;
                         continue;
                     }
-                    reading.until
+                    poll.until
                 }
                 Err(FeedError::Asleep) if Instant::now() < deadline => {
                     let _ignored = self.fsms.send(group, Task::Wake);
@@ -216,7 +217,7 @@ impl Feeds {
                     is_current = true;
                     continue;
                 }
-                Err(unread) => return Err(failure_kind(unread, &seen).into()),
+                Err(error) => return Err(failure_kind(error, &seen).into()),
             };
             if let Ok(Err(_)) =
                 timeout_at(until.min(Instant::now() + PROBE_INTERVAL), status.changed()).await
@@ -242,11 +243,11 @@ impl Feeds {
             return Ok(());
         }
         let deadline = deadline.min(Instant::now() + LEADER_SILENCE_TIMEOUT);
-        let look = || match self.cluster.leaders.get(group) {
+        let has_leader = || match self.cluster.leaders.get(group) {
             Some(_) => Some(true),
             None => self.replicas.is_elsewhere(group).then_some(false),
         };
-        match self.cluster.changes.wait_for(deadline, look).await {
+        match self.cluster.changes.wait_for(deadline, has_leader).await {
             Some(true) => Ok(()),
             _ => Err(FailureKind::NoLeader.into()),
         }
@@ -259,8 +260,8 @@ impl EventPoll<'_> {
     }
 }
 
-fn failure_kind(unread: FeedError, status: &WorkerStatus) -> FailureKind {
-    match unread {
+fn failure_kind(error: FeedError, status: &WorkerStatus) -> FailureKind {
+    match error {
         // An entry that the leader does not have belongs to a different history.
         FeedError::Reset | FeedError::Behind(_) => FailureKind::Reset,
         FeedError::Compacted => FailureKind::Compacted,

@@ -74,7 +74,7 @@ impl Meter {
         parts: &Components,
         methods: &Arc<Methods>,
     ) -> (Arc<Self>, mpsc::Receiver<SlowRequest>) {
-        let (slow, noticed) = mpsc::channel(MAX_UNRECORDED);
+        let (slow, receiver) = mpsc::channel(MAX_UNRECORDED);
         let meter = Self {
             cluster: Arc::clone(&parts.cluster),
             methods: Arc::clone(methods),
@@ -82,7 +82,7 @@ impl Meter {
             metrics: Arc::clone(&parts.metrics),
             slow,
         };
-        (Arc::new(meter), noticed)
+        (Arc::new(meter), receiver)
     }
 
     pub(super) fn begin<'a>(
@@ -111,7 +111,7 @@ impl RequestTimer<'_> {
     /// outcome are counted together.
     pub(super) fn end(&mut self, endings: impl IntoIterator<Item = CallOutcome>) {
         let (meter, group, took) = (self.meter, self.group, self.began.elapsed());
-        let (kind, slow_for) = match self.sent {
+        let (kind, slow_principal) = match self.sent {
             RequestKind::CommandsBy(principal) => (
                 CallKind::Command,
                 meter.settings.is_slow(took).then_some(principal),
@@ -119,31 +119,33 @@ impl RequestTimer<'_> {
             RequestKind::Queries => (CallKind::Query, None),
         };
         let schema = meter.methods.last_schema(group);
-        let words = std::mem::take(&mut self.bodies)
+        let method_names = std::mem::take(&mut self.bodies)
             .iter()
             .map(|body| schema.as_ref().map(|_| method_of(body)));
-        let mut calls = words.zip(endings).peekable();
+        let mut calls = method_names.zip(endings).peekable();
         let mut groups = meter.metrics.methods.groups();
         let counted = groups.entry(group).or_default();
-        while let Some(call @ (word, ending)) = calls.next() {
+        while let Some(call @ (method_name, ending)) = calls.next() {
             let mut count = 1;
             while calls.next_if_eq(&call).is_some() {
                 count += 1;
             }
             // Use only method names from the schema as labels. Anything else is client data.
-            let method = word.and_then(|name| Some(&schema.as_ref()?.method(name)?.name));
+            let method = method_name.and_then(|name| Some(&schema.as_ref()?.method(name)?.name));
             counted
                 .of(method.map_or("", String::as_str), kind)
                 .count(count, ending.problem, took);
-            let Some(principal) = slow_for else { continue };
+            let Some(principal) = slow_principal else {
+                continue;
+            };
             meter.metrics.methods.slow.inc_by(count);
-            if let Ok(place) = meter.slow.try_reserve() {
+            if let Ok(permit) = meter.slow.try_reserve() {
                 let (method, principal, time) = (
                     method.cloned(),
                     principal.to_owned(),
                     meter.cluster.time.now(),
                 );
-                place.send(SlowRequest {
+                permit.send(SlowRequest {
                     group,
                     method,
                     principal,

@@ -24,7 +24,8 @@ use crate::server::time::NANOS_PER_MILLI;
 /// The maximum number of cached schemas of remote fsms. A full cache is cleared.
 const MAX_CACHED_SCHEMAS: usize = 512;
 
-/// How long a fetched schema is used. The directory does not show an upgrade that was undone meanwhile.
+/// How long a fetched schema is used. Comparing plugins is not enough, because the schema may have been fetched between
+/// an upgrade and its rollback.
 const SCHEMA_CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// A cached schema, fetched from a leader.
@@ -102,8 +103,8 @@ impl Methods {
     fn cached_schema(&self, group: GroupId, plugin: Digest) -> Option<Arc<Schema>> {
         let all = self.fetched();
         let fetched = all.get(&group)?;
-        let holds = fetched.plugin == Some(plugin) && fetched.at.elapsed() < SCHEMA_CACHE_TTL;
-        holds.then(|| Arc::clone(&fetched.schema))
+        let is_valid = fetched.plugin == Some(plugin) && fetched.at.elapsed() < SCHEMA_CACHE_TTL;
+        is_valid.then(|| Arc::clone(&fetched.schema))
     }
 
     fn fetched(&self) -> MutexGuard<'_, BTreeMap<GroupId, CachedSchema>> {

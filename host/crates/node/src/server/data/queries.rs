@@ -39,12 +39,12 @@ const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout for forwarding a stale query to the leader when no local replica can answer. If there is no leader, the
 /// client needs its remaining time to find a replica.
-const STAND_IN_TIMEOUT: Duration = Duration::from_secs(2);
+const STALE_FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The results of the leading queries of a batch.
 #[derive(Debug)]
 struct BatchResults {
-    each: Vec<QueryResult>,
+    results: Vec<QueryResult>,
     consistency: Consistency,
     term: Option<u64>,
     /// The node whose state has answered.
@@ -99,7 +99,7 @@ impl Queries {
         let batch = ([query.body].into(), query.caller);
         let mut answered = self.answer(fsm, batch, options, deadline).await?;
         let found = answered
-            .each
+            .results
             .pop()
             .unwrap_or_else(|| Err(FailureKind::Nonsense.into()));
         let (index, reply) = found.map_err(|failure| failure.of(fsm, &self.cluster.hints))?;
@@ -128,7 +128,7 @@ impl Queries {
             term: answered.term,
             staleness: answered.staleness,
             withheld: false,
-            each: answers(caller, (fsm, &self.cluster.hints), answered.each)?,
+            each: answers(caller, (fsm, &self.cluster.hints), answered.results)?,
         })
     }
 
@@ -159,11 +159,11 @@ impl Queries {
         let answered = self.answer_in(group, batch, options, deadline).await;
         let mut answered = answered.inspect_err(|failure| metered.fail(failure))?;
         let failures = answered
-            .each
+            .results
             .iter_mut()
             .filter_map(|result| result.as_mut().err());
         failures.for_each(classify_refusal);
-        let failures = answered.each.iter().map(|result| result.as_ref().err());
+        let failures = answered.results.iter().map(|result| result.as_ref().err());
         metered.end(failures.map(|failure| failure.map(CallOutcome::from).unwrap_or_default()));
         Ok(answered)
     }
@@ -176,15 +176,16 @@ impl Queries {
         deadline: Instant,
     ) -> Result<BatchResults, Failure> {
         match self.answer_here(group, &batch, options, deadline).await {
-            // The router retries until a restore has ended, as it does for commands.
-            Ok(Some(answered)) if answered.each.iter().any(is_frozen) => {}
+            // The fsm is frozen for a restore. Forward the query, because the router retries until the restore has
+            // ended, as it does for commands.
+            Ok(Some(answered)) if answered.results.iter().any(is_frozen) => {}
             Ok(Some(answered)) => return Ok(answered),
             Err(failure) if !self.replicas.is_due_to_move(group, &failure) => return Err(failure),
             _ => {}
         }
         let deadline = match options.consistency {
             Consistency::Stale if !self.replicas.is_settled(group) => {
-                deadline.min(Instant::now() + STAND_IN_TIMEOUT)
+                deadline.min(Instant::now() + STALE_FORWARD_TIMEOUT)
             }
             _ => deadline,
         };
@@ -199,17 +200,17 @@ impl Queries {
         options: QueryOptions,
         deadline: Instant,
     ) -> Result<Option<BatchResults>, Failure> {
-        let Some(point) = self.point_here(group, options, deadline).await? else {
+        let Some(point) = self.local_read_point(group, options, deadline).await? else {
             return Ok(None);
         };
-        let each = self.run(group, batch.clone(), point, deadline).await?;
-        let oldest = each.iter().flatten().map(|(index, _)| *index).min();
+        let results = self.run(group, batch.clone(), point, deadline).await?;
+        let oldest = results.iter().flatten().map(|(index, _)| *index).min();
         let staleness = match options.consistency {
             Consistency::Stale => self.cluster.freshness.age(group, oldest.unwrap_or(0)),
             _ => Some(Duration::ZERO),
         };
         Ok(Some(BatchResults {
-            each,
+            results,
             consistency: options.consistency,
             term: self.cluster.leaders.term(group),
             node: self.node,
@@ -238,7 +239,7 @@ impl Queries {
             }
         };
         BatchResults {
-            each: join_all((0..queries.len().min(MAX_CONCURRENT_FORWARDS)).map(ask)).await,
+            results: join_all((0..queries.len().min(MAX_CONCURRENT_FORWARDS)).map(ask)).await,
             consistency: Consistency::Leader,
             term: self.cluster.leaders.term(group),
             node: self.router.last_leader(group).unwrap_or(self.node),
@@ -247,7 +248,7 @@ impl Queries {
     }
 
     /// Returns the index that the local replica must apply before answering, or `None` if the leader must answer.
-    async fn point_here(
+    async fn local_read_point(
         &self,
         group: GroupId,
         options: QueryOptions,
@@ -267,8 +268,8 @@ impl Queries {
             Consistency::Leader => return Ok(None),
             _ if !self.replicas.keeps_up(group) => return Ok(None),
             _ => {
-                let soon = halfway(deadline).min(Instant::now() + FOLLOWER_TIMEOUT);
-                match confirm(soon).await {
+                let follower_deadline = halfway(deadline).min(Instant::now() + FOLLOWER_TIMEOUT);
+                match confirm(follower_deadline).await {
                     Ok(point) => point,
                     Err(_) => return Ok(None),
                 }
@@ -364,7 +365,7 @@ impl Queries {
             .await?;
         self.replicas.check_filled(group)?;
         self.wake(group, deadline).await;
-        let mut each = self.fsms.query(group, batch, min_index, deadline).await?;
+        let mut results = self.fsms.query(group, batch, min_index, deadline).await?;
         // If the replica was removed meanwhile, "not yet" cannot be distinguished from a refusal.
         let status = self
             .cluster
@@ -372,10 +373,12 @@ impl Queries {
             .get(group)
             .ok_or(FailureKind::NotHosted)?;
         if status.schema.is_none() {
-            let failures = each.iter_mut().filter_map(|result| result.as_mut().err());
+            let failures = results
+                .iter_mut()
+                .filter_map(|result| result.as_mut().err());
             failures.for_each(|failure| failure.index = None);
         }
-        Ok(each)
+        Ok(results)
     }
 
     /// Wakes a sleeping fsm, so that its reader does not load a separate copy of the image.
@@ -424,9 +427,9 @@ fn answers(
     (fsm, hints): (&str, &Hints),
     all: Vec<QueryResult>,
 ) -> Result<Vec<Answer>, Failure> {
-    let mut each = Vec::with_capacity(all.len());
+    let mut results = Vec::with_capacity(all.len());
     for found in all {
-        each.push(match found {
+        results.push(match found {
             Ok((index, reply)) => Answer::Ok(index, reply),
             Err(Failure {
                 why: FailureKind::Refused { reply },
@@ -442,9 +445,9 @@ fn answers(
             {
                 Answer::Failed(caller.may_see(fsm, failure.of(fsm, hints)).into_problem())
             }
-            Err(failure) if each.is_empty() => return Err(failure),
+            Err(failure) if results.is_empty() => return Err(failure),
             Err(_) => break,
         });
     }
-    Ok(each)
+    Ok(results)
 }

@@ -1,5 +1,5 @@
-//! Wakes commands that wait for events. One task per fsm reads the events, and the driver's `WaitQueue` decides when to
-//! retry each command.
+//! Wakes commands that have returned "not yet" and must be retried after an event on some topic. One task per fsm reads
+//! the events, and the driver's `WaitQueue` decides when to retry each command.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,7 +41,7 @@ pub(crate) struct Waits {
 #[derive(Debug, Default)]
 struct Waiters {
     /// Decides when to wake each waiter.
-    room: WaitQueue,
+    queue: WaitQueue,
     senders: BTreeMap<WaiterId, oneshot::Sender<Result<(), Failure>>>,
     /// Tells the task that a waiter was added.
     arrived: Arc<Notify>,
@@ -57,7 +57,7 @@ struct WaiterGuard<'a> {
 impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         if let Some(waiters) = self.waits.by_group().get_mut(&self.group) {
-            waiters.room.remove(self.id);
+            waiters.queue.remove(self.id);
             waiters.senders.remove(&self.id);
         }
     }
@@ -125,7 +125,7 @@ impl Waits {
             waiters
         });
         let (sender, receiver) = oneshot::channel();
-        waiters.room.add(id, topic, since);
+        waiters.queue.add(id, topic, since);
         waiters.senders.insert(id, sender);
         waiters.arrived.notify_one();
         receiver
@@ -144,8 +144,8 @@ impl Waits {
                 return;
             };
             match (read, page) {
-                (Some(read), Ok(Some(page))) => waiters.room.take(now, read, &page),
-                (Some(read), Err(failure)) if is_gap(&failure) => waiters.room.take_gap(now, read),
+                (Some(read), Ok(Some(page))) => waiters.queue.take(now, read, &page),
+                (Some(read), Err(failure)) if is_gap(&failure) => waiters.queue.take_gap(now, read),
                 (_, Ok(_)) => {}
                 (_, Err(failure)) => {
                     for sender in std::mem::take(&mut waiters.senders).into_values() {
@@ -165,8 +165,8 @@ impl Waits {
         let mut by_group = self.by_group();
         let waiters = by_group
             .get_mut(&group)
-            .filter(|waiters| !waiters.room.is_empty());
-        let read = waiters.map(|waiters| waiters.room.next_read());
+            .filter(|waiters| !waiters.queue.is_empty());
+        let read = waiters.map(|waiters| waiters.queue.next_read());
         if read.is_none() {
             by_group.remove(&group);
         }
@@ -223,10 +223,10 @@ impl Waits {
 impl Waiters {
     /// Wakes the waiters that are due, and returns the next wakeup time.
     fn wake_due(&mut self, now: coracle_proto::Instant) -> Option<coracle_proto::Instant> {
-        for id in self.room.poll(now) {
+        for id in self.queue.poll(now) {
             let _ignored = self.senders.remove(&id).map(|sender| sender.send(Ok(())));
         }
-        self.room.deadline()
+        self.queue.deadline()
     }
 }
 

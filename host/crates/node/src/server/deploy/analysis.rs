@@ -34,7 +34,10 @@ impl<'a> UpgradeAnalysis<'a> {
         let timers =
             timers.map(|method| format!("the pending timers of `{}` are dropped", method.name));
         let mut way = WayBack::new(Way::Code, None);
-        way.closes_when = writes.chain(values).chain(self.awaited_answers()).collect();
+        way.closes_when = writes
+            .chain(values)
+            .chain(self.missing_callback_reasons())
+            .collect();
         way.losses = tables.losses.into_iter().chain(timers).collect();
         way
     }
@@ -43,7 +46,7 @@ impl<'a> UpgradeAnalysis<'a> {
     /// rows.
     pub(super) fn replay(self, is_linked: bool) -> WayBack {
         let mut way = WayBack::new(Way::Replay, None);
-        way.closes_when.extend(self.awaited_answers());
+        way.closes_when.extend(self.missing_callback_reasons());
         if is_linked || !way.closes_when.is_empty() {
             way.closes_when.push(
                 "the new plugin sends or answers a message differently from the old plugin"
@@ -112,7 +115,7 @@ impl<'a> UpgradeAnalysis<'a> {
         self.old.is_some_and(|schema| schema.tables.is_some())
     }
 
-    fn awaited_answers(self) -> impl Iterator<Item = String> {
+    fn missing_callback_reasons(self) -> impl Iterator<Item = String> {
         self.new_timers()
             .filter(|method| may_be_callback(method))
             .map(|method| {
@@ -129,6 +132,7 @@ impl<'a> UpgradeAnalysis<'a> {
         methods.filter(move |method| {
             method.kind == MethodKind::Timer
                 && ![ON_START, ON_MEMBERS, FILL_INDEXES].contains(&method.name.as_str())
+                // `takes_answers` checks whether the old plugin has a timer method of this name.
                 && !takes_answers(self.old, method.name.as_bytes())
         })
     }

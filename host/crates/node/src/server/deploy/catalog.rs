@@ -78,7 +78,7 @@ impl Catalog {
             room.map_err(|full| Failure::from(FailureKind::Directory(full)))?;
         }
         self.artifacts.check_capacity(&id, size)?;
-        let _held = self.artifacts.uses.hold(Attachment::Plugin(id)).await;
+        let _plugin_guard = self.artifacts.uses.hold(Attachment::Plugin(id)).await;
         let tenant = caller.access.scope.tenant();
         // Plugins uploaded with a cluster-wide token are available to all tenants.
         let owner = tenant.or(Some(""));
@@ -143,9 +143,9 @@ impl Catalog {
         deadline: Instant,
     ) -> Result<PluginInfo, ApiError> {
         let plugin = Digest(digest.0);
-        let bad = |e: SignatureError| ApiError::new(Code::BadRequest, e.to_string());
-        let signature: Signature = signature.signature.parse().map_err(bad)?;
-        signature.verify(&plugin).map_err(bad)?;
+        let bad_request = |e: SignatureError| ApiError::new(Code::BadRequest, e.to_string());
+        let signature: Signature = signature.signature.parse().map_err(bad_request)?;
+        signature.verify(&plugin).map_err(bad_request)?;
         self.record_signer(caller, digest, signature.signer, deadline)
             .await
     }
@@ -165,8 +165,11 @@ impl Catalog {
         let command = DirectoryCommand::SignPlugin { plugin, signer };
         self.tokenless.founded(deadline).await?;
         self.router.record(command, deadline).await?;
-        let forgotten = |error: ApiError| error.with_outcome(Outcome::Unknown);
-        self.known_plugin(&caller, &plugin).map_err(forgotten)
+        // The signature is already recorded. If the plugin has been deleted meanwhile, the error must not claim that
+        // nothing happened.
+        let mark_outcome_unknown = |error: ApiError| error.with_outcome(Outcome::Unknown);
+        self.known_plugin(&caller, &plugin)
+            .map_err(mark_outcome_unknown)
     }
 
     pub(crate) async fn list(
@@ -199,7 +202,7 @@ impl Catalog {
             let hint = "use a token with the role `deploy` on the whole cluster";
             return Err(ApiError::new(Code::Forbidden, text).with_hint(hint));
         }
-        let _held = self.artifacts.uses.hold(Attachment::Plugin(id)).await;
+        let _plugin_guard = self.artifacts.uses.hold(Attachment::Plugin(id)).await;
         Ok(self.artifacts.plugin_file(id).await?)
     }
 
@@ -234,10 +237,10 @@ impl Catalog {
 
     async fn staging_everywhere(self: &Arc<Self>, plugin: Digest) -> Staging {
         let deadline = Instant::now() + STAGING_TIMEOUT;
-        let mut asked = JoinSet::new();
+        let mut requests = JoinSet::new();
         for node in self.cluster.nodes.fsm_hosts() {
             let this = Arc::clone(self);
-            asked.spawn(async move {
+            requests.spawn(async move {
                 let staged = match node == this.node {
                     true => Ok(this.staged_here(&plugin)),
                     false => {
@@ -255,7 +258,7 @@ impl Catalog {
                 }
             });
         }
-        let mut nodes: Vec<_> = asked.join_all().await;
+        let mut nodes: Vec<_> = requests.join_all().await;
         nodes.sort_by_key(|entry| entry.node);
         Staging { nodes }
     }
@@ -280,7 +283,7 @@ impl Catalog {
             .map_or(0, |plugin| plugin.bytes);
         self.artifacts.check_capacity(&plugin, bytes)?;
         // The requester waits for all nodes, so fail if this node's disk stalls.
-        let stalls = async {
+        let wait_for_stall = async {
             while !self.cluster.lag.is_stalled() {
                 tokio::time::sleep(STALL_POLL_INTERVAL).await;
             }
@@ -289,7 +292,7 @@ impl Catalog {
         let sources = [from];
         tokio::select! {
             staged = self.artifacts.stage_here(plugin, &sources) => staged.map(drop),
-            failure = stalls => Err(failure),
+            failure = wait_for_stall => Err(failure),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Checkpoints {
         deadline: Instant,
     ) -> Result<Checked<Snapshotted>, ApiError> {
         let group = self.router.group_of(&name, deadline).await?;
-        let foreseen = match wanted.export && !force {
+        let export_precheck = match wanted.export && !force {
             true => Some(
                 self.verifier
                     .before_export((&name, group), deadline)
@@ -62,10 +62,11 @@ impl Checkpoints {
             ),
             false => None,
         };
-        // The leader of an fsm without images may run an older release, whose checkpoints are all portable.
-        let is_logical = self.cluster.workers.has_gate(group, Gate::Images) == Some(false);
+        // The leader of an fsm without images may run an older release, which does not know the export request. A plain
+        // checkpoint suffices, because all of that fsm's snapshots are portable.
+        let lacks_images = self.cluster.workers.has_gate(group, Gate::Images) == Some(false);
         let router = &self.router;
-        let taken = if wanted.export && !is_logical {
+        let taken = if wanted.export && !lacks_images {
             let here = |_| self.export_here(group, deadline);
             router
                 .change(request::Export { group }, deadline, here)
@@ -81,7 +82,7 @@ impl Checkpoints {
             .reply()
             .index;
         self.wait_saved(group, index, deadline).await;
-        let verification = match foreseen {
+        let verification = match export_precheck {
             Some(precheck) => Some(
                 self.verifier
                     .after_export(&name, (precheck, index), deadline)
@@ -120,17 +121,22 @@ impl Checkpoints {
         entry: Body,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
-        let waits =
+        let is_waiting_for_space =
             |status: Arc<WorkerStatus>| matches!(status.state, WorkerState::WaitingForRoom { .. });
-        let lacks_room = async {
+        let detect_full_disk = async {
             sleep(DISK_SPACE_TIMEOUT).await;
-            while !self.cluster.workers.get(group).is_some_and(waits) {
+            while !self
+                .cluster
+                .workers
+                .get(group)
+                .is_some_and(is_waiting_for_space)
+            {
                 sleep(DISK_SPACE_TIMEOUT).await;
             }
         };
         tokio::select! {
             taken = self.replicas.host_entry(group, entry, deadline) => taken,
-            () = lacks_room => {
+            () = detect_full_disk => {
                 let message = format!(
                     "the disk of {} has no room for the snapshot, which is taken once it has: free some space \
                      there, or remove an fsm",

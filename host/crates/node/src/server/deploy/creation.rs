@@ -99,24 +99,24 @@ impl Creator {
         let plugin = request.fsm.plugin;
         // Hold the file: other uploads may evict the plugin from the directory, and a delayed entry may then register
         // it again.
-        let _held = self.artifacts.uses.hold(Attachment::Plugin(plugin)).await;
+        let _plugin_guard = self.artifacts.uses.hold(Attachment::Plugin(plugin)).await;
         self.artifacts
             .stage_everywhere(plugin, None, deadline)
             .await?;
         let commands = self.commands(&request, deadline).await?;
-        let mut each = join_all(
+        let mut results = join_all(
             commands
                 .iter()
                 .map(|command| self.propose(command, deadline)),
         )
         .await;
         if !request.for_restore {
-            self.starts.settle(&mut each, deadline).await;
+            self.starts.settle(&mut results, deadline).await;
         }
-        match &each[..] {
+        match &results[..] {
             // Return a single failure as the request's error, so that the router can retry it.
             [Err(failure)] => Err(failure.clone()),
-            _ => Ok(Created(each)),
+            _ => Ok(Created(results)),
         }
     }
 
@@ -167,7 +167,7 @@ impl Creator {
         &self,
         wanted: &PlaceFsm,
     ) -> Option<(Placement, Vec<NodeId>)> {
-        let mut voters = self.first_voters();
+        let mut voters = self.initial_voters();
         let Some(named) = &wanted.nodes else {
             return Some((Placement::All, voters));
         };
@@ -232,6 +232,7 @@ impl Creator {
     ) -> Result<Vec<DirectoryCommand>, Failure> {
         let directory = self.cluster.directory();
         let rule = directory.placement.of(tenant_of(&request.fsm.name));
+        // A restore clamps the replica count to the tenant's allowed range instead of failing.
         let asked = request.replicas.map(|count| match request.for_restore {
             true => count.max(*rule.bounds().start()).min(*rule.bounds().end()),
             false => count,
@@ -245,8 +246,8 @@ impl Creator {
         );
         let bases = self.last_indexes(&directory, &names, deadline).await;
         let nodes = match count {
-            Some(count) => self.choose(&names, count).await?,
-            None => vec![self.first_voters(); names.len()],
+            Some(count) => self.choose_nodes(&names, count).await?,
+            None => vec![self.initial_voters(); names.len()],
         };
         let new = BTreeMap::from_iter(names.iter().zip(nodes.into_iter().zip(bases)));
         let command = |name: &String| {
@@ -274,7 +275,7 @@ impl Creator {
     }
 
     /// Chooses the nodes for each fsm. Fails if an fsm would span too few zones to commit.
-    async fn choose(&self, names: &[String], count: u8) -> Result<Vec<Vec<NodeId>>, Failure> {
+    async fn choose_nodes(&self, names: &[String], count: u8) -> Result<Vec<Vec<NodeId>>, Failure> {
         let chosen = self.mover.choose(names, count).await?;
         let zones = self
             .inbox
@@ -318,7 +319,8 @@ impl Creator {
         names: &[String],
         deadline: Instant,
     ) -> Vec<Index> {
-        // Every release with methods can begin a log above 1.
+        // A new fsm's log starts after the returned index, so that indexes do not repeat under one name. Only the
+        // feature `methods` guarantees that all nodes support a log that does not start at 1.
         if names.is_empty() || !directory.uses(Feature::Methods) {
             return vec![0; names.len()];
         }
@@ -364,7 +366,7 @@ impl Creator {
     }
 
     /// Returns the cluster's voters. Learners and witnesses are added once the group has a leader.
-    fn first_voters(&self) -> Vec<NodeId> {
+    fn initial_voters(&self) -> Vec<NodeId> {
         let voters = self.cluster.directory().members.with_role(NodeRole::Voter);
         if voters.is_empty() {
             return self.cluster.nodes.founders().to_vec();
@@ -373,12 +375,12 @@ impl Creator {
     }
 }
 
-pub(super) fn new_fsm(like: &request::CreateFsm, name: &str, nodes: Vec<NodeId>) -> NewFsm {
+pub(super) fn new_fsm(template: &request::CreateFsm, name: &str, nodes: Vec<NodeId>) -> NewFsm {
     NewFsm {
         name: name.to_owned(),
-        plugin: like.plugin,
-        config: like.config.clone().into_iter().collect(),
-        limits: like.limits,
+        plugin: template.plugin,
+        config: template.config.clone().into_iter().collect(),
+        limits: template.limits,
         nodes,
     }
 }

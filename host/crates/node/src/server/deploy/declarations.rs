@@ -36,17 +36,20 @@ fn declarations(schema: &Schema) -> [Declarations; 3] {
         let compared = event.shape.to_string();
         events.insert(event.topic.clone(), Declaration { shown, compared });
     }
-    let whole = |shown: String| Declaration {
+    let from_text = |shown: String| Declaration {
         compared: shown.clone(),
         shown,
     };
     for (name, definition) in outline.types {
         for (field, line) in &definition.fields {
-            types.insert(format!("{name}.{field}"), whole(format!("{name}.{line}")));
+            types.insert(
+                format!("{name}.{field}"),
+                from_text(format!("{name}.{line}")),
+            );
         }
         if definition.fields.is_empty() {
             let line = format!("{name} = {}", definition.notation);
-            types.insert(name, whole(line));
+            types.insert(name, from_text(line));
         }
     }
     [methods, events, types]

@@ -20,7 +20,7 @@ const MAX_TEXT_BYTES: usize = 200;
 pub(super) fn replayed(
     (after, through): (Index, Index),
     found: &Comparison,
-    ends: FinalDifferences,
+    final_differences: FinalDifferences,
 ) -> Replayed {
     let mut shown = Replayed::default();
     (shown.from, shown.through) = (after + 1, through);
@@ -33,7 +33,7 @@ pub(super) fn replayed(
         |result| outcome(Some(result)),
     ));
     shown.pending_timers = Some(list_differences(
-        &ends.timers,
+        &final_differences.timers,
         |difference| (None, preview(&difference.at)),
         timer,
     ));
@@ -59,7 +59,7 @@ pub(super) fn replayed(
     shown.sends =
         Some(list_differences(&found.sends, link, message)).filter(|sends| sends.count > 0);
     shown.deliveries = Some(found.deliveries).filter(|count| *count > 0);
-    match ends.state {
+    match final_differences.state {
         Ok(state) => shown.state = Some(values(&state)),
         Err(reason) => shown.no_state = Some(preview(reason)),
     }
@@ -91,7 +91,7 @@ pub(super) fn losses(replay: &Replayed) -> Vec<String> {
     lines.chain(unknown).collect()
 }
 
-/// Returns why a rollback by replay is impossible even if losses are accepted, if it is.
+/// Returns why a rollback by replay is impossible even if the user accepts its losses, or `None` if it is possible.
 pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
     let sends = replay.sends.iter().filter_map(|found| {
         let first = found.examples.first()?;
@@ -120,6 +120,8 @@ pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {
     Some(format!("{what} would differ: {count}, such as `{first}`"))
 }
 
+/// Converts differences to the API's type. `place` returns an example's log index and name, and `value` formats its old
+/// and new values.
 fn list_differences<Place, Value>(
     found: &DifferenceSummary<Place, Value>,
     place: impl Fn(&ValueDifference<Place, Value>) -> (Option<Index>, String),

@@ -1,4 +1,4 @@
-//! Reports an fsm's history, and the rollback options that the history rules out.
+//! Reports an fsm's history, and which rollback options are known to be unavailable without testing them.
 //!
 //! The *history* lists an fsm's upgrades, restores and rollbacks. There are two rollback options (`Way`): *code* gives
 //! the current state to the old plugin, and *replay* reapplies the commands since the upgrade to the earlier state. An
@@ -116,12 +116,12 @@ impl Histories {
         upgrade: Index,
         deadline: Instant,
     ) -> Vec<u64> {
-        let (own, deadline, mut asked) =
+        let (local_node, deadline, mut requests) =
             (self.cluster.node, short_deadline(deadline), JoinSet::new());
         for node in self.cluster.nodes.fsm_hosts() {
-            if node != own && self.peers.reaches(node) {
+            if node != local_node && self.peers.reaches(node) {
                 let peers = Arc::clone(&self.peers);
-                asked.spawn(async move {
+                requests.spawn(async move {
                     let answer = peers
                         .request(node, request::Keeps { group, upgrade }, deadline)
                         .await;
@@ -129,8 +129,13 @@ impl Histories {
                 });
             }
         }
-        let mut nodes: Vec<_> = asked.join_all().await.into_iter().flatten().collect();
-        nodes.extend(self.artifacts.kept.get(group, upgrade).map(|_| own.0));
+        let mut nodes: Vec<_> = requests.join_all().await.into_iter().flatten().collect();
+        nodes.extend(
+            self.artifacts
+                .kept
+                .get(group, upgrade)
+                .map(|_| local_node.0),
+        );
         nodes.sort_unstable();
         nodes
     }

@@ -44,7 +44,7 @@ use crate::server::settings::Settings;
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the default limits of a new fsm, with the smaller `timer_bytes` that every release supports.
-fn with_few_timers() -> Limits {
+fn limits_with_legacy_timer_bytes() -> Limits {
     Limits {
         timer_bytes: Limits::default().timer_bytes,
         ..new_fsm_limits()
@@ -107,15 +107,16 @@ impl Lifecycle {
         let mut request = self
             .request(std::slice::from_ref(&name), &spec, options, deadline)
             .await?;
-        let former = self.limits_on(Limits::default(), &spec)?;
+        let legacy_limits = self.limits_on(Limits::default(), &spec)?;
         let created = match self.send(request.clone(), deadline).await {
-            // The leader's maximums apply, and those of release 0.2.0 are below the current defaults.
+            // The leader's maximums apply, and those of release 0.2.0 are below the current defaults. If the leader
+            // rejects the request, retry with that release's defaults.
             Err(failure)
-                if request.fsm.limits != former
+                if request.fsm.limits != legacy_limits
                     && failure.code() == Code::BadRequest
                     && failure.outcome() == Outcome::NotApplied =>
             {
-                request.fsm.limits = former;
+                request.fsm.limits = legacy_limits;
                 self.send(request.clone(), deadline).await
             }
             created => created,
@@ -148,14 +149,14 @@ impl Lifecycle {
         let mut options = CreateOptions::default();
         options.replicas = replicas;
         let request = self.request(&names, &spec, options, deadline).await?;
-        let mut each = match self.send(request, deadline).await {
-            Ok(Created(each)) => each.into_iter(),
+        let mut results = match self.send(request, deadline).await {
+            Ok(Created(results)) => results.into_iter(),
             Err(failure) if names.len() == 1 => vec![Err(failure)].into_iter(),
             Err(failure) => return Err(failure.into()),
         };
         let mut all = FsmsCreated::default();
         for name in names {
-            match each
+            match results
                 .next()
                 .unwrap_or_else(|| Err(FailureKind::Nonsense.into()))
             {
@@ -177,10 +178,10 @@ impl Lifecycle {
         options: CreateOptions,
         deadline: Instant,
     ) -> Result<request::CreateFsms, ApiError> {
-        let nameless = || ApiError::new(Code::BadRequest, "specify at least one fsm");
-        let (name, more) = names.split_first().ok_or_else(nameless)?;
-        let on = |built_in| self.limits_on(built_in, spec);
-        let usual = on(self.built_in_limits(name, spec, deadline).await?)?;
+        let no_names_error = || ApiError::new(Code::BadRequest, "specify at least one fsm");
+        let (name, more) = names.split_first().ok_or_else(no_names_error)?;
+        let with_defaults = |built_in| self.limits_on(built_in, spec);
+        let preferred_limits = with_defaults(self.built_in_limits(name, spec, deadline).await?)?;
         if let Some(count) = options.replicas.filter(|_| !options.for_restore) {
             self.router.catch_up(deadline).await?;
             if names
@@ -191,12 +192,12 @@ impl Lifecycle {
             }
         }
         // A retry succeeds only with the same limits, and the first attempt may have used different defaults.
-        let possible = [
-            on(Limits::default())?,
-            on(new_fsm_limits())?,
-            on(with_few_timers())?,
+        let candidate_limits = [
+            with_defaults(Limits::default())?,
+            with_defaults(new_fsm_limits())?,
+            with_defaults(limits_with_legacy_timer_bytes())?,
         ];
-        let first = names
+        let existing_limits = names
             .iter()
             .find_map(|name| Some(self.cluster.directory().fsm(name)?.limits));
         Ok(request::CreateFsms {
@@ -204,9 +205,9 @@ impl Lifecycle {
                 name: name.clone(),
                 plugin: Digest(spec.plugin.0),
                 config: spec.config.clone(),
-                limits: first
-                    .filter(|limits| possible.contains(limits))
-                    .unwrap_or(usual),
+                limits: existing_limits
+                    .filter(|limits| candidate_limits.contains(limits))
+                    .unwrap_or(preferred_limits),
             },
             more: more.to_vec(),
             replicas: options.replicas,
@@ -237,7 +238,7 @@ impl Lifecycle {
         let has_quota = quotas.is_some_and(|quotas| quotas.contains_key(&Quota::MemoryBytes));
         Ok(
             match !has_timers || has_quota || are_saved_limits(&spec.limits) {
-                true => with_few_timers(),
+                true => limits_with_legacy_timer_bytes(),
                 false => new_fsm_limits(),
             },
         )
@@ -335,7 +336,8 @@ impl Lifecycle {
         if is_lost {
             return self.remove_lost(name, group, deadline).await;
         }
-        // Without links a removal is a single entry, which is no reason to enable the feature.
+        // Without links a removal is a single entry, which is already atomic. Enabling `operations` would needlessly
+        // prevent a downgrade of the nodes.
         let has_operations = directory.uses(Feature::Operations)
             || directory.is_linked(group)
                 && matches!(self.operations.enable(deadline).await?, Support::Enabled);
@@ -387,7 +389,8 @@ impl Lifecycle {
         group: GroupId,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        // This also finds the backlog of a queue without a route, which the operation does not seal.
+        // Check for undelivered messages first. The operation itself covers only links that the cluster directory
+        // lists, but an fsm can also have queues that are not listed.
         self.links.check_no_backlog(name, group, deadline).await?;
         let kind = OperationKind::Remove {
             group,
@@ -396,7 +399,8 @@ impl Lifecycle {
         check_removed(&self.operations.run(kind, deadline).await?)
     }
 
-    /// Whether a committed operation waits for an fsm that applies nothing. Such a lock never expires.
+    /// Whether a committed operation waits for an fsm that applies nothing. A committed operation never expires, so its
+    /// lock would otherwise prevent the fsm's removal forever.
     async fn blocks_committed_operation(&self, group: GroupId, deadline: Instant) -> bool {
         let is_awaited = || {
             self.cluster
@@ -507,11 +511,11 @@ impl Lifecycle {
         {
             return true;
         }
-        let soon = || halfway(deadline).min(Instant::now() + REPLICA_TIMEOUT);
-        match self.router.confirm(group, false, soon()).await {
+        let short_deadline = || halfway(deadline).min(Instant::now() + REPLICA_TIMEOUT);
+        match self.router.confirm(group, false, short_deadline()).await {
             Ok(point) => self
                 .replicas
-                .wait_applied(group, point, soon())
+                .wait_applied(group, point, short_deadline())
                 .await
                 .is_ok(),
             Err(_) => false,

@@ -1,8 +1,9 @@
 //! Begins and aborts upgrades and code rollbacks that convert tables while the old plugin serves.
 //!
 //! An operation is stored in the fsm's replicated state, so any leader can finish it. Every entry of an operation is
-//! proposed under the group's lock. A switch after an abort would convert all rows by itself, so the leader appends
-//! a switch only if its log has no abort and no election since the operation was last seen pending.
+//! proposed under the group's lock. A switch that followed an abort would still take effect, and would convert all rows
+//! in one entry. Therefore the leader appends a switch only if its log has no abort and no election since the operation
+//! was last seen pending.
 //!
 //! Here, an *operation* is a change of plugin that first converts tables in the background, in *steps* of one log entry
 //! each. The *switch* is the final entry, which activates the plugin. A *code rollback* returns to the old plugin but
@@ -75,13 +76,13 @@ impl Migrations {
     }
 
     /// Switches to the plugin at once if no table needs work. Otherwise begins an operation, or joins an equal one, and
-    /// returns [`FailureKind::UpgradePending`]. Call this within [`Revisions::change`], which provides `runs` and
-    /// `seen`.
+    /// returns [`FailureKind::UpgradePending`]. Call this within [`Revisions::change`], which provides `current_spec`
+    /// and `commit_index`.
     pub(super) async fn change_plugin(
         &self,
         group: GroupId,
         intent: Intent,
-        (runs, mut seen): (MachineSpec, Index),
+        (current_spec, mut commit_index): (MachineSpec, Index),
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
         self.revisions.check_unlocked(group)?;
@@ -95,17 +96,19 @@ impl Migrations {
                 return Err(FailureKind::UpgradePending { id }.into());
             }
             let reason = SUPERSEDED.to_owned();
-            seen = self
+            commit_index = self
                 .propose(group, MigrationEntry::Abort { id, reason }, deadline)
                 .await?
                 .index;
         }
-        if runs.plugin == intent.plugin || !self.prepare(group, &intent, deadline).await? {
+        if current_spec.plugin == intent.plugin
+            || !self.needs_operation(group, &intent, deadline).await?
+        {
             return self
                 .switch(
                     (group, self.cluster.leaders.term(group)),
                     intent,
-                    (runs, seen),
+                    (current_spec, commit_index),
                     deadline,
                 )
                 .await;
@@ -130,7 +133,7 @@ impl Migrations {
     }
 
     /// Returns whether the change needs an operation, and checks that the replicas have room for the operation.
-    async fn prepare(
+    async fn needs_operation(
         &self,
         group: GroupId,
         intent: &Intent,
@@ -152,7 +155,8 @@ impl Migrations {
                 fills_own_indexes(&schema) && self.cluster.directory().uses(Feature::SchemaChanges)
             );
         }
-        // Retained tables are missing from the status, so only a step can tell what remains to be converted.
+        // The old tables of this plugin were kept for a rollback. The status does not describe them, so begin an
+        // operation, whose first step finds out how many rows need converting.
         if status
             .migration
             .as_ref()
@@ -170,7 +174,7 @@ impl Migrations {
         let bytes = plan
             .jobs
             .iter()
-            .map(|job| shadow_bytes(job, rows))
+            .map(|job| conversion_bytes(job, rows))
             .fold(0, u64::saturating_add);
         self.check_capacity(group, bytes, deadline).await?;
         Ok(true)
@@ -203,9 +207,9 @@ impl Migrations {
             .members();
         let deadline = deadline.min(Instant::now() + DISK_SPACE_TIMEOUT);
         let mut nodes = Vec::from_iter(members.iter().map(|member| member.node));
-        let with_state = self.cluster.nodes.fsm_hosts();
+        let hosts = self.cluster.nodes.fsm_hosts();
         nodes.retain(|node| {
-            *node != self.cluster.node && with_state.contains(node) && self.peers.reaches(*node)
+            *node != self.cluster.node && hosts.contains(node) && self.peers.reaches(*node)
         });
         let asked = nodes.into_iter().map(|node| {
             self.peers
@@ -222,21 +226,24 @@ impl Migrations {
         &self,
         (group, term): (GroupId, Option<u64>),
         intent: Intent,
-        (runs, seen): (MachineSpec, Index),
+        (current_spec, commit_index): (MachineSpec, Index),
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
         let is_rollback = intent.is_rollback();
-        let contract = self.cluster.directory().contract_or(&runs.contract);
-        let spec = MachineSpec { contract, ..runs };
-        let (revision, entry) = intent.into_switch(&self.revisions, spec, seen);
-        let entered = self
+        let contract = self.cluster.directory().contract_or(&current_spec.contract);
+        let spec = MachineSpec {
+            contract,
+            ..current_spec
+        };
+        let (revision, entry) = intent.into_switch(&self.revisions, spec, commit_index);
+        let applied_entry = self
             .revisions
             .propose_in_term((group, term), revision, entry, deadline)
             .await?;
         if is_rollback {
-            info!(%group, index = entered.index, way = %"code", "an upgrade was rolled back");
+            info!(%group, index = applied_entry.index, way = %"code", "an upgrade was rolled back");
         }
-        Ok(entered)
+        Ok(applied_entry)
     }
 
     /// Cancels an operation; this node must lead the group.
@@ -298,15 +305,15 @@ impl Migrations {
         entry: MigrationEntry,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
-        let entered = self
+        let applied_entry = self
             .replicas
             .host_entry(group, Body::Migration(entry), deadline)
             .await?;
         self.replicas
-            .wait_applied(group, entered.index, deadline)
+            .wait_applied(group, applied_entry.index, deadline)
             .await
             .map_err(Failure::in_doubt)?;
-        Ok(entered)
+        Ok(applied_entry)
     }
 }
 
@@ -346,7 +353,7 @@ pub(super) fn table_plan(
 }
 
 /// Estimates the disk space that a job needs until the switch.
-fn shadow_bytes(job: &Job, rows: &RowsSummary) -> u64 {
+fn conversion_bytes(job: &Job, rows: &RowsSummary) -> u64 {
     let rewritten = rows
         .visible()
         .find(|table| job.rewrites && table.name == job.table.name);

@@ -37,11 +37,12 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, FailureKind};
 use crate::server::settings::Settings;
 
-/// The fuel with which a plan converts rows, which takes a second or two.
+/// The maximum fuel (Wasm execution budget) that a plan spends on converting rows. It lasts a second or two.
 const PLAN_FUEL: u64 = 4_000_000_000;
 
-/// Counts the calls in a file that a plugin has no method for.
-type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<String, u64>, String>;
+/// Counts the stranded timers or answers in a snapshot, by method name.
+type CountStranded =
+    fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<String, u64>, String>;
 
 /// The result of a dry run of an upgrade and its rollback.
 #[derive(Debug)]
@@ -101,7 +102,7 @@ impl Plans {
         plugin: Digest,
         deadline: Instant,
     ) -> Result<UpgradePlan, ApiError> {
-        let (group, runs) = self.current(name, deadline).await?;
+        let (group, current_spec) = self.current(name, deadline).await?;
         self.cluster
             .usage
             .check(tenant_of(name))
@@ -120,7 +121,8 @@ impl Plans {
                     ) =>
                 {
                     let problem = error.problem();
-                    // Only a failed call has details, and its hint concerns a limit.
+                    // Include the hint only if a plugin call failed, because the hint then names the limit to raise.
+                    // Only those errors have details.
                     plan.refusal = Some(
                         match problem
                             .hint
@@ -148,11 +150,11 @@ impl Plans {
         {
             plan.refusal.get_or_insert(format!("the plugin {cause}"));
         }
-        let contract = self.cluster.directory().contract_or(&runs.contract);
+        let contract = self.cluster.directory().contract_or(&current_spec.contract);
         let spec = MachineSpec {
             plugin,
             contract,
-            ..runs.clone()
+            ..current_spec.clone()
         };
         if let Some(cause) = self.misread_duration(group, spec, deadline).await? {
             plan.refusal.get_or_insert(cause);
@@ -162,17 +164,17 @@ impl Plans {
             .workers
             .get(group)
             .and_then(|status| Some(status.rows.as_ref()?.bytes()));
-        if let Some(rows) = rows.filter(|bytes| *bytes > runs.limits.store_bytes) {
-            let max_bytes = runs.limits.store_bytes;
+        if let Some(rows) = rows.filter(|bytes| *bytes > current_spec.limits.store_bytes) {
+            let max_bytes = current_spec.limits.store_bytes;
             plan.refusal.get_or_insert(format!(
                 "the tables use {rows} bytes, but `store_bytes` is {max_bytes}: raise \
                  the limit with `coracle fsm limits`"
             ));
         }
-        let tried = self.dry_run(name, plugin, deadline).await?;
-        plan.refusal = plan.refusal.or(tried.refusal);
-        if tried.rollback_error.is_some() {
-            plan.way_back = WayBack::new(Way::Code, tried.rollback_error);
+        let dry_run_result = self.dry_run(name, plugin, deadline).await?;
+        plan.refusal = plan.refusal.or(dry_run_result.refusal);
+        if dry_run_result.rollback_error.is_some() {
+            plan.way_back = WayBack::new(Way::Code, dry_run_result.rollback_error);
         } else if plan.way_back.untried {
             (
                 plan.way_back.open,
@@ -180,33 +182,33 @@ impl Plans {
                 plan.way_back.reason,
             ) = (true, false, None);
         }
-        let is_converted = tried
+        let is_converted = dry_run_result
             .state_changes
             .as_ref()
             .map_or(plan.tables.is_empty(), |state_changes| {
                 state_changes.unconverted_rows == 0
             });
-        plan.sampled = tried
+        plan.sampled = dry_run_result
             .state_changes
             .as_ref()
             .map_or(!is_converted && plan.refusal.is_none(), is_sampled);
-        if let Some(state_changes) = tried.state_changes {
+        if let Some(state_changes) = dry_run_result.state_changes {
             plan.limits = vec![
                 limit_use(
                     "memory_bytes",
-                    runs.limits.memory_bytes,
+                    current_spec.limits.memory_bytes,
                     state_changes.memory_bytes,
                 ),
                 limit_use(
                     "snapshot_bytes",
-                    runs.limits.snapshot_bytes,
+                    current_spec.limits.snapshot_bytes,
                     state_changes.state_bytes,
                 ),
             ];
             if state_changes.store_bytes != [0; 2] {
                 let used = limit_use(
                     "store_bytes",
-                    runs.limits.store_bytes,
+                    current_spec.limits.store_bytes,
                     state_changes.store_bytes,
                 );
                 plan.limits.push(used);
@@ -221,7 +223,7 @@ impl Plans {
         }
         match self
             .replays
-            .forward(group, (runs.plugin, plugin), deadline)
+            .forward(group, (current_spec.plugin, plugin), deadline)
             .await
         {
             Ok(replayed) => plan.replay = Some(replayed),
@@ -271,7 +273,9 @@ impl Plans {
     ) -> Result<DryRun, Failure> {
         let (group, MachineSpec { plugin: old, .. }) = self.current(name, deadline).await?;
         let schema = self.schema(new).await?;
-        let both = self.with_state_copy(group, deadline, move |mut relay| {
+        let round_trip = self.with_state_copy(group, deadline, move |mut relay| {
+            // An upgrade that converts tables keeps the old tables, and a real rollback starts from them. Save the rows
+            // here so that the dry run can do the same.
             let retained = relay.rows().cloned().filter(|rows| {
                 migration::plan(rows, new, schema.as_deref(), false)
                     .is_ok_and(|plan| !plan.jobs.is_empty())
@@ -282,9 +286,9 @@ impl Plans {
             }
             Ok((state_changes, relay.back(old)))
         });
-        let (state_changes, back) = match both.await {
+        let (state_changes, back) = match round_trip.await {
             Ok((state_changes, back)) => (Some(state_changes), back),
-            Err(objection) => (None, Err(objection)),
+            Err(round_trip_error) => (None, Err(round_trip_error)),
         };
         let refusal = match (&state_changes, &back) {
             (None, Err(RoundTripError::Failed(call))) if call.step == Step::Restore => {
@@ -295,7 +299,7 @@ impl Plans {
         let rollback_error = match (back, self.cluster.directory().check_upgrade(name, old)) {
             _ if old == new => Some("the fsm already runs this plugin".to_owned()),
             (_, Err(refusal)) => Some(refusal.to_string()),
-            (Err(objection), _) => Some(objection.to_string()),
+            (Err(round_trip_error), _) => Some(round_trip_error.to_string()),
             (Ok(back), _) => unrecoverable_fields(&back.added),
         };
         Ok(DryRun {
@@ -380,10 +384,10 @@ impl Plans {
         let counts = self
             .count_in_snapshot(name, plugin, stranded_answers, deadline)
             .await?;
-        let each = counts
+        let descriptions = counts
             .iter()
             .map(|(method, count)| format!("`{}` ({count})", differences::preview(method)));
-        let all = Vec::from_iter(each).join(", ");
+        let all = Vec::from_iter(descriptions).join(", ");
         Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are \
                                               taken. If `coracle fsm links` shows dormant answers that hold them \
                                               up, raise `--queue-bytes`")))
@@ -413,7 +417,7 @@ impl Plans {
         &self,
         name: &str,
         plugin: Digest,
-        count: Count,
+        count: CountStranded,
         deadline: Instant,
     ) -> Result<BTreeMap<String, u64>, ApiError> {
         let schema = self.schema(plugin).await?;

@@ -28,7 +28,7 @@ use crate::server::rpc::{Failure, FailureKind};
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timeout of one rollback attempt.
-const TRY_TIMEOUT: Duration = Duration::from_secs(600);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Watches the fsms on probation that this node leads.
 #[derive(Debug)]
@@ -120,13 +120,14 @@ impl Probations {
                     .ok_or_else(|| Failure::from(FailureKind::NotHosted))?;
                 let mut order = Rollback::new(Way::Code, true);
                 order.upgrade = Some(upgrade);
-                let deadline = Instant::now() + TRY_TIMEOUT;
+                let deadline = Instant::now() + ATTEMPT_TIMEOUT;
                 let back = self
                     .rollbacks
                     .roll_back(Author::Probation, name, &order, deadline);
                 back.await?;
             }
-            // A restarted leader has forgotten the failed calls for which the rollback began.
+            // Do not mark the probation as passed while a rollback is running. A restarted leader would try to, because
+            // it has forgotten the failed calls that triggered the rollback.
             ProbationTaskKind::End(ProbationEnd::Passed)
                 if self.cluster.workers.is_rolling_back(group) =>
             {

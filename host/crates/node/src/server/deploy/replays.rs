@@ -34,7 +34,7 @@ use crate::server::replicas::halfway;
 use crate::server::rpc::Failure;
 
 /// The maximum size of one log read.
-const PIECE_BYTES: usize = 1 << 20;
+const MAX_READ_BYTES: usize = 1 << 20;
 
 /// The time limit of a plan's replay. After it, the plan reports partial results.
 const PLAN_TIME: Duration = Duration::from_secs(20);
@@ -50,7 +50,7 @@ pub(super) struct RollbackParams {
     pub(super) old: Digest,
     /// The last entry to replay. Without one, the replay goes as far as the log.
     pub(super) through: Option<Index>,
-    /// Whether the result becomes an upload of this node.
+    /// Whether to save the resulting state in a file that the rollback's log entry can refer to. False for a dry run.
     pub(super) is_wanted: bool,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct RollbackParams {
 type Start<'a> = (Index, Option<SnapshotRef>, &'a SnapshotFiles);
 
 /// A replay in progress.
-struct Run<'a> {
+struct ActiveReplay<'a> {
     rerun: Rerun,
     log: &'a dyn LogReader,
     group: GroupId,
@@ -90,17 +90,18 @@ impl Replays {
         })
     }
 
-    /// Replays, with the plugin `new`, the commands in the log that the plugin `runs` has applied.
+    /// Replays, with the plugin `new`, the commands in the log that the plugin `running_plugin` has applied.
     pub(super) async fn forward(
         self: &Arc<Self>,
         group: GroupId,
-        (runs, new): (Digest, Digest),
+        (running_plugin, new): (Digest, Digest),
         deadline: Instant,
     ) -> Result<Replayed, Failure> {
-        self.run_in_background(group, deadline, move |this, beside| {
+        self.run_in_background(group, deadline, move |this, check_context| {
             let through = this.applied(group);
-            let from = this.find_start(group, runs, through)?;
-            let mut run = this.begin(group, from, CandidatePlugin::Successor(new), beside)?;
+            let from = this.find_start(group, running_plugin, through)?;
+            let mut run =
+                this.begin(group, from, CandidatePlugin::Successor(new), check_context)?;
             run.advance(
                 through,
                 Some(halfway(deadline).min(Instant::now() + PLAN_TIME)),
@@ -117,27 +118,32 @@ impl Replays {
     pub(super) async fn backward(
         self: &Arc<Self>,
         group: GroupId,
-        asked: RollbackParams,
+        params: RollbackParams,
         deadline: Instant,
     ) -> Result<(Replayed, Digest, Option<WritePause>), Failure> {
         let runtime = Handle::current();
-        self.run_in_background(group, deadline, move |this, beside| {
+        self.run_in_background(group, deadline, move |this, check_context| {
             let artifacts = &this.artifacts;
             let from = (
-                asked.snapshot.last.index,
-                Some(asked.snapshot),
+                params.snapshot.last.index,
+                Some(params.snapshot),
                 &artifacts.kept.files,
             );
-            let mut run =
-                this.begin(group, from, CandidatePlugin::Predecessor(asked.old), beside)?;
+            let mut run = this.begin(
+                group,
+                from,
+                CandidatePlugin::Predecessor(params.old),
+                check_context,
+            )?;
             for _ in 0..MAX_ROUNDS {
                 run.advance(
-                    this.applied(group).min(asked.through.unwrap_or(Index::MAX)),
+                    this.applied(group)
+                        .min(params.through.unwrap_or(Index::MAX)),
                     None,
                 )?;
             }
             let mut pause = None;
-            if asked.is_wanted && asked.through.is_none() {
+            if params.is_wanted && params.through.is_none() {
                 // Without a pause, the rollback still succeeds if the fsm is idle.
                 match runtime.block_on(this.pauses.begin(group, deadline)) {
                     Ok(begun) => pause = Some(begun),
@@ -146,17 +152,17 @@ impl Replays {
                 run.advance(this.applied(group), None)?;
             }
             let (shown, saved) = (run.summarize(), run.rerun.save()?);
-            if !asked.is_wanted {
+            if !params.is_wanted {
                 return Ok((shown, saved.digest, pause));
             }
             let layers = run.scratch[1].0.layers(group, saved.last, &saved.digest)?;
-            let whole = FlatSnapshot::of(layers, artifacts.plugins.engine.store())?;
-            artifacts.room.check(whole.bytes, 0)?;
+            let flat_snapshot = FlatSnapshot::of(layers, artifacts.plugins.engine.store())?;
+            artifacts.room.check(flat_snapshot.bytes, 0)?;
             let mut file =
                 artifacts
                     .files
-                    .create_image(group, saved.last, &whole.header.encode())?;
-            whole.sections(&mut |section, bytes| Ok(file.write(section, bytes)?))?;
+                    .create_image(group, saved.last, &flat_snapshot.header.encode())?;
+            flat_snapshot.sections(&mut |section, bytes| Ok(file.write(section, bytes)?))?;
             let image = file.finish()?;
             artifacts.uses.record_use(Attachment::Image(image));
             Ok((shown, image, pause))
@@ -211,7 +217,7 @@ impl Replays {
     fn find_start(
         &self,
         group: GroupId,
-        runs: Digest,
+        running_plugin: Digest,
         through: Index,
     ) -> anyhow::Result<Start<'_>> {
         let (files, kept) = (&self.artifacts.files, &self.artifacts.kept);
@@ -223,12 +229,12 @@ impl Replays {
         let (mut after, mut base) = (floor.last.index, floor.base());
         read_log(&self.artifacts.log, group, (after, through), |entry| {
             match body(entry) {
-                Some(Body::Create(spec)) if spec.plugin != runs => base = None,
+                Some(Body::Create(spec)) if spec.plugin != running_plugin => base = None,
                 Some(body) if body.creates_from_upload() => base = None,
                 Some(body) if body.restored_upload().is_some() => after = entry.index,
-                // This is a change of limits, or the upgrade itself. Starts before the upgrade are excluded by their
-                // plugin.
-                Some(Body::Activate(spec)) if spec.plugin == runs => {}
+                // This is a change of limits, or the upgrade itself. Neither needs handling here, because snapshots of
+                // other plugins are filtered out below.
+                Some(Body::Activate(spec)) if spec.plugin == running_plugin => {}
                 Some(Body::Activate(_) | Body::Rollback(_)) => {
                     after = entry.index;
                 }
@@ -237,28 +243,30 @@ impl Replays {
             Ok(true)
         })?;
         let mut snapshots = Vec::new();
-        // The snapshot of the last upgrade outlasts the later ones.
+        // Search the rollback store too, which keeps the last upgrade's snapshot after the regular store has deleted
+        // it.
         for store in [files, &kept.files] {
             for file in store.list(group)? {
                 snapshots.push((SnapshotHeader::decode(&file.header)?, file.digest, store));
             }
         }
         snapshots.sort_by_key(|(header, ..)| header.last.index);
-        let mut places = Vec::from_iter(base.map(|base| (base, None, files)));
+        let mut candidates = Vec::from_iter(base.map(|base| (base, None, files)));
         for (header, digest, store) in snapshots {
             let index = header.last.index;
-            if header.spec.plugin != runs {
-                places.clear();
+            if header.spec.plugin != running_plugin {
+                candidates.clear();
             } else if index >= floor.last.index {
-                places.push((index, Some(header.reference(digest)), store));
+                candidates.push((index, Some(header.reference(digest)), store));
             }
         }
-        // A change that no snapshot follows must have failed, so the last start is still valid.
-        let place = places
+        // A successful upgrade or restore always writes a snapshot. If there is none at or after `after`, that change
+        // failed, and the newest candidate is still valid.
+        let chosen = candidates
             .iter()
             .find(|start| start.0 >= after)
-            .or(places.last());
-        place
+            .or(candidates.last());
+        chosen
             .cloned()
             .context("the node has no snapshot of the running plugin")
     }
@@ -268,8 +276,8 @@ impl Replays {
         group: GroupId,
         (after, snapshot, files): Start<'_>,
         other: CandidatePlugin,
-        beside: CheckContext<'b>,
-    ) -> anyhow::Result<Run<'a>> {
+        check_context: CheckContext<'b>,
+    ) -> anyhow::Result<ActiveReplay<'a>> {
         let artifacts = &self.artifacts;
         let scratch = [artifacts.kept.scratch()?, artifacts.kept.scratch()?];
         if let Some(SnapshotRef { last, digest, .. }) = &snapshot {
@@ -282,18 +290,24 @@ impl Replays {
         let stores = scratch
             .each_ref()
             .map(|store| Arc::new(store.0.clone()) as Arc<dyn SnapshotStore>);
-        Ok(Run {
-            rerun: Rerun::begin(group, &beside.context.machines, stores, snapshot, other)?,
+        Ok(ActiveReplay {
+            rerun: Rerun::begin(
+                group,
+                &check_context.context.machines,
+                stores,
+                snapshot,
+                other,
+            )?,
             log: &*artifacts.kept,
             group,
-            allowance: beside.allowance,
+            allowance: check_context.allowance,
             range: (after, after),
             scratch,
         })
     }
 }
 
-impl Run<'_> {
+impl ActiveReplay<'_> {
     fn advance(&mut self, through: Index, until: Option<Instant>) -> anyhow::Result<()> {
         let (range, mut skipped) = ((self.range.1, through), BTreeSet::new());
         read_log(self.log, self.group, range, |entry| {
@@ -302,6 +316,7 @@ impl Run<'_> {
             Ok(true)
         })?;
         read_log(self.log, self.group, range, |entry| {
+            // Requesting 0 bytes only checks that the replay may continue.
             (self.allowance)(0).map_err(|reason| anyhow!(reason))?;
             self.rerun.step(entry, skipped.contains(&entry.index))?;
             self.range.1 = entry.index;
@@ -315,21 +330,21 @@ impl Run<'_> {
     }
 }
 
-/// Passes the entries in `after + 1..=through` to `take`, until it returns false.
+/// Passes the entries in `after + 1..=through` to `visit`, until it returns false.
 pub(super) fn read_log(
     log: &dyn LogReader,
     group: GroupId,
     (mut after, through): (Index, Index),
-    mut take: impl FnMut(&Entry) -> anyhow::Result<bool>,
+    mut visit: impl FnMut(&Entry) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     while after < through {
-        let entries = log.entries(group, after + 1, through, PIECE_BYTES)?;
+        let entries = log.entries(group, after + 1, through, MAX_READ_BYTES)?;
         after = entries
             .last()
             .context("the log no longer contains the required entries")?
             .index;
         for entry in &entries {
-            if !take(entry)? {
+            if !visit(entry)? {
                 return Ok(());
             }
         }

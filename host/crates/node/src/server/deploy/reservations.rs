@@ -63,15 +63,16 @@ impl Reservations {
 
     async fn release(&self, group: GroupId) -> Result<(), Failure> {
         let (directory, deadline) = (self.cluster.directory(), Instant::now() + HISTORY_TIMEOUT);
-        let Some(((name, fsm), runs)) = directory.fsm_of(group).zip(self.revisions.spec_of(group))
+        let Some(((name, fsm), current_spec)) =
+            directory.fsm_of(group).zip(self.revisions.spec_of(group))
         else {
             return Ok(());
         };
         self.revisions.check_unlocked(group)?;
-        // A request that is still staging its plugin holds the file.
-        if let Some(plugin) = fsm.planned.filter(|plugin| *plugin != runs.plugin)
+        // Keep the reservation if the plugin's file is in use, because an upgrade request may still be distributing it.
+        if let Some(plugin) = fsm.planned.filter(|plugin| *plugin != current_spec.plugin)
             && !self.artifacts.uses.is_held(Attachment::Plugin(plugin))
-            && directory.check_upgrade(name, runs.plugin).is_ok()
+            && directory.check_upgrade(name, current_spec.plugin).is_ok()
         {
             self.revisions
                 .withdraw_plan(group, plugin, deadline)
@@ -82,9 +83,9 @@ impl Reservations {
             .workers
             .get(group)
             .map_or(0, |status| status.applied);
-        if let Some((limits, seen)) = directory.limits.get(&group)
-            && *limits != runs.limits
-            && *seen <= applied
+        if let Some((limits, reserved_at)) = directory.limits.get(&group)
+            && *limits != current_spec.limits
+            && *reserved_at <= applied
         {
             self.revisions.settle_limits(group, deadline).await?;
         }

@@ -40,9 +40,9 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::AppliedEntry;
 use crate::server::rpc::{Failure, FailureKind, request};
 
-/// The maximum size of a receiver's retained outcomes, excluding each link's last: its limit, one more delivery, and a
-/// margin.
-const MAX_KEPT_BYTES: u64 = 48 << 20;
+/// The maximum size of the message outcomes that a restored fsm may have stored for its senders, not counting the last
+/// outcome of each link. It covers a running fsm's limit, one delivery beyond that limit, and a margin.
+const MAX_OUTCOME_BYTES: u64 = 48 << 20;
 
 /// An upload that is durable on a majority, so that a log entry may refer to it.
 struct DistributedUpload {
@@ -166,9 +166,14 @@ impl Restores {
         let upload = self.distribute(group, uploaded, point, deadline).await?;
         let (image, fills_indexes) = (upload.image, upload.fills_indexes);
         let (revisions, replicas) = (Arc::clone(&self.revisions), Arc::clone(&self.replicas));
-        let enter = move |runs: MachineSpec, seen, deadline| async move {
-            let revision =
-                revisions.draft(RevisionKind::Restore, by, (runs.plugin, runs.plugin), seen);
+        let enter = move |current_spec: MachineSpec, commit_index, deadline| async move {
+            let revision = revisions.draft(
+                RevisionKind::Restore,
+                by,
+                (current_spec.plugin, current_spec.plugin),
+                commit_index,
+            );
+            // An fsm that was created empty for this restore has no spec in its log yet, so its entry must include one.
             let entry = match replicas.check_filled(group) {
                 Ok(()) => Body::Restore {
                     image,
@@ -177,7 +182,7 @@ impl Restores {
                 },
                 Err(_) => Body::CreateFrom {
                     image,
-                    spec: runs,
+                    spec: current_spec,
                     fills_indexes,
                 },
             };
@@ -320,11 +325,11 @@ impl Restores {
 
     /// Whether the file has rows that another plugin has written.
     fn may_lack_indexes(&self, group: GroupId, header: &[u8]) -> bool {
-        let both = SnapshotHeader::decode(header)
+        let header_and_spec = SnapshotHeader::decode(header)
             .ok()
             .zip(self.revisions.spec_of(group));
-        both.is_some_and(|(header, runs)| {
-            header.rows.is_some() && header.spec.plugin != runs.plugin
+        header_and_spec.is_some_and(|(header, current_spec)| {
+            header.rows.is_some() && header.spec.plugin != current_spec.plugin
         })
     }
 
@@ -374,8 +379,9 @@ impl Restores {
             .ok_or(FailureKind::NotHosted)?;
         let plugin = header.spec.plugin;
         let is_logical = status.spec.is_some() && status.mode == Mode::Logical;
-        let is_foreign = |runs: &MachineSpec| runs.plugin != plugin || is_logical;
-        let Some(runs) = self.revisions.spec_of(group).filter(is_foreign) else {
+        let needs_conversion =
+            |current_spec: &MachineSpec| current_spec.plugin != plugin || is_logical;
+        let Some(current_spec) = self.revisions.spec_of(group).filter(needs_conversion) else {
             return Ok((image, group_guard));
         };
         // The file's plugin may have been uploaded a moment ago.
@@ -390,7 +396,7 @@ impl Restores {
             .stage_here(plugin, &self.cluster.nodes.fsm_hosts())
             .await?;
         // The header is untrusted, so override its limits and epoch.
-        header.spec.limits = runs.limits;
+        header.spec.limits = current_spec.limits;
         header.spec.epoch = artifacts.plugins.engine.newest();
         let conversion = Conversion {
             image,
@@ -421,20 +427,22 @@ fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Resul
         .map_err(FailureKind::Directory)?)
 }
 
-/// Refuses a file with more messages, answers or outcomes than any links that the tenant may give this fsm could hold.
+/// Refuses a file with more messages, answers or outcomes than a running fsm can accumulate, or than the tenant's quota
+/// allows.
 fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> Result<(), Failure> {
     let queued = view.links.all_outgoing().map(|link| link.1.bytes());
     let bytes: u64 = queued
         .chain(view.answers.values().map(|answers| answers.bytes))
         .sum();
-    let kept = view.links.all_incoming().map(|link| link.1.bytes());
-    let kept: u64 = kept
+    let outcome_bytes = view.links.all_incoming().map(|link| link.1.bytes());
+    let outcome_bytes: u64 = outcome_bytes
         .map(|bytes| bytes.saturating_sub(MAX_ANSWER_BYTES as u64))
         .sum();
     let needed = bytes.div_ceil(QUEUE_OVERSHOOT);
-    if kept > MAX_KEPT_BYTES || needed > MAX_OUTGOING_LINKS as u64 * MAX_QUEUE_BYTES {
+    if outcome_bytes > MAX_OUTCOME_BYTES || needed > MAX_OUTGOING_LINKS as u64 * MAX_QUEUE_BYTES {
         let message = format!(
-            "the file has {bytes} bytes of messages and {kept} of outcomes, more than a node writes: use another"
+            "the file has {bytes} bytes of messages and {outcome_bytes} of outcomes, more than a node writes: \
+             use another"
         );
         return Err(Failure::not_applied(Code::RestoreFailed, message));
     }

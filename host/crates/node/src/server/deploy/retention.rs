@@ -39,9 +39,9 @@ pub(crate) struct Retention {
     artifacts: Arc<ArtifactStore>,
     revisions: Arc<Revisions>,
     inbox: Inbox,
-    keeper: retention::Retention,
+    policy: retention::Retention,
     /// For each kept state, the index of the snapshot with which its table files were last compared.
-    compared: BTreeMap<(GroupId, Index), Index>,
+    last_compared: BTreeMap<(GroupId, Index), Index>,
 }
 
 impl Retention {
@@ -53,8 +53,8 @@ impl Retention {
             artifacts: Arc::clone(&parts.artifacts),
             revisions: Arc::clone(revisions),
             inbox: parts.inbox.clone(),
-            keeper: retention::Retention::new(limits.rollback_ms, limits.rollback_bytes),
-            compared: BTreeMap::new(),
+            policy: retention::Retention::new(limits.rollback_ms, limits.rollback_bytes),
+            last_compared: BTreeMap::new(),
         }
     }
 
@@ -65,36 +65,40 @@ impl Retention {
         let mut idle_directory = None;
         loop {
             sleep(INTERVAL).await;
-            let (cluster, here) = (&self.cluster, self.artifacts.kept.list());
+            let (cluster, local_revisions) = (&self.cluster, self.artifacts.kept.list());
             let (time, directory) = (cluster.time.now(), cluster.directory());
-            if here.is_empty()
+            if local_revisions.is_empty()
                 && idle_directory
                     .as_ref()
                     .is_some_and(|previous| Arc::ptr_eq(previous, &directory))
             {
                 continue;
             }
-            let is_idle = here.is_empty() && {
+            let is_idle = local_revisions.is_empty() && {
                 let mut histories = directory.histories.iter();
                 histories.all(|(_, history)| history.pending.is_none() && history.kept.is_none())
             };
             idle_directory = is_idle.then(|| Arc::clone(&directory));
-            let tasks = self
-                .keeper
-                .poll(time, &directory, |group| cluster.replica(group), &here);
+            let tasks = self.policy.poll(
+                time,
+                &directory,
+                |group| cluster.replica(group),
+                &local_revisions,
+            );
             for task in tasks {
                 if let Err(failure) = self.execute(task).await {
                     debug!(%failure, "cannot update the retained rollback data; will retry");
                 }
             }
-            self.measure_tables(&here).await;
+            self.measure_tables(&local_revisions).await;
         }
     }
 
     /// Compares each kept state with its fsm's newest snapshot, once for each snapshot.
-    async fn measure_tables(&mut self, here: &LocalRevisions) {
-        self.compared.retain(|place, _| here.contains_key(place));
-        for &(group, upgrade) in here.keys() {
+    async fn measure_tables(&mut self, local_revisions: &LocalRevisions) {
+        self.last_compared
+            .retain(|place, _| local_revisions.contains_key(place));
+        for &(group, upgrade) in local_revisions.keys() {
             let newest = self
                 .cluster
                 .workers
@@ -102,7 +106,7 @@ impl Retention {
                 .map_or(0, |status| status.snapshot_index);
             if newest
                 <= self
-                    .compared
+                    .last_compared
                     .get(&(group, upgrade))
                     .copied()
                     .unwrap_or(upgrade)
@@ -112,8 +116,8 @@ impl Retention {
             let artifacts = Arc::clone(&self.artifacts);
             match blocking(move || unshared_bytes(&artifacts, group, upgrade)).await {
                 Ok(bytes) => {
-                    self.compared.insert((group, upgrade), newest);
-                    self.keeper.measured_tables(group, upgrade, bytes);
+                    self.last_compared.insert((group, upgrade), newest);
+                    self.policy.measured_tables(group, upgrade, bytes);
                 }
                 Err(reason) => {
                     debug!(%group, reason, "cannot measure the tables retained for a rollback")
@@ -125,21 +129,21 @@ impl Retention {
     async fn execute(&mut self, task: RetentionTask) -> Result<(), Failure> {
         match task {
             RetentionTask::Settle(group) => self.revisions.settle_pending(group).await?,
-            // A rollback that began in time may finish.
+            // Do not expire the data while a rollback is using it.
             RetentionTask::Note(group, HistoryStep::Expire(_))
                 if self.cluster.workers.is_rolling_back(group) => {}
             RetentionTask::Note(group, step) => self.revisions.record(group, step).await?,
-            RetentionTask::Measure(stretch) => {
+            RetentionTask::Measure(range) => {
                 let artifacts = Arc::clone(&self.artifacts);
-                let bytes = blocking(move || measure(&artifacts, stretch)).await;
+                let bytes = blocking(move || measure(&artifacts, range)).await;
                 let bytes = bytes.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
-                self.keeper.measured(stretch, bytes);
+                self.policy.measured(range, bytes);
             }
             RetentionTask::CatchUp => {
                 self.router
                     .catch_up(Instant::now() + HISTORY_TIMEOUT)
                     .await?;
-                self.keeper.caught_up();
+                self.policy.caught_up();
             }
             RetentionTask::Remove(group, index) => {
                 let (kept, inbox) = (Arc::clone(&self.artifacts.kept), self.inbox.clone());
@@ -180,16 +184,16 @@ fn unshared_bytes(
     Ok(unshared.map(|file| file.bytes).sum())
 }
 
-/// Returns the size of a stretch, excluding the table files that [`unshared_bytes`] measures.
-fn measure(artifacts: &ArtifactStore, stretch: RetainedRange) -> anyhow::Result<u64> {
-    let (kept, group) = (&artifacts.kept, stretch.group);
+/// Returns the size of a range of rollback data, excluding the table files that [`unshared_bytes`] measures.
+fn measure(artifacts: &ArtifactStore, range: RetainedRange) -> anyhow::Result<u64> {
+    let (kept, group) = (&artifacts.kept, range.group);
     let file = kept
-        .get(group, stretch.upgrade)
-        .filter(|_| stretch.after.is_none());
+        .get(group, range.upgrade)
+        .filter(|_| range.after.is_none());
     let file =
         file.and_then(|snapshot| kept.files.open(group, snapshot.last, &snapshot.digest).ok());
     let mut bytes = file.map_or(0, |file| unlinked_bytes(file.as_ref()));
-    let entries = (stretch.after.unwrap_or(stretch.upgrade), stretch.through);
+    let entries = (range.after.unwrap_or(range.upgrade), range.through);
     read_log(&**kept, group, entries, |entry| {
         bytes += entry.payload.len() as u64 + ENTRY_OVERHEAD;
         Ok(true)

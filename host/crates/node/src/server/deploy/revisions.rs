@@ -72,9 +72,9 @@ impl Revisions {
         })
     }
 
-    /// Returns true if histories are recorded. If `worth` is set, first tries to enable the feature.
-    pub(super) async fn is_history_enabled(&self, worth: bool, deadline: Instant) -> bool {
-        if worth
+    /// Returns true if histories are recorded. If `should_enable` is set, first tries to enable the feature.
+    pub(super) async fn is_history_enabled(&self, should_enable: bool, deadline: Instant) -> bool {
+        if should_enable
             && self.settings.file.snapshot.rollback_ms > 0
             && let Err(failure) = self.features.use_feature(Feature::History, deadline).await
         {
@@ -86,9 +86,9 @@ impl Revisions {
 
     /// Runs `change` under the group's lock, passing it the current spec, the commit index and its own deadline.
     ///
-    /// The change continues if the client gives up. Otherwise a tenant could request 300 MB, disconnect while that
-    /// entry is in flight, and then request a change that fails. The second change would see the old 10 MB and record
-    /// them in the directory.
+    /// The change continues if the client gives up. Otherwise a tenant could raise a limit from 10 MB to 300 MB,
+    /// disconnect while that entry is in flight, and then request a change that fails. The second change would see the
+    /// old 10 MB and record that value in the directory, so the tenant would be charged for less than the fsm may use.
     pub(super) async fn change<F>(
         &self,
         group: GroupId,
@@ -245,9 +245,9 @@ impl Revisions {
     ) -> Result<(), Failure> {
         let _group_guard = self.locks.acquire(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
-        let runs = self.spec_of(group).ok_or(FailureKind::NotHosted)?.plugin;
+        let running_plugin = self.spec_of(group).ok_or(FailureKind::NotHosted)?.plugin;
         let pending = self.cluster.workers.pending_migration(group);
-        let needed = pending.map_or(runs, |operation| operation.plugin);
+        let needed = pending.map_or(running_plugin, |operation| operation.plugin);
         if needed == plugin || !self.is_planned(group, plugin) {
             return Ok(());
         }
@@ -297,12 +297,12 @@ impl Revisions {
     /// Returns the newest engine epoch that all nodes support. A node that is down has the feature `restores`, so it
     /// supports at least the first epoch with images.
     fn common_epoch(&self) -> Option<u32> {
-        let own = || epochs().iter().map(|epoch| epoch.number);
-        let assumed = own().find(|epoch| Gate::Images.is_open_in(*epoch));
+        let local_epochs = || epochs().iter().map(|epoch| epoch.number);
+        let assumed = local_epochs().find(|epoch| Gate::Images.is_open_in(*epoch));
         let mut others = self.cluster.nodes.fsm_hosts();
         others.retain(|node| *node != self.cluster.node);
         let peer_epochs = Vec::from_iter(others.into_iter().map(|node| self.peers.epochs_of(node)));
-        own().rfind(|epoch| {
+        local_epochs().rfind(|epoch| {
             Some(*epoch) == assumed || peer_epochs.iter().all(|epochs| epochs.contains(epoch))
         })
     }
@@ -344,7 +344,8 @@ impl Revisions {
         .await
     }
 
-    /// Like [`propose`](Self::propose), for an entry that rests on a check which the caller made in `term`.
+    /// Like [`propose`](Self::propose), for an entry whose preconditions the caller checked in `term`. Fails if the
+    /// term has changed.
     pub(super) async fn propose_in_term(
         &self,
         (group, term): (GroupId, Option<u64>),
@@ -364,29 +365,30 @@ impl Revisions {
             index: revision.index - 1,
         };
         let propose = self.replicas.revision_entry(group, entry, seen, deadline);
-        // Only a node that has seen the feature in use names an author.
+        // Skip the history if that feature is off. The local directory may be stale, but a known author proves that the
+        // feature is on, because nodes send the author only then.
         if revision.by == Author::Unknown && !self.cluster.directory().uses(Feature::History) {
             return propose.await;
         }
-        let (revising, begin) = PendingRevision::begin(revision, term);
+        let (pending_revision, begin) = PendingRevision::begin(revision, term);
         // A deposed leader's record would overwrite its successor's.
         self.replicas.check_leads(group)?;
         self.record(group, begin).await?;
-        let entered = match revising.may_propose(self.cluster.leaders.term(group)) {
+        let proposed = match pending_revision.may_propose(self.cluster.leaders.term(group)) {
             true => propose.await,
             false => Err(FailureKind::NotLeader.into()),
         };
-        let fate = match &entered {
+        let proposal_outcome = match &proposed {
             Ok(entry) => ProposalOutcome::Succeeded(entry.index),
             Err(failure) if failure.outcome() == Outcome::NotApplied => ProposalOutcome::Refused,
             Err(_) => ProposalOutcome::Unknown,
         };
-        if let Some(step) = revising.end(fate, self.cluster.time.now())
+        if let Some(step) = pending_revision.end(proposal_outcome, self.cluster.time.now())
             && let Err(failure) = self.record(group, step).await
         {
             warn!(%group, %failure, "cannot update the fsm's history; will retry");
         }
-        entered
+        proposed
     }
 
     pub(super) async fn record(&self, group: GroupId, step: HistoryStep) -> Result<(), Failure> {

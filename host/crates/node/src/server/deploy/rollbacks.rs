@@ -206,7 +206,7 @@ impl Rollbacks {
         } else {
             deadline
         };
-        let asked = request::RollBack {
+        let params = request::RollBack {
             group,
             name: name.into(),
             upgrade: plan.upgrade,
@@ -214,13 +214,14 @@ impl Rollbacks {
             by,
             dropped,
         };
-        let entered = self.router.change(asked, deadline, |request| {
+        let proposed = self.router.change(params, deadline, |request| {
             self.roll_back_here(request, deadline)
         });
-        let entered = entered.await.map(Done::reply);
+        let proposed = proposed.await.map(Done::reply);
         drop(pause);
-        // If the upgrade can still be undone, the leader's only conflict is with entries that followed the replay.
-        if let Err(failure) = &entered
+        // The leader reports several problems as a conflict. If no conversion is pending and the upgrade can still be
+        // undone, the cause must be that new commands arrived after the replay, so add the hint for that.
+        if let Err(failure) = &proposed
             && (order.way, failure.code()) == (Way::Replay, Code::Conflict)
             && self.cluster.workers.pending_migration(group).is_none()
             && undoable(
@@ -235,7 +236,7 @@ impl Rollbacks {
         }
         let index = self
             .tracker
-            .wait((name, group), PluginChange::Rollback, entered, until)
+            .wait((name, group), PluginChange::Rollback, proposed, until)
             .await?
             .index;
         self.replicas.follow(group, index, deadline).await;
@@ -252,7 +253,7 @@ impl Rollbacks {
         purpose: Purpose,
         deadline: Instant,
     ) -> Result<(GroupId, RollbackPlan, Rollback, Option<WritePause>), ApiError> {
-        let (group, runs) = self.plans.current(name, deadline).await?;
+        let (group, current_spec) = self.plans.current(name, deadline).await?;
         self.revisions.check_unlocked(group)?;
         let directory = self.cluster.directory();
         let upgrade =
@@ -260,7 +261,7 @@ impl Rollbacks {
         let (plugin, mut plan) = (upgrade.from, RollbackPlan::default());
         (plan.way, plan.upgrade) = (order.way, upgrade.index);
         (plan.from, plan.to) = (
-            plugin_name(&directory, runs.plugin),
+            plugin_name(&directory, current_spec.plugin),
             plugin_name(&directory, plugin),
         );
         let (old, new) = (
@@ -281,14 +282,14 @@ impl Rollbacks {
                     .await
                     .into());
             };
-            let asked = RollbackParams {
+            let params = RollbackParams {
                 snapshot,
                 old: plugin,
                 through: order.through,
                 is_wanted: purpose == Purpose::Rollback,
             };
             let (replayed, image, paused) =
-                match self.replays.backward(group, asked, deadline).await {
+                match self.replays.backward(group, params, deadline).await {
                     Err(_) if self.artifacts.kept.get(group, upgrade.index).is_none() => {
                         return Err(self
                             .missing_state_error(group, upgrade.index, deadline)
@@ -301,7 +302,7 @@ impl Rollbacks {
             if let Some(why) = differences::irrevocable(&replayed) {
                 return Err(ApiError::new(Code::Conflict, why));
             }
-            if runs.plugin != plugin {
+            if current_spec.plugin != plugin {
                 plan.closes_when = analysis.replay(directory.is_linked(group)).closes_when;
             }
             StateAfter::Replayed {
@@ -311,7 +312,14 @@ impl Rollbacks {
         } else {
             if let Some(why) = self
                 .plans
-                .misread_duration(group, MachineSpec { plugin, ..runs }, deadline)
+                .misread_duration(
+                    group,
+                    MachineSpec {
+                        plugin,
+                        ..current_spec
+                    },
+                    deadline,
+                )
                 .await?
             {
                 return Err(ApiError::new(
@@ -320,7 +328,7 @@ impl Rollbacks {
                 ));
             }
             let dropped = self
-                .try_code((group, plugin), analysis, &mut plan, deadline)
+                .dry_run_code_rollback((group, plugin), analysis, &mut plan, deadline)
                 .await?;
             if purpose != Purpose::Trial {
                 plan.dropped_timers = self
@@ -339,7 +347,7 @@ impl Rollbacks {
 
     /// Hands a copy of the state and rows to the old plugin, and notes the results in `plan`. Returns the fields of the
     /// state that the old plugin does not know.
-    async fn try_code(
+    async fn dry_run_code_rollback(
         &self,
         (group, plugin): (GroupId, Digest),
         analysis: UpgradeAnalysis<'_>,
@@ -348,7 +356,7 @@ impl Rollbacks {
     ) -> Result<Vec<Field>, Failure> {
         let schema = analysis.old.cloned();
         let tried = self.plans.with_state_copy(group, deadline, move |relay| {
-            // If no plan can be made, the handover fails for the same reason.
+            // Ignore a planning error here, because `relay.back` below reports the same error.
             let tables = relay
                 .rows()
                 .and_then(|rows| migration::plan(rows, plugin, schema.as_ref(), true).ok());
@@ -429,13 +437,13 @@ impl Rollbacks {
 
     pub(crate) async fn roll_back_here(
         self: &Arc<Self>,
-        asked: request::RollBack,
+        params: request::RollBack,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
-        let (group, plugin) = (asked.group, asked.entry.plugin);
+        let (group, plugin) = (params.group, params.entry.plugin);
         self.replicas.check_leads(group)?;
         self.revisions.plan(group, plugin, deadline).await?;
-        let changed = self.stage_and_propose(asked, deadline).await;
+        let changed = self.stage_and_propose(params, deadline).await;
         self.revisions
             .end_plan((group, plugin), changed, deadline)
             .await
@@ -443,37 +451,39 @@ impl Rollbacks {
 
     async fn stage_and_propose(
         self: &Arc<Self>,
-        asked: request::RollBack,
+        params: request::RollBack,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
-        let (group, plugin, name) = (asked.group, asked.entry.plugin, asked.name.clone());
+        let (group, plugin, name) = (params.group, params.entry.plugin, params.name.clone());
         self.artifacts
             .stage_everywhere(plugin, Some(group), deadline)
             .await?;
-        if let StateAfter::Replayed { image, after } = asked.entry.state {
+        if let StateAfter::Replayed { image, after } = params.entry.state {
             // Check early, to avoid transferring a large file for nothing.
             let applied = self
                 .cluster
                 .workers
                 .get(group)
                 .map_or(0, |status| status.applied);
-            self.check_quiet(group, (after, applied)).await?;
+            self.check_replay_is_current(group, (after, applied))
+                .await?;
             self.artifacts
                 .image_everywhere(group, image, deadline)
                 .await?;
         }
         let this = Arc::clone(self);
-        let enter = move |runs, seen, deadline| async move {
-            this.propose(asked, runs, seen, deadline).await
+        let enter = move |current_spec, commit_index, deadline| async move {
+            this.propose(params, current_spec, commit_index, deadline)
+                .await
         };
         self.revisions.change(group, &name, deadline, enter).await
     }
 
     async fn propose(
         &self,
-        asked: request::RollBack,
-        runs: MachineSpec,
-        seen: Index,
+        params: request::RollBack,
+        current_spec: MachineSpec,
+        commit_index: Index,
         deadline: Instant,
     ) -> Result<AppliedEntry, Failure> {
         let request::RollBack {
@@ -483,7 +493,7 @@ impl Rollbacks {
             by,
             dropped,
             ..
-        } = asked;
+        } = params;
         match &mut entry.state {
             StateAfter::Present {
                 dropped: fields,
@@ -502,12 +512,13 @@ impl Rollbacks {
                 };
                 return self
                     .migrations
-                    .change_plugin(group, intent, (runs, seen), deadline)
+                    .change_plugin(group, intent, (current_spec, commit_index), deadline)
                     .await;
             }
             StateAfter::Replayed { after, .. } => {
-                self.check_quiet(group, (*after, seen)).await?;
-                *after = seen;
+                self.check_replay_is_current(group, (*after, commit_index))
+                    .await?;
+                *after = commit_index;
             }
         }
         let (way, kind) = (Way::Replay, RevisionKind::RollbackReplay);
@@ -516,7 +527,7 @@ impl Rollbacks {
             dropped,
             ..self
                 .revisions
-                .draft(kind, by, (runs.plugin, entry.plugin), seen)
+                .draft(kind, by, (current_spec.plugin, entry.plugin), commit_index)
         };
         match self
             .revisions
@@ -528,26 +539,30 @@ impl Rollbacks {
                     step: Step::Begin, ..
                 },
                 ..
-            }) => Err(replay_outdated_error(seen)),
-            entered => entered.inspect(
+            }) => Err(replay_outdated_error(commit_index)),
+            proposed => proposed.inspect(
                 |entry| info!(%group, upgrade, index = entry.index, %way, "an upgrade was rolled back"),
             ),
         }
     }
 
     /// Refuses a replay unless it was followed only by elections, membership changes and snapshots.
-    async fn check_quiet(&self, group: GroupId, range: (Index, Index)) -> Result<(), Failure> {
-        let (log, mut is_quiet) = (self.artifacts.log.clone(), true);
+    async fn check_replay_is_current(
+        &self,
+        group: GroupId,
+        range: (Index, Index),
+    ) -> Result<(), Failure> {
+        let (log, mut is_current) = (self.artifacts.log.clone(), true);
         let read = blocking(move || {
             read_log(&log, group, range, |entry| {
-                is_quiet = !overtakes_replay(body(entry).as_ref());
-                Ok(is_quiet)
+                is_current = !overtakes_replay(body(entry).as_ref());
+                Ok(is_current)
             })
-            .map(|()| is_quiet)
+            .map(|()| is_current)
         });
         match read.await {
             Ok(true) => Ok(()),
-            // Compacted entries may have been commands.
+            // A read error also counts as outdated, because entries that were compacted may have been commands.
             _ => Err(replay_outdated_error(range.0)),
         }
     }
@@ -560,7 +575,7 @@ fn replay_outdated_error(after: Index) -> Failure {
     Failure::not_applied(Code::Conflict, message)
 }
 
-/// Adds the hint for an outdated replay. The hint depends on the order, which the leader does not see.
+/// Adds the hint for an outdated replay. The hint depends on the client's request, which the leader does not see.
 fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
     error.with_hint(match order.through {
         Some(_) => "the accepted plan is outdated: `--yes`, or a request without `through`, also replays the later \
@@ -570,15 +585,15 @@ fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
     })
 }
 
-fn restore_failed_error(objection: RoundTripError) -> Failure {
-    match objection.refuses() {
+fn restore_failed_error(cause: RoundTripError) -> Failure {
+    match cause.refuses() {
         true => Failure::not_applied(
             Code::Conflict,
-            format!("the old plugin cannot take today's state: {objection}"),
+            format!("the old plugin cannot take today's state: {cause}"),
         ),
         false => Failure::not_applied(
             Code::Unavailable,
-            format!("the way back cannot be tried now: {objection}"),
+            format!("the way back cannot be tried now: {cause}"),
         ),
     }
 }

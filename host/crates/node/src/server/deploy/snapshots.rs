@@ -113,7 +113,8 @@ impl Snapshots {
         if self.cluster.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
             return Err(self.replicas.not_hosted(group));
         }
-        // Refuse only an outvoted replica. If a divergence is undecided, the operator may want a copy of each state.
+        // Refuse only if this replica's state differs from the majority's. If replicas differ but no state has a
+        // majority, the operator may want a copy of each state.
         if let Some(explanation) = self
             .cluster
             .workers
@@ -160,6 +161,7 @@ impl Snapshots {
         Ok(Opened { info, reader })
     }
 
+    /// Returns an encoded page of committed log entries, starting at `from`, or at the oldest entry if `from` is 0.
     pub(crate) async fn recorded(
         &self,
         fsm: &str,

@@ -1,6 +1,4 @@
 //! Finds out whether new fsms have started, on whichever nodes they run.
-//!
-//! The *cluster directory* is the cluster's metadata (nodes, fsms, tenants and tokens), replicated by Raft group 0.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,10 +47,10 @@ impl StartMonitor {
     }
 
     /// Waits for the created fsms to start, and updates their outcomes. This node must lead group 0.
-    pub(super) async fn settle(&self, each: &mut [Outcome], deadline: Instant) {
-        let groups = each.iter().flatten().copied().collect();
+    pub(super) async fn settle(&self, results: &mut [Outcome], deadline: Instant) {
+        let groups = results.iter().flatten().copied().collect();
         let started = &self.wait(groups, deadline).await;
-        let settled = each.iter_mut().map(|outcome| async move {
+        let settled = results.iter_mut().map(|outcome| async move {
             let Ok(group) = *outcome else {
                 return;
             };
@@ -70,24 +68,28 @@ impl StartMonitor {
     }
 
     /// Returns the start outcomes that are known by the deadline.
-    async fn wait(&self, mut open: Vec<GroupId>, deadline: Instant) -> BTreeMap<GroupId, Outcome> {
+    async fn wait(
+        &self,
+        mut pending: Vec<GroupId>,
+        deadline: Instant,
+    ) -> BTreeMap<GroupId, Outcome> {
         let mut ended = BTreeMap::new();
         for round in 0.. {
             let mut by_node = BTreeMap::<NodeId, Vec<GroupId>>::new();
-            for group in &open {
+            for group in &pending {
                 by_node
                     .entry(self.node_to_query(*group, round))
                     .or_default()
                     .push(*group);
             }
-            let asked = by_node
+            let requests = by_node
                 .into_iter()
                 .map(|(node, groups)| self.request_outcomes(node, groups, deadline));
-            ended.extend(join_all(asked).await.into_iter().flatten());
-            open.retain(|group| {
+            ended.extend(join_all(requests).await.into_iter().flatten());
+            pending.retain(|group| {
                 !ended.contains_key(group) && self.cluster.directory().fsm_of(*group).is_some()
             });
-            if open.is_empty() || Instant::now() + RETRY_PAUSE >= deadline {
+            if pending.is_empty() || Instant::now() + RETRY_PAUSE >= deadline {
                 break;
             }
             sleep(RETRY_PAUSE).await;
@@ -97,18 +99,20 @@ impl StartMonitor {
 
     /// Chooses the node to ask about a group: this node if it is a voter, or else the group's voters in rotation.
     fn node_to_query(&self, group: GroupId, round: usize) -> NodeId {
-        let (own, directory) = (self.cluster.node, self.cluster.directory());
+        let (local_node, directory) = (self.cluster.node, self.cluster.directory());
         let voters = directory.fsm_of(group).map(|(_, fsm)| fsm.present().voters);
-        let can_say = |node: &NodeId| {
+        let supports_request = |node: &NodeId| {
             let introduction = self.peers.introduction(*node);
             introduction.is_some_and(|peer| peer.features.contains(Feature::Placement.name()))
         };
         let others = voters
-            .filter(|voters| !voters.contains(&own))
+            .filter(|voters| !voters.contains(&local_node))
             .into_iter()
             .flatten();
-        let others = Vec::from_iter(others.filter(can_say));
-        round.checked_rem(others.len()).map_or(own, |at| others[at])
+        let others = Vec::from_iter(others.filter(supports_request));
+        round
+            .checked_rem(others.len())
+            .map_or(local_node, |at| others[at])
     }
 
     async fn request_outcomes(
@@ -137,7 +141,7 @@ impl StartMonitor {
 
     /// Returns the outcome of each group's first entry on this node.
     pub(crate) async fn started_here(&self, groups: &[GroupId], deadline: Instant) -> Created {
-        let (mut each, until) = (Vec::new(), deadline.min(Instant::now() + START_WAIT));
+        let (mut results, until) = (Vec::new(), deadline.min(Instant::now() + START_WAIT));
         for &group in groups {
             if self.router.awaits_restore(group, deadline).await {
                 let name = self.cluster.events.fsm_name(group).unwrap_or_default();
@@ -145,7 +149,7 @@ impl StartMonitor {
                     "there is an fsm {name} that is waiting for a restore: repeat the restore, or remove the fsm \
                      first"
                 );
-                each.push(Err(Failure::not_applied(Code::Conflict, message)));
+                results.push(Err(Failure::not_applied(Code::Conflict, message)));
                 continue;
             }
             let started = || match self.cluster.workers.get(group)?.state.clone() {
@@ -159,13 +163,13 @@ impl StartMonitor {
                 _ => Some(Ok(group)),
             };
             let started = self.cluster.changes.wait_for(until, started).await;
-            each.push(
+            results.push(
                 started
                     .unwrap_or(Err(FailureKind::Unfinished))
                     .map_err(Failure::from),
             );
         }
-        Created(each)
+        Created(results)
     }
 
     /// Removes an fsm that failed to start, freeing its name for a retry. The removal continues after the deadline.

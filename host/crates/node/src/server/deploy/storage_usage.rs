@@ -1,4 +1,5 @@
-//! Reports to the directory what fsms store beyond their routes and limits, so that it counts toward quotas.
+//! Reports to the directory the storage that an fsm uses in excess of its configured queue sizes and table limit, so
+//! that the excess counts toward its tenant's quotas.
 //!
 //! A *route* is a link's record in the cluster directory (the replicated metadata). A restored state can contain
 //! message queues that have no route.
@@ -96,7 +97,8 @@ impl StorageReporter {
 
     fn measure(&self, directory: &DirectoryState, group: GroupId) -> Option<StorageUsage> {
         let (status, (_, fsm)) = (self.cluster.workers.get(group)?, directory.fsm_of(group)?);
-        // A replica that has not run since the node started does not know its state, so the record remains valid.
+        // A replica that has not run since the node started does not know its state, so keep the recorded usage.
+        // `asks_caller` is set once the plugin has run.
         let is_known = status.asks_caller.is_some() || self.cluster.awaits_restore(&status);
         let mut usage = if is_known {
             StorageUsage::default()

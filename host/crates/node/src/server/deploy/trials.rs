@@ -82,9 +82,10 @@ impl Trials {
         let Some(kept) = &history.kept else {
             return Ok(history);
         };
-        // A node without a replica does not know the leader.
+        // Prefer the leader for the trial. A node without a replica does not know the leader, so fall back to a node
+        // with the rollback data, and then to any reachable voter.
         let leader = self.cluster.leaders.get(group);
-        let keeper = kept.nodes.first().copied().map(NodeId);
+        let node_with_state = kept.nodes.first().copied().map(NodeId);
         let directory = self.cluster.directory();
         let wanted = directory
             .fsm_of(group)
@@ -94,18 +95,19 @@ impl Trials {
             .flatten()
             .find(|node| self.peers.reaches(*node));
         for shown in history.ways.iter_mut().filter(|option| option.untried) {
-            let is_able = |node: &NodeId| shown.way == Way::Code || kept.nodes.contains(&node.0);
-            let Some(node) = leader.filter(is_able).or(keeper).or(voter) else {
+            let can_run_trial =
+                |node: &NodeId| shown.way == Way::Code || kept.nodes.contains(&node.0);
+            let Some(node) = leader.filter(can_run_trial).or(node_with_state).or(voter) else {
                 continue;
             };
             let until = halfway(deadline).min(Instant::now() + TRIAL_TIME);
-            let asked = request::TryWay {
+            let trial_request = request::TryWay {
                 group,
                 upgrade: kept.upgrade,
                 way: way_of(shown.way),
                 wait_ms: (until - Instant::now()).as_millis() as u32,
             };
-            *shown = match self.request_trial(node, asked, until).await {
+            *shown = match self.request_trial(node, trial_request, until).await {
                 None | Some(TrialResult::Untried) => continue,
                 Some(TrialResult::Open) => WayBack::new(shown.way, None),
                 Some(TrialResult::OpenUntil(events)) => {
@@ -128,21 +130,25 @@ impl Trials {
     async fn request_trial(
         &self,
         node: NodeId,
-        asked: request::TryWay,
+        trial_request: request::TryWay,
         deadline: Instant,
     ) -> Option<TrialResult> {
         if node == self.cluster.node {
-            return self.trial(asked).await;
+            return self.trial(trial_request).await;
         }
-        let JsonReply(json) = self.peers.request(node, asked, deadline).await.ok()?;
+        let JsonReply(json) = self
+            .peers
+            .request(node, trial_request, deadline)
+            .await
+            .ok()?;
         serde_json::from_str(&json).ok()?
     }
 
-    pub(crate) async fn try_here(&self, from: NodeId, asked: request::TryWay) -> JsonReply {
+    pub(crate) async fn try_here(&self, from: NodeId, trial_request: request::TryWay) -> JsonReply {
         let peer = self.peers.introduction(from);
         let is_older =
             peer.is_none_or(|peer| !peer.features.contains(Feature::SchemaChanges.name()));
-        let tried = self.trial(asked).await.map(|tried| match tried {
+        let tried = self.trial(trial_request).await.map(|tried| match tried {
             TrialResult::OpenUntil(_) if is_older => TrialResult::Open,
             TrialResult::Sampled if is_older => TrialResult::Untried,
             tried => tried,
@@ -152,13 +158,13 @@ impl Trials {
     }
 
     /// Tests one rollback option, or returns a cached result. Returns `None` if the trial cannot start.
-    async fn trial(&self, asked: request::TryWay) -> Option<TrialResult> {
+    async fn trial(&self, trial_request: request::TryWay) -> Option<TrialResult> {
         let request::TryWay {
             group,
             upgrade,
             way,
             wait_ms,
-        } = asked;
+        } = trial_request;
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()).min(TRIAL_TIME);
         let _group_guard = self.locks.acquire(group, deadline).await.ok()?;
         let name = self.cluster.directory().fsm_of(group)?.0.to_owned();
@@ -173,9 +179,9 @@ impl Trials {
         let (began, directory) = (self.started.elapsed(), self.cluster.directory());
         let cached = self.cache().poll(began, &directory, trial);
         // Recheck the file behind a cached result, because it can become corrupt without any new entry.
-        let rests_on_file = way == rollback::RollbackOption::Replay
+        let depends_on_file = way == rollback::RollbackOption::Replay
             && matches!(cached, Some(TrialResult::Open | TrialResult::OpenUntil(_)));
-        if cached.is_some() && !(rests_on_file && self.rollbacks.detect_damage(group).await) {
+        if cached.is_some() && !(depends_on_file && self.rollbacks.detect_damage(group).await) {
             return cached;
         }
         self.cluster.usage.check(tenant_of(&name)).ok()?;

@@ -78,7 +78,7 @@ impl Upgrades {
         by: Author,
         name: String,
         plugin: DigestHex,
-        care: UpgradeMode,
+        mode: UpgradeMode,
         deadline: Instant,
     ) -> Result<Checked<Upgraded>, ApiError> {
         let (group, plugin) = (
@@ -86,7 +86,7 @@ impl Upgrades {
             Digest(plugin.0),
         );
         self.revisions.check_unlocked(group)?;
-        let verification = match care == UpgradeMode::Forced {
+        let verification = match mode == UpgradeMode::Forced {
             true => forced(),
             false => {
                 self.verifier
@@ -99,8 +99,8 @@ impl Upgrades {
             name: name.clone(),
             plugin,
         };
-        let is_other = self.current_plugin(group) != Some(plugin);
-        let probation = match care {
+        let changes_plugin = self.current_plugin(group) != Some(plugin);
+        let probation = match mode {
             UpgradeMode::Probation(terms) => {
                 Some(self.probation(&upgrade, &terms, deadline).await?)
             }
@@ -112,7 +112,11 @@ impl Upgrades {
                 .check_refill((&name, group), plugin, false, deadline)
                 .await?;
         }
-        let upgraded = if self.revisions.is_history_enabled(is_other, deadline).await {
+        let upgraded = if self
+            .revisions
+            .is_history_enabled(changes_plugin, deadline)
+            .await
+        {
             let here = |request| self.upgrade_here_by(request, deadline);
             self.router
                 .change(request::UpgradeBy(upgrade, by, probation), deadline, here)
@@ -235,9 +239,10 @@ impl Upgrades {
         self.plans
             .check_refill((&name, group), plugin, false, deadline)
             .await?;
-        // A competing request can replace the plan while this one stages its plugin.
+        // Protect the local plugin file, because a competing request can replace the reservation below while the plugin
+        // is being distributed.
         let held = self.artifacts.uses.hold(Attachment::Plugin(plugin)).await;
-        // The plan keeps the nodes from deleting the plugin.
+        // Reserve the plugin in the cluster directory, so that no node deletes it.
         self.revisions.plan(group, plugin, deadline).await?;
         let migrations = Arc::clone(&self.migrations);
         let upgrade = move |current, seen, deadline| async move {
@@ -298,11 +303,14 @@ impl Upgrades {
         if let Some(pending) = self.cluster.workers.pending_migration(group) {
             return Err(in_progress(&self.cluster, group, &pending));
         }
-        let had = current.limits;
-        let bad = |wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}"));
-        let limits = had.with(changes).map_err(|error| bad(error.to_string()))?;
-        let allowed = self.settings.file.check_limits(&limits, Some(&had));
-        allowed.map_err(bad)?;
+        let old_limits = current.limits;
+        let bad_request =
+            |wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}"));
+        let limits = old_limits
+            .with(changes)
+            .map_err(|error| bad_request(error.to_string()))?;
+        let allowed = self.settings.file.check_limits(&limits, Some(&old_limits));
+        allowed.map_err(bad_request)?;
         if limits.need_store() {
             self.features.use_feature(Feature::Store, deadline).await?;
         }
@@ -311,9 +319,9 @@ impl Upgrades {
                 .use_feature(Feature::Methods, deadline)
                 .await?;
         }
-        let may_release =
-            limits.snapshot_bytes > had.snapshot_bytes && self.has_snapshot_quota(group);
-        if may_release
+        let may_evict_rollback_data =
+            limits.snapshot_bytes > old_limits.snapshot_bytes && self.has_snapshot_quota(group);
+        if may_evict_rollback_data
             && let Err(failure) = self
                 .features
                 .use_feature(Feature::Operations, deadline)
@@ -322,13 +330,13 @@ impl Upgrades {
             warn!(%group, %failure, "rollback data may be deleted even if the new limits are rejected");
         }
         // Charge the tenant for the larger of the old and new limits until the outcome is known.
-        let either = Limits {
-            memory_bytes: limits.memory_bytes.max(had.memory_bytes),
-            snapshot_bytes: limits.snapshot_bytes.max(had.snapshot_bytes),
-            store_bytes: limits.store_bytes.max(had.store_bytes),
+        let reserved_limits = Limits {
+            memory_bytes: limits.memory_bytes.max(old_limits.memory_bytes),
+            snapshot_bytes: limits.snapshot_bytes.max(old_limits.snapshot_bytes),
+            store_bytes: limits.store_bytes.max(old_limits.store_bytes),
             ..limits
         };
-        let note = |limits, seen| {
+        let record_limits = |limits, seen| {
             self.router.prepare(
                 DirectoryCommand::SetLimits {
                     group,
@@ -339,24 +347,26 @@ impl Upgrades {
             )
         };
         let name = self.cluster.events.fsm_name(group).unwrap_or_default();
-        note(either, seen).await?;
+        record_limits(reserved_limits, seen).await?;
         let spec = MachineSpec { limits, ..current };
         let entry = Body::Activate(spec);
         let activated = self.replicas.host_entry(group, entry, deadline).await;
-        let has = match &activated {
+        let final_limits = match &activated {
             Ok(_) => limits,
-            Err(failure) if failure.outcome() == Outcome::NotApplied => had,
-            Err(_) => either,
+            Err(failure) if failure.outcome() == Outcome::NotApplied => old_limits,
+            Err(_) => reserved_limits,
         };
-        // A later index confirms the reservation. Only then are retained states released to make room for it.
+        // Recording the limits again with a later index confirms them. Only then does the directory release rollback
+        // data to keep the tenant within its quota.
         let decided = activated.as_ref().map_or(seen, |entered| entered.index);
-        if (has != either || may_release)
-            && let Err(failure) = note(has, decided).await
+        if (final_limits != reserved_limits || may_evict_rollback_data)
+            && let Err(failure) = record_limits(final_limits, decided).await
         {
             warn!(%group, %failure, "cannot update the cluster directory, which still lists the fsm's temporary \
                  limits");
         }
-        // The replacement of a halted fsm copies the limits from the directory, before or after the notes above.
+        // A restore that replaces a halted fsm copies its limits from the directory. It may have done so before or
+        // after the updates above, so the outcome is unknown in that case.
         self.router
             .catch_up(deadline)
             .await

@@ -67,7 +67,7 @@ impl Verifier {
         })
     }
 
-    /// Performs a dry run of an upgrade on a fork. An error refuses the upgrade.
+    /// Performs a dry run of an upgrade on a copy of the running instance. An error refuses the upgrade.
     pub(crate) async fn rehearse(
         &self,
         (name, group): (&str, GroupId),
@@ -111,7 +111,8 @@ impl Verifier {
         Err(ApiError::new(Code::Unavailable, text).with_hint(REHEARSE_ELSEWHERE))
     }
 
-    /// Returns a hint with sufficient limits for a round trip that exceeded one, if they can be measured.
+    /// Returns a hint with sufficient limits for a round trip that exceeded a limit, if the required values can be
+    /// measured.
     async fn measured_hint(
         &self,
         (name, group): (&str, GroupId),
@@ -119,14 +120,18 @@ impl Verifier {
         failure: &Failure,
         deadline: Instant,
     ) -> Option<String> {
-        let hit = failure.limit()?;
+        let exceeded_limit = failure.limit()?;
         let limits = self.cluster.workers.get(group)?.spec.as_ref()?.limits;
-        let needs = self
-            .checks
-            .needs(group, (successor, hit.clone()), halfway(deadline));
+        let needs = self.checks.needs(
+            group,
+            (successor, exceeded_limit.clone()),
+            halfway(deadline),
+        );
         let preview: Vec<_> = near(needs.await?, &limits).collect();
-        let has_it = preview.iter().any(|(name, ..)| *name == hit.name);
-        has_it.then(|| self.cluster.hints.for_needs(name, preview))
+        let includes_exceeded_limit = preview
+            .iter()
+            .any(|(name, ..)| *name == exceeded_limit.name);
+        includes_exceeded_limit.then(|| self.cluster.hints.for_needs(name, preview))
     }
 
     /// Checks the state before an export is proposed. An error refuses the export.
@@ -156,11 +161,11 @@ impl Verifier {
     pub(crate) async fn after_export(
         &self,
         name: &str,
-        (foreseen, index): (ExportPrecheck, Index),
+        (precheck, index): (ExportPrecheck, Index),
         deadline: Instant,
     ) -> Result<Verification, ApiError> {
-        if foreseen.after.is_none_or(|after| after + 1 == index) {
-            return Ok(foreseen.verification);
+        if precheck.after.is_none_or(|after| after + 1 == index) {
+            return Ok(precheck.verification);
         }
         let finding = self.check_file(name, Some(index), deadline).await;
         let finding = finding.unwrap_or_else(|gone| Err(unchecked(&gone)));
@@ -195,31 +200,32 @@ impl Verifier {
         successor: Option<Digest>,
         deadline: Instant,
     ) -> Result<(Finding, Option<Index>), Failure> {
-        let runs = || {
+        let running_status = || {
             let status = self.cluster.workers.get(group);
             status.filter(|status| {
                 matches!(status.state, WorkerState::Starting | WorkerState::Running)
             })
         };
         // An upgrade goes unverified only if the leader could not perform the dry run either.
-        let may_pass = || successor.is_none() || self.cluster.leaders.get(group) == Some(self.node);
-        let elsewhere = |why: String| {
+        let may_skip_check =
+            || successor.is_none() || self.cluster.leaders.get(group) == Some(self.node);
+        let try_elsewhere_error = |why: String| {
             let words = format!(
                 "cannot perform a dry run of the upgrade on {}: {why}; {REHEARSE_ELSEWHERE}",
                 self.node
             );
             Failure::not_applied(Code::Unavailable, words)
         };
-        if runs().is_some() {
+        if running_status().is_some() {
             let acknowledged = self.router.confirm(group, false, deadline).await?;
             if let Err(behind) = self
                 .replicas
                 .wait_while_active(group, acknowledged, halfway(deadline))
                 .await
             {
-                return match may_pass() {
+                return match may_skip_check() {
                     true => Ok((Err(unchecked(&behind)), None)),
-                    false => Err(elsewhere(behind.to_string())),
+                    false => Err(try_elsewhere_error(behind.to_string())),
                 };
             }
         }
@@ -228,10 +234,10 @@ impl Verifier {
             .workers
             .get(group)
             .filter(|status| is_stuck_replica(status));
-        if let Some(status) = stuck.filter(|_| !may_pass()) {
-            return Err(elsewhere(describe(&status.state)));
+        if let Some(status) = stuck.filter(|_| !may_skip_check()) {
+            return Err(try_elsewhere_error(describe(&status.state)));
         }
-        Ok(match runs() {
+        Ok(match running_status() {
             None => (Err(Unverified::NotRunning.into()), None),
             Some(status) if status.mode == Mode::Logical => {
                 (Err(Unverified::NoImages.into()), None)

@@ -29,7 +29,7 @@ const MAX_BUNDLES: usize = 16;
 /// The maximum size of the entries in a bundle. They are held in memory twice while it is written.
 const MAX_ENTRY_BYTES: usize = 128 << 20;
 /// The buffer size for copying a snapshot.
-const PIECE_BYTES: u64 = 1 << 20;
+const COPY_BUFFER_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Bundles {
@@ -90,19 +90,27 @@ impl Bundles {
     ) -> anyhow::Result<(Option<SnapshotInfo>, Vec<Entry>)> {
         let floor = self.log.floor(group).context("the fsm was removed")?;
         let (base, floor) = (floor.base().unwrap_or(0), floor.last.index);
-        let is_its = |snapshot: &SnapshotInfo| {
+        let has_same_plugin = |snapshot: &SnapshotInfo| {
             SnapshotHeader::decode(&snapshot.header)
                 .is_ok_and(|header| header.spec.plugin == plugin)
         };
-        let needs_more = |entry: &Entry| {
+        let needs_other_file = |entry: &Entry| {
             entry.kind == EntryKind::Normal
                 && attachment_of(&entry.payload)
                     .is_some_and(|attachment| attachment != Attachment::Plugin(plugin))
         };
-        let snapshots = self.files.list(group)?.into_iter().filter(is_its).map(Some);
+        let snapshots = self
+            .files
+            .list(group)?
+            .into_iter()
+            .filter(has_same_plugin)
+            .map(Some);
         let mut newest = None;
-        for begin in std::iter::once(None).chain(snapshots) {
-            let entries = match begin.as_ref().map_or(base, |snapshot| snapshot.last.index) {
+        for start_snapshot in std::iter::once(None).chain(snapshots) {
+            let entries = match start_snapshot
+                .as_ref()
+                .map_or(base, |snapshot| snapshot.last.index)
+            {
                 after if after == through => Vec::new(),
                 after if (floor..through).contains(&after) => {
                     self.log
@@ -110,11 +118,12 @@ impl Bundles {
                 }
                 _ => continue,
             };
-            if !entries.iter().any(needs_more) {
-                return Ok((begin, entries));
+            if !entries.iter().any(needs_other_file) {
+                return Ok((start_snapshot, entries));
             }
-            // If no snapshot follows, that upgrade or restore has failed.
-            newest = Some((begin, entries));
+            // These entries include an upgrade or restore, so prefer a later snapshot. If there is none, the upgrade or
+            // restore failed, and this history is usable after all.
+            newest = Some((start_snapshot, entries));
         }
         newest.context("this node has no snapshot written by the fsm's plugin")
     }
@@ -148,8 +157,8 @@ impl Bundles {
             self.room.check(whole.bytes, 0)?;
             return whole.write(&mut file).map(drop);
         }
-        for at in (0..snapshot.bytes).step_by(PIECE_BYTES as usize) {
-            let mut piece = vec![0; (snapshot.bytes - at).min(PIECE_BYTES) as usize];
+        for at in (0..snapshot.bytes).step_by(COPY_BUFFER_BYTES as usize) {
+            let mut piece = vec![0; (snapshot.bytes - at).min(COPY_BUFFER_BYTES) as usize];
             reader.read_raw(at, &mut piece)?;
             file.write_all(&piece)?;
         }
@@ -157,12 +166,12 @@ impl Bundles {
     }
 }
 
-/// Deletes the paths `in_the_way` and the oldest bundles, to make room for a new bundle.
-fn free_space(folder: &Path, in_the_way: [&PathBuf; 2]) -> std::io::Result<()> {
+/// Deletes the paths `conflicting` and the oldest bundles, to make room for a new bundle.
+fn free_space(folder: &Path, conflicting: [&PathBuf; 2]) -> std::io::Result<()> {
     let mut bundles = Vec::new();
     for entry in fs::read_dir(folder)? {
         match entry?.path() {
-            path if in_the_way.contains(&&path) => fs::remove_dir_all(path)?,
+            path if conflicting.contains(&&path) => fs::remove_dir_all(path)?,
             path if path.join(REPORT).exists() => {
                 bundles.push((path.metadata()?.modified()?, path))
             }

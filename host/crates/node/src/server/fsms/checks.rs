@@ -76,8 +76,8 @@ impl Checks {
         metrics: Arc<Metrics>,
     ) -> Self {
         // Use throwaway metrics, so that low-priority checks do not distort the latencies of guest calls.
-        let unread = Arc::new(Metrics::new());
-        let sandboxes = Sandboxes::new(Arc::clone(&artifacts.plugins), unread);
+        let unused_metrics = Arc::new(Metrics::new());
+        let sandboxes = Sandboxes::new(Arc::clone(&artifacts.plugins), unused_metrics);
         let context = WorkerContext {
             log: Arc::new(artifacts.log.clone()),
             snapshots: Arc::new(artifacts.files.clone()),
@@ -116,21 +116,22 @@ impl Checks {
         deadline: Instant,
         work: impl FnOnce(CheckContext<'_>) -> T + Send + 'static,
     ) -> Result<T, Unverified> {
-        let turn = {
+        let group_lock = {
             let mut group_locks = self
                 .group_locks
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner);
-            group_locks.retain(|_, turn| Arc::strong_count(turn) > 1);
+            group_locks.retain(|_, group_lock| Arc::strong_count(group_lock) > 1);
             Arc::clone(group_locks.entry(group).or_default())
         };
         let checked = timeout_at(deadline, async {
-            let turn = turn.lock_owned().await;
-            let place = Arc::clone(&self.permits).acquire_owned().await;
-            self.run_in_background(group, work, (turn, place)).await
+            let group_lock = group_lock.lock_owned().await;
+            let permit = Arc::clone(&self.permits).acquire_owned().await;
+            self.run_in_background(group, work, (group_lock, permit))
+                .await
         });
-        let late = |_| Err(Unverified::Host("the check took too long".into()));
-        checked.await.unwrap_or_else(late)
+        let timeout_error = |_| Err(Unverified::Host("the check took too long".into()));
+        checked.await.unwrap_or_else(timeout_error)
     }
 
     /// Checks the fsms that are awake and due, one at a time, for as long as the node runs.
@@ -166,10 +167,10 @@ impl Checks {
         let Some(hosted) = all.get_mut(&group) else {
             return false;
         };
-        let warns =
+        let has_warning =
             hosted.record.export_problem().is_some() || hosted.record.growth.is_near(&status);
         let interval = interval.min(hosted.record.growth.interval(&status));
-        let begins = (leads || warns)
+        let should_begin = (leads || has_warning)
             && hosted.record.is_due(state_version, idle, interval, now)
             && hosted.published.has_image()
             && self.has_headroom(status.memory_bytes)
@@ -177,10 +178,10 @@ impl Checks {
                 .cluster
                 .usage
                 .with(|shares, now, directory| shares.has_tokens(now, directory, group));
-        if begins {
+        if should_begin {
             hosted.record.begin(state_version, now);
         }
-        begins
+        should_begin
     }
 
     fn has_headroom(&self, memory_bytes: u64) -> bool {
@@ -225,21 +226,21 @@ impl Checks {
         &self,
         (group, published): (GroupId, &Published),
         work: impl FnOnce(CheckContext<'_>) -> T,
-        is_given_up: impl Fn() -> bool,
+        is_cancelled: impl Fn() -> bool,
     ) -> T {
-        let (mut share, mut taken) = (self.engine.share(), 0);
+        let (mut share, mut reserved_bytes) = (self.engine.share(), 0);
         let mut allowance = |bytes: u64| {
             let (used, limit) = self.engine.memory();
-            if is_given_up() {
+            if is_cancelled() {
                 return Err("nobody waits for the check any more".into());
             }
-            if bytes > taken && used + (bytes - taken) > limit {
+            if bytes > reserved_bytes && used + (bytes - reserved_bytes) > limit {
                 return Err(format!(
                     "the guests of this node have no {bytes} bytes left for the state (limits.guest_memory_bytes)"
                 ));
             }
             share.set(bytes);
-            taken = bytes;
+            reserved_bytes = bytes;
             Ok(())
         };
         let context = WorkerContext {
@@ -259,19 +260,24 @@ impl Checks {
         subject: Subject,
     ) -> impl FnOnce(CheckContext<'_>) -> Finding + use<> {
         let checks = Arc::clone(self);
-        move |beside| {
-            let finding = checks.round_trip(group, subject, beside);
+        move |check_context| {
+            let finding = checks.round_trip(group, subject, check_context);
             checks.metrics.fsms.checked(&finding);
             finding
         }
     }
 
-    fn round_trip(&self, group: GroupId, subject: Subject, beside: CheckContext<'_>) -> Finding {
+    fn round_trip(
+        &self,
+        group: GroupId,
+        subject: Subject,
+        check_context: CheckContext<'_>,
+    ) -> Finding {
         let CheckContext {
             context,
             published,
             allowance,
-        } = beside;
+        } = check_context;
         let machines = &*context.machines;
         let successor = match subject {
             Subject::File(mut file) => {

@@ -18,10 +18,10 @@ const PAUSE_PER_CHECK: u32 = 4;
 const MIN_PAUSE: Duration = Duration::from_secs(5);
 
 /// The memory size, relative to the last check, that always triggers an early check.
-const MUCH_MEMORY_PERCENT: u64 = 150;
+const LARGE_GROWTH_PERCENT: u64 = 150;
 
 /// The memory size, relative to the last check, that triggers an early check if the state may be near a limit.
-const MORE_MEMORY_PERCENT: u64 = 106;
+const SMALL_GROWTH_PERCENT: u64 = 106;
 
 /// The command count, relative to the last check, that can trigger an early check. Without using more memory, a state
 /// may outgrow a small `snapshot_bytes`, or fill the memory that an upgrade left free.
@@ -38,6 +38,7 @@ pub(super) struct GrowthTracker {
 struct Size {
     memory_bytes: u64,
     commands: u64,
+    /// How often the instance has been replaced, as by an upgrade, a restore or a change of limits.
     beginnings: u64,
 }
 
@@ -78,7 +79,9 @@ impl GrowthTracker {
     /// due.
     pub(super) fn interval(&self, status: &WorkerStatus) -> Duration {
         let both = self.measured.zip(status.spec.as_ref());
-        match both.is_some_and(|(then, spec)| is_outdated(then, Size::of(status), &spec.limits)) {
+        match both.is_some_and(|(measured_size, spec)| {
+            is_outdated(measured_size, Size::of(status), &spec.limits)
+        }) {
             true => MIN_PAUSE.max(self.took * PAUSE_PER_CHECK),
             false => Duration::MAX,
         }
@@ -87,13 +90,17 @@ impl GrowthTracker {
 
 /// Scales the needs with the memory, but only while a check is due that will correct the estimate.
 fn extrapolate(
-    (needs, then): (RequiredLimits, Size),
+    (needs, measured_size): (RequiredLimits, Size),
     now: Size,
     limits: &Limits,
 ) -> RequiredLimits {
-    let memory = percent(now.memory_bytes, then.memory_bytes);
-    let is_comparable = then.memory_bytes > 0 && now.beginnings == then.beginnings;
-    if !is_comparable || memory < MORE_MEMORY_PERCENT || !is_outdated((needs, then), now, limits) {
+    let memory = percent(now.memory_bytes, measured_size.memory_bytes);
+    let is_comparable =
+        measured_size.memory_bytes > 0 && now.beginnings == measured_size.beginnings;
+    if !is_comparable
+        || memory < SMALL_GROWTH_PERCENT
+        || !is_outdated((needs, measured_size), now, limits)
+    {
         return needs;
     }
     RequiredLimits {
@@ -103,27 +110,29 @@ fn extrapolate(
     }
 }
 
-fn is_outdated((needs, then): (RequiredLimits, Size), now: Size, limits: &Limits) -> bool {
+/// Returns true if the state has changed enough since it was measured to justify a check before the regular one.
+fn is_outdated((needs, measured_size): (RequiredLimits, Size), now: Size, limits: &Limits) -> bool {
     let (memory, commands) = (
-        percent(now.memory_bytes, then.memory_bytes),
-        percent(now.commands, then.commands),
+        percent(now.memory_bytes, measured_size.memory_bytes),
+        percent(now.commands, measured_size.commands),
     );
     let may_be_near = |needed: u64, grown: u64, limit| {
         percent(needed.saturating_mul(grown) / 100, limit) >= NEAR_PERCENT
     };
     if near(needs, limits).next().is_some() {
-        // An operator may have fixed the problem, or the recommended limit may have become too small.
-        return now.beginnings != then.beginnings || memory >= MUCH_MEMORY_PERCENT;
+        // A warning is already shown. Check again only if the plugin was restarted, as when an operator fixes the
+        // problem, or if the state has grown so much that the recommended limit may be too small.
+        return now.beginnings != measured_size.beginnings || memory >= LARGE_GROWTH_PERCENT;
     }
-    memory >= MUCH_MEMORY_PERCENT
-        || memory >= MORE_MEMORY_PERCENT
+    memory >= LARGE_GROWTH_PERCENT
+        || memory >= SMALL_GROWTH_PERCENT
             && (may_be_near(needs.memory_bytes, memory, limits.memory_bytes)
                 || may_be_near(needs.snapshot_bytes, memory, limits.snapshot_bytes))
         || commands >= MORE_COMMANDS_PERCENT
             && (may_be_near(needs.snapshot_bytes, commands, limits.snapshot_bytes)
                 || may_be_near(
                     needs.memory_bytes,
-                    commands.min(MUCH_MEMORY_PERCENT),
+                    commands.min(LARGE_GROWTH_PERCENT),
                     limits.memory_bytes,
                 ))
 }

@@ -45,7 +45,7 @@ struct Sweep {
     unused: Vec<Published>,
     awake: Vec<Awake>,
     /// The number of fsms that were put to sleep or have left this node.
-    sleepers: usize,
+    released_fsms: usize,
     has_departures: bool,
     /// The fsms that still hold resources, and must be swept again even without activity.
     unfinished: BTreeSet<GroupId>,
@@ -58,13 +58,14 @@ impl Fsms {
         cluster: Arc<ClusterView>,
         settings: Arc<Settings>,
     ) {
-        let (mut groups, mut sleepers) = (BTreeSet::new(), 0);
+        let (mut groups, mut released_fsms) = (BTreeSet::new(), 0);
         let mut last_departure: Option<Instant> = None;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if sleepers >= TRIM_AFTER || last_departure.is_some_and(|at| at.elapsed() >= TRIM_DELAY)
+            if released_fsms >= TRIM_AFTER
+                || last_departure.is_some_and(|at| at.elapsed() >= TRIM_DELAY)
             {
-                (sleepers, last_departure) = (0, None);
+                (released_fsms, last_departure) = (0, None);
                 spawn_blocking(allocator::trim);
             }
             groups.extend(cluster.workers.take_changed(Subscriber::Sleep));
@@ -72,7 +73,7 @@ impl Fsms {
                 continue;
             }
             let sweep = self.sweep_once(&groups, &cluster, settings.sleep_after());
-            (groups, sleepers) = (sweep.unfinished, sleepers + sweep.sleepers);
+            (groups, released_fsms) = (sweep.unfinished, released_fsms + sweep.released_fsms);
             last_departure = sweep.has_departures.then(Instant::now).or(last_departure);
             self.awake.send_replace(sweep.awake);
             if !sweep.unused.is_empty() {
@@ -104,7 +105,7 @@ impl Fsms {
         for group in groups {
             let mut all = self.hosted();
             let Some(hosted) = all.get_mut(group) else {
-                sweep.sleepers += 1;
+                sweep.released_fsms += 1;
                 sweep.has_departures = true;
                 continue;
             };
@@ -126,7 +127,7 @@ impl Fsms {
                 && let Some(status) = cluster.workers.get(*group)
                 && let Some(task) = idle.task(sleep_after, status.memory_bytes)
             {
-                sweep.sleepers += usize::from(task == Task::Sleep);
+                sweep.released_fsms += usize::from(task == Task::Sleep);
                 let _ignored = self.send(*group, task);
             }
         }
@@ -159,11 +160,11 @@ impl Idle {
         self.without_queries == QUERY_INSTANCE_TIMEOUT
     }
 
-    /// Returns the task that is due for an imaged, awake worker. A `sleep_after` of zero disables sleeping.
+    /// Returns the task that is due for an awake fsm that supports images. A `sleep_after` of zero disables sleeping.
     fn task(&self, sleep_after: Duration, memory_bytes: u64) -> Option<Task> {
-        let times = u32::try_from(memory_bytes / SLEEP_BYTES).unwrap_or(u32::MAX);
+        let size_factor = u32::try_from(memory_bytes / SLEEP_BYTES).unwrap_or(u32::MAX);
         let idle = self.without_entries.min(self.without_queries);
-        if !sleep_after.is_zero() && idle >= sleep_after.saturating_mul(times.max(1)) {
+        if !sleep_after.is_zero() && idle >= sleep_after.saturating_mul(size_factor.max(1)) {
             return Some(Task::Sleep);
         }
         (self.without_entries == INTERVAL).then_some(Task::Rest)

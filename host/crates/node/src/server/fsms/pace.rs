@@ -24,7 +24,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(125);
 /// The pace of one saver while it writes one file.
 #[derive(Debug)]
 pub(crate) struct SnapshotThrottle {
-    /// The start of the current stretch, in elapsed time and in this thread's processor time.
+    /// The start of the current stretch of work between two pauses, in elapsed time and in this thread's processor
+    /// time.
     began: (Instant, Duration),
     /// The fsm's applied index at the end of the last stretch.
     applied: Index,
@@ -47,9 +48,9 @@ impl SnapshotThrottle {
         if took < WORK_SLICE {
             return;
         }
-        let worked = processor_time().saturating_sub(self.began.1);
-        if worked >= WORK_SLICE {
-            std::thread::sleep(self.pause(worked, took, applied()));
+        let cpu_time = processor_time().saturating_sub(self.began.1);
+        if cpu_time >= WORK_SLICE {
+            std::thread::sleep(self.pause(cpu_time, took, applied()));
             self.began = (Instant::now(), processor_time());
         }
     }
@@ -63,12 +64,12 @@ impl SnapshotThrottle {
 
     /// Returns the pause after a stretch. Throttling ends only after two uncontended stretches, because one may be
     /// chance.
-    fn pause(&mut self, worked: Duration, took: Duration, applied: Index) -> Duration {
-        let is_crowded = took > worked + worked / 4;
-        let was_contended = std::mem::replace(&mut self.was_contended, is_crowded);
+    fn pause(&mut self, cpu_time: Duration, took: Duration, applied: Index) -> Duration {
+        let is_contended = took > cpu_time + cpu_time / 4;
+        let was_contended = std::mem::replace(&mut self.was_contended, is_contended);
         let is_busy = std::mem::replace(&mut self.applied, applied) != applied;
-        match is_busy && (is_crowded || was_contended) {
-            true => (worked * SLOWDOWN_FACTOR)
+        match is_busy && (is_contended || was_contended) {
+            true => (cpu_time * SLOWDOWN_FACTOR)
                 .saturating_sub(took)
                 .min(MAX_PAUSE),
             false => Duration::ZERO,

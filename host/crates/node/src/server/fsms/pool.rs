@@ -1,8 +1,8 @@
 //! A thread pool that runs state machines as actors.
 //!
-//! One thread at a time handles an actor's messages, in order. The pool starts a thread whenever an actor has work and
-//! none is idle. A long-running guest therefore blocks no other fsm, because the operating system time-slices the
-//! threads.
+//! One thread at a time handles an actor's messages, in order. A *turn* is one call of the actor's handler. The pool
+//! starts a thread whenever an actor has work and none is idle. A long-running guest therefore blocks no other fsm,
+//! because the operating system time-slices the threads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -105,8 +105,8 @@ impl<A: Actor> Scheduler<A> {
     fn push(self: &Arc<Self>, slot: Arc<Slot<A>>) {
         let mut ready = self.ready();
         ready.slots.push_back(slot);
-        let is_short = ready.slots.len() > ready.idle && ready.threads < self.threads.limit;
-        if !is_short || ready.stopped {
+        let needs_thread = ready.slots.len() > ready.idle && ready.threads < self.threads.limit;
+        if !needs_thread || ready.stopped {
             drop(ready);
             self.changed.notify_one();
             return;
@@ -167,8 +167,10 @@ impl<A: Actor> Scheduler<A> {
         ready.stopped = true;
         ready.slots.clear();
         self.changed.notify_all();
-        let works = |ready: &mut Ready<A>| ready.threads > 0;
-        let _ended = self.changed.wait_timeout_while(ready, STOP_TIMEOUT, works);
+        let has_threads = |ready: &mut Ready<A>| ready.threads > 0;
+        let _ended = self
+            .changed
+            .wait_timeout_while(ready, STOP_TIMEOUT, has_threads);
     }
 }
 
@@ -306,15 +308,15 @@ fn run_once<A: Actor>(
         let mut mailbox = slot.mailbox.lock().unwrap_or_else(PoisonError::into_inner);
         (std::mem::take(&mut mailbox.messages), mailbox.removed)
     };
-    let mut turns = slot.actor.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut prioritized = slot.actor.lock().unwrap_or_else(PoisonError::into_inner);
     if removed {
-        turns.actor.end(messages);
+        prioritized.actor.end(messages);
         return;
     }
     scheduler.working.fetch_add(1, Ordering::Relaxed);
-    let again = turns.take(&mut messages, scheduler.threads.urgency, urgency);
+    let again = prioritized.take(&mut messages, scheduler.threads.urgency, urgency);
     scheduler.working.fetch_sub(1, Ordering::Relaxed);
-    drop(turns);
+    drop(prioritized);
     let mut mailbox = slot.mailbox.lock().unwrap_or_else(PoisonError::into_inner);
     // Put unhandled messages back in front of those that arrived meanwhile.
     for message in messages.into_iter().rev() {
@@ -337,11 +339,11 @@ impl<A: Actor> PrioritizedActor<A> {
     fn take(
         &mut self,
         messages: &mut VecDeque<A::Message>,
-        usual: Urgency,
+        pool_urgency: Urgency,
         current: &mut Option<Urgency>,
     ) -> bool {
-        let urgency = match (usual, self.short_turns_needed) {
-            (Urgency::Node | Urgency::Background, _) | (_, 0) => usual,
+        let urgency = match (pool_urgency, self.short_turns_needed) {
+            (Urgency::Node | Urgency::Background, _) | (_, 0) => pool_urgency,
             _ => Urgency::Patient,
         };
         if *current != Some(urgency) {
@@ -529,13 +531,13 @@ mod tests {
 
     #[test]
     fn who_computes_for_long_stands_behind_until_it_is_quick_again() {
-        let mut turns = PrioritizedActor {
+        let mut prioritized = PrioritizedActor {
             actor: Computes,
             short_turns_needed: 0,
         };
         let mut take = |long| {
             let mut urgency = None;
-            turns.take(&mut VecDeque::from([long]), Urgency::Guest, &mut urgency);
+            prioritized.take(&mut VecDeque::from([long]), Urgency::Guest, &mut urgency);
             urgency
         };
         assert_eq!(take(true), Some(Urgency::Guest), "nobody knew");

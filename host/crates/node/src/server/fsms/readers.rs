@@ -37,7 +37,7 @@ pub(super) struct Load(Arc<Mutex<Backlog>>);
 struct Backlog {
     queries: u32,
     /// The moving average of the processor time per batch.
-    each: Duration,
+    mean_batch_time: Duration,
     /// The start time of the running batch.
     began: Option<Instant>,
 }
@@ -54,7 +54,7 @@ impl Load {
             .began
             .map(|start| start.elapsed())
             .unwrap_or_default();
-        running.max(backlog.each * backlog.queries)
+        running.max(backlog.mean_batch_time * backlog.queries)
     }
 
     pub(super) fn count(&self) -> LoadGuard {
@@ -67,7 +67,7 @@ impl Load {
         let (before, answered) = (processor_time(), answer());
         let took = processor_time().saturating_sub(before);
         let mut backlog = self.backlog();
-        (backlog.each, backlog.began) = ((backlog.each * 7 + took) / 8, None);
+        (backlog.mean_batch_time, backlog.began) = ((backlog.mean_batch_time * 7 + took) / 8, None);
         answered
     }
 

@@ -31,6 +31,7 @@ pub(crate) struct ExportProblem {
 /// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StateVersion {
+    /// How often the instance has been replaced, as by an upgrade, a restore or a change of limits.
     beginnings: u64,
     commands: u64,
 }
@@ -56,7 +57,7 @@ pub(super) struct CheckRecord {
     /// When the last check in the background began.
     began: Option<Instant>,
     /// When the next check started waiting for the fsm to become idle.
-    waits: Option<Instant>,
+    waiting_since: Option<Instant>,
     pub(super) growth: GrowthTracker,
 }
 
@@ -86,13 +87,13 @@ impl CheckRecord {
         if self.began.is_some_and(|began| now - began < interval) {
             return false;
         }
-        let waited = now - *self.waits.get_or_insert(now);
+        let waited = now - *self.waiting_since.get_or_insert(now);
         idle >= QUIET_PERIOD || waited >= MAX_DELAY.min(interval)
     }
 
     /// Records the start of a background check, so that it is not repeated immediately, whatever its result.
     pub(super) fn begin(&mut self, state_version: StateVersion, now: Instant) {
-        (self.checked, self.began, self.waits) = (Some(state_version), Some(now), None);
+        (self.checked, self.began, self.waiting_since) = (Some(state_version), Some(now), None);
     }
 
     /// Records the result of a check at `index`. Returns an event if the fsm became exportable or unexportable.
@@ -108,18 +109,13 @@ impl CheckRecord {
             self.checked = None;
             return None;
         }
-        let objection = finding.as_ref().err();
+        let error = finding.as_ref().err();
         self.checked = state_version;
-        self.lacks_snapshot = objection.is_some_and(RoundTripError::lacks_snapshot);
-        let export_problem =
-            objection.filter(|objection| objection.refuses() && !self.lacks_snapshot);
-        let export_problem = export_problem.map(|objection| ExportProblem {
+        self.lacks_snapshot = error.is_some_and(RoundTripError::lacks_snapshot);
+        let export_problem = error.filter(|error| error.refuses() && !self.lacks_snapshot);
+        let export_problem = export_problem.map(|error| ExportProblem {
             index,
-            reason: objection
-                .to_string()
-                .chars()
-                .take(MAX_REASON_CHARS)
-                .collect(),
+            reason: error.to_string().chars().take(MAX_REASON_CHARS).collect(),
         });
         match (
             std::mem::replace(&mut self.export_problem, export_problem.clone()),

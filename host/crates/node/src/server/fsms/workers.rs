@@ -159,29 +159,32 @@ impl WorkerActor {
         self.worker.saver()
     }
 
-    /// Persists and reports a quarantine change. This must happen before the reconciler sees it, because healing
-    /// deletes the files needed for the bundle.
+    /// Persists and reports a quarantine change. This must happen before the reconciler sees it, because repairing the
+    /// replica deletes the files needed for the bundle.
     fn record_quarantine(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let (group, reports) = (self.group, &self.reports);
-        let (was, is) = (before.quarantine(), now.quarantine());
-        let kept = match (was, is) {
-            _ if was == is => return,
-            (_, Some(is)) => reports.quarantines.store(group, &is),
+        let (old_quarantine, new_quarantine) = (before.quarantine(), now.quarantine());
+        let kept = match (old_quarantine, new_quarantine) {
+            _ if old_quarantine == new_quarantine => return,
+            (_, Some(new_quarantine)) => reports.quarantines.store(group, &new_quarantine),
             // Keep the quarantine file, because the log may not refer to the new snapshot yet. Once the log does, the
             // file has no effect.
-            (Some(was), None) if now.snapshot_index > was.through => Ok(()),
+            (Some(old_quarantine), None) if now.snapshot_index > old_quarantine.through => Ok(()),
             _ => reports.quarantines.forget(group),
         };
         if let Err(error) = kept {
             error!(%group, %error, "cannot persist a quarantine change; the change will be lost at a restart");
         }
-        let Some(is) = is else {
+        let Some(new_quarantine) = new_quarantine else {
             info!(%group, "the quarantine of an fsm has ended");
             return self.publish_event(Happening::FsmQuarantineEnded);
         };
-        if was.is_none() {
+        if old_quarantine.is_none() {
             reports.metrics.fsms.quarantines.inc();
-            match reports.bundles.write(now, &is, &self.published().trail()) {
+            match reports
+                .bundles
+                .write(now, &new_quarantine, &self.published().trail())
+            {
                 Ok(path) => {
                     warn!(%group, "`coracle replay {}` shows where the fsm has diverged", path.display())
                 }
@@ -191,8 +194,8 @@ impl WorkerActor {
             }
         }
         self.publish_event(Happening::FsmQuarantined {
-            index: is.ruling.index,
-            outvoted: is.is_outvoted(),
+            index: new_quarantine.ruling.index,
+            outvoted: new_quarantine.is_outvoted(),
         });
     }
 
@@ -208,8 +211,8 @@ impl WorkerActor {
         }
     }
 
-    /// Notifies the outbox relays when the fsm gains or loses links. The directory does not do so for links without
-    /// routes.
+    /// Notifies the outbox relays when the fsm gains or loses links. A change of the cluster directory normally does
+    /// that, but a restored state can have links that the directory does not list.
     fn notify_link_changes(&mut self, now: &WorkerStatus) {
         let has_links = now.tables.is_some() && self.published().has_links();
         if std::mem::replace(&mut self.has_links, has_links) != has_links {
@@ -323,21 +326,21 @@ impl WorkerActor {
         if self.group == GroupId::SYSTEM || before.entries == now.entries {
             return;
         }
-        let oldest = self.busy.record_turn(began, Instant::now());
+        let max_charged_age = self.busy.record_turn(began, Instant::now());
         let age = self.reports.cluster.time.now().checked_sub(now.time);
-        if age.is_none_or(|age| Duration::from_nanos(age) >= oldest) {
+        if age.is_none_or(|age| Duration::from_nanos(age) >= max_charged_age) {
             return;
         }
         let commands = now.commands.saturating_sub(before.commands);
         // The engine undercounts a trapped call, so charge its limit, up to the default. Processor time covers any
         // excess.
-        let each = spec.limits.command_fuel.min(Limits::default().command_fuel);
+        let fuel_per_failure = spec.limits.command_fuel.min(Limits::default().command_fuel);
         let failed = now.failed.saturating_sub(before.failed);
         let fuel =
             (now.fuel + now.fuel_of_undone).saturating_sub(before.fuel + before.fuel_of_undone);
         let fuel = fuel.saturating_add(
             failed
-                .saturating_mul(each)
+                .saturating_mul(fuel_per_failure)
                 .max(now.fuel_of_failed.saturating_sub(before.fuel_of_failed)),
         );
         // Starts, snapshots and rebuilds report no fuel here, so charge at least one unit per nanosecond.
@@ -402,14 +405,14 @@ impl Actor for WorkerActor {
     type Message = WorkerMessage;
 
     /// Defers the registration of waiters, which matters only once their entry is applied.
-    fn can_wait(mail: &WorkerMessage) -> bool {
-        matches!(mail, WorkerMessage::Task(Task::Expect { .. }))
+    fn can_wait(message: &WorkerMessage) -> bool {
+        matches!(message, WorkerMessage::Task(Task::Expect { .. }))
     }
 
     fn handle(&mut self, mailbox: &mut VecDeque<WorkerMessage>) -> bool {
         let (mut visits, mut must_wake) = (Vec::new(), false);
-        for mail in mailbox.drain(..) {
-            match mail {
+        for message in mailbox.drain(..) {
+            match message {
                 WorkerMessage::Task(task) => self.worker.push(task),
                 WorkerMessage::Visit { wakes, read } => {
                     must_wake |= wakes;
@@ -450,18 +453,18 @@ impl Actor for WorkerActor {
         if before.as_ref().map_or(0, |before| before.totals.forgotten) < status.totals.forgotten {
             crate::server::failpoints::pass(crate::server::failpoints::Place::SessionExpiry);
         }
-        let turned = before.as_ref().map(|before| &before.state) != Some(&status.state);
+        let state_changed = before.as_ref().map(|before| &before.state) != Some(&status.state);
         if let WorkerState::WaitingForSnapshot { reason, .. } = &status.state
-            && turned
+            && state_changed
         {
             error!(group = %self.group, reason, "an fsm is waiting for a snapshot from another node");
         }
         if let WorkerState::WaitingForRoom { reason } = &status.state
-            && turned
+            && state_changed
         {
             error!(group = %self.group, reason, "an fsm is waiting for memory or disk space on this node");
         }
-        let changed = turned || self.group == GroupId::SYSTEM;
+        let changed = state_changed || self.group == GroupId::SYSTEM;
         self.count(before.as_deref(), &status, (began, took));
         if let Some(before) = &before {
             self.record_cost(before, &status, began);
@@ -492,8 +495,8 @@ impl Actor for WorkerActor {
         if let Err(error) = self.reports.quarantines.forget(self.group) {
             warn!(group = %self.group, %error, "cannot delete the quarantine file of a removed fsm");
         }
-        for mail in mailbox {
-            if let WorkerMessage::Task(task) = mail {
+        for message in mailbox {
+            if let WorkerMessage::Task(task) = message {
                 self.worker.push(task);
             }
         }

@@ -65,8 +65,8 @@ impl LeaderBalancer {
         })
     }
 
-    /// Moves leaderships until no node leads two more groups than another that could lead one of
-    /// them.
+    /// Moves leaderships from busier nodes to other eligible voters, until their numbers of led groups differ by at
+    /// most one.
     pub(crate) async fn spread_leaders(self: &Arc<Self>, deadline: Instant) -> Spread {
         let directory = self.cluster.directory();
         let survey = self.monitor.survey(deadline).await;
@@ -81,26 +81,26 @@ impl LeaderBalancer {
                 .is_some_and(|report| report.could_lead(step.group))
         };
         let moves = steward::spread(&directory, &drained, &led);
-        let (moves, early): (Vec<_>, Vec<_>) = moves.into_iter().partition(is_ready);
-        let early = early.into_iter().map(|step| NotMoved {
+        let (moves, not_ready): (Vec<_>, Vec<_>) = moves.into_iter().partition(is_ready);
+        let not_ready = not_ready.into_iter().map(|step| NotMoved {
             reason: format!("{} is not ready to lead the fsm", step.to),
             fsm: step.fsm,
         });
         let mut spread = Spread {
             leaders: BTreeMap::new(),
             moved: Vec::new(),
-            failed: early.collect(),
+            failed: not_ready.collect(),
         };
-        for few in moves.chunks(MAX_CONCURRENT_TRANSFERS) {
+        for batch in moves.chunks(MAX_CONCURRENT_TRANSFERS) {
             if Instant::now() + MIN_TRANSFER_TIME >= deadline {
-                spread.failed.extend(few.iter().map(|step| NotMoved {
+                spread.failed.extend(batch.iter().map(|step| NotMoved {
                     fsm: step.fsm.clone(),
                     reason: "timed out before this transfer: spread the leaders again".to_owned(),
                 }));
                 continue;
             }
             let mut transfers = JoinSet::new();
-            for step in few.iter().cloned() {
+            for step in batch.iter().cloned() {
                 let this = Arc::clone(self);
                 transfers.spawn(async move {
                     let moved = this
@@ -134,23 +134,23 @@ impl LeaderBalancer {
     }
 
     /// Spreads the leaders whenever this node is back: after its start, a drain, or a time in which it was unfit or cut
-    /// off. It also does when the cluster has moved replicas here, which all begin as followers. At other times leaders
-    /// stay where elections and operators have put them.
+    /// off. Also spreads them when the cluster has moved replicas here, which all begin as followers. At other times
+    /// leaders stay where elections and operators have put them.
     pub(crate) async fn rebalance_after_restart(self: Arc<Self>) {
-        let settle = Duration::from_millis(self.settings.file.raft.spread_after_ms);
-        let is_away = || self.eligibility.is_unwilling() || !self.cluster.contact.is_recent();
-        while !settle.is_zero() {
-            while is_away() {
+        let spread_delay = Duration::from_millis(self.settings.file.raft.spread_after_ms);
+        let cannot_lead = || self.eligibility.is_unwilling() || !self.cluster.contact.is_recent();
+        while !spread_delay.is_zero() {
+            while cannot_lead() {
                 sleep(CHECK_INTERVAL).await;
             }
-            let arrived = self.arrived();
+            let moved_here = self.moved_here();
             // A new cluster has no leaderships to regain.
             let rounds = if self.cluster.directory().fsms.iter().next().is_none() {
                 0
             } else {
                 MAX_ROUNDS
             };
-            // Nodes that have started together take turns.
+            // Delay by this node's rank, so that nodes that started together do not all rebalance at once.
             let before = self
                 .cluster
                 .nodes
@@ -160,7 +160,7 @@ impl LeaderBalancer {
                 .count();
             sleep(CHECK_INTERVAL * before as u32).await;
             for round in 0..rounds {
-                sleep(settle.saturating_mul(1 << round)).await;
+                sleep(spread_delay.saturating_mul(1 << round)).await;
                 let spread = self.spread_leaders(Instant::now() + ROUND_TIMEOUT).await;
                 if !spread.moved.is_empty() {
                     info!(
@@ -170,19 +170,19 @@ impl LeaderBalancer {
                 }
                 // Verify with another round: nodes that receive replicas together may spread concurrently, using stale
                 // counts.
-                let is_checked = arrived.is_empty() || spread.moved.is_empty();
-                if is_checked && spread.failed.is_empty() && self.knows_its_place() {
+                let is_checked = moved_here.is_empty() || spread.moved.is_empty();
+                if is_checked && spread.failed.is_empty() && self.has_joined_all_groups() {
                     break;
                 }
             }
-            let (mut looked, mut seen) = (Instant::now(), None);
-            while !is_away() {
+            let (mut last_scan, mut scanned_index) = (Instant::now(), None);
+            while !cannot_lead() {
                 sleep(CHECK_INTERVAL).await;
                 // Rate-limit this check, because it scans all fsms.
                 let index = Some(self.cluster.latest_directory().0);
-                if index != seen && looked.elapsed() >= settle {
-                    (looked, seen) = (Instant::now(), index);
-                    if !self.arrived().is_subset(&arrived) {
+                if index != scanned_index && last_scan.elapsed() >= spread_delay {
+                    (last_scan, scanned_index) = (Instant::now(), index);
+                    if !self.moved_here().is_subset(&moved_here) {
                         break;
                     }
                 }
@@ -191,20 +191,20 @@ impl LeaderBalancer {
     }
 
     /// The voters that the cluster has moved to this node.
-    fn arrived(&self) -> BTreeSet<(GroupId, ReplicaId)> {
+    fn moved_here(&self) -> BTreeSet<(GroupId, ReplicaId)> {
         let directory = self.cluster.directory();
         let fsms = directory.fsms.values();
         let placed = fsms.filter(|fsm| matches!(fsm.placement, Placement::Replicas { .. }));
-        let arrived = placed.filter_map(|fsm| {
+        let moved_here = placed.filter_map(|fsm| {
             let mut voters = fsm.members.as_ref()?.voters.iter();
             let own = voters.find(|voter| voter.node == self.node && voter.born > 0)?;
             Some((fsm.group, *own))
         });
-        arrived.collect()
+        moved_here.collect()
     }
 
     /// Returns true if this node is a voter in every group that it should vote in, and knows their leaders.
-    fn knows_its_place(&self) -> bool {
+    fn has_joined_all_groups(&self) -> bool {
         let directory = self.cluster.directory();
         let is_staged = directory
             .members
@@ -251,11 +251,11 @@ impl LeaderBalancer {
                 let Some(set) = status.map(|status| status.raft.configuration) else {
                     continue;
                 };
-                let mut able = set
+                let mut candidates = set
                     .voters
                     .difference(&set.witnesses)
                     .map(|voter| voter.node);
-                if let Some(to) = able.find(|node| {
+                if let Some(to) = candidates.find(|node| {
                     survey
                         .get(node)
                         .is_some_and(|report| report.could_lead(group))

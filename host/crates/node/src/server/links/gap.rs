@@ -28,38 +28,39 @@ pub(super) enum Gap {
 }
 
 impl Gap {
-    /// Returns the gap that `new` would hide. `own` and `other` are the ends of the sender and the receiver.
+    /// Returns the gap that `new` would hide.
     pub(super) fn find(
         directory: &DirectoryState,
         name: LinkName<'_>,
         new: &NewLink,
-        own: &Ends,
-        other: &Ends,
+        sender_ends: &Ends,
+        receiver_ends: &Ends,
     ) -> Option<Self> {
         let LinkTarget::Fsm(receiver) = new.target else {
             return None;
         };
-        if new.resumption != Resumption::Exact || own.outgoing.contains_key(name.link) {
+        if new.resumption != Resumption::Exact || sender_ends.outgoing.contains_key(name.link) {
             return None;
         }
         let sender = name.sender();
-        let end = other.incoming(&sender);
+        let end = receiver_ends.incoming(&sender);
         if let Some(end) = end.filter(|end| end.is_held) {
             return Some(Self::Receiver {
                 applied: end.applied,
             });
         }
-        // A backup that predates the link has no trace of it, so only the other fsm can tell.
-        // Group ids and generations both derive from the directory's log index.
+        // A backup that predates the link has no trace of it, so only the other fsm can tell. Group ids and generations
+        // both derive from the directory's log index, so a generation (version of a link) below a group id means that
+        // the link is older than the restored fsm.
         let is_restored_after = |group: GroupId, generation: Option<u64>| {
             directory.is_for_restore(group)
                 && generation.is_some_and(|generation| generation < group.0)
         };
-        let sent = own.ended.as_ref().and_then(|ended| ended.outgoing);
+        let sent = sender_ends.ended.as_ref().and_then(|ended| ended.outgoing);
         if is_restored_after(receiver, sent) {
             return Some(Self::Receiver { applied: 0 });
         }
-        let ended = other
+        let ended = receiver_ends
             .ended
             .as_ref()
             .and_then(|ended| ended.incoming.get(&sender.fsm));

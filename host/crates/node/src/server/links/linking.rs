@@ -69,25 +69,37 @@ impl Links {
             expected: Some(route.map_or(0, |route| route.generation)),
             ..NewLink::new(sender, name.link, target)
         };
-        let (own, other) = self.both_ends(name, &new, deadline).await?;
+        let (sender_ends, receiver_ends) = self.both_ends(name, &new, deadline).await?;
         if route.is_none() {
-            let is_guessed = wanted.to.is_none() && wanted.url.is_none();
-            if is_guessed && may_be_copy(name, &new, &own, other.as_ref()) {
+            let has_implicit_receiver = wanted.to.is_none() && wanted.url.is_none();
+            if has_implicit_receiver
+                && may_be_copy(name, &new, &sender_ends, receiver_ends.as_ref())
+            {
                 return Err(LinkError::NoReceiver.of(name));
             }
-            check_capacity(name, &own, to.as_deref().zip(other.as_ref()))
-                .map_err(|error| error.of(name))?;
+            check_capacity(
+                name,
+                &sender_ends,
+                to.as_deref().zip(receiver_ends.as_ref()),
+            )
+            .map_err(|error| error.of(name))?;
         }
-        if let Some(other) = &other
-            && let Some(gap) = Gap::find(&self.cluster.directory(), name, &new, &own, other)
+        if let Some(receiver_ends) = &receiver_ends
+            && let Some(gap) = Gap::find(
+                &self.cluster.directory(),
+                name,
+                &new,
+                &sender_ends,
+                receiver_ends,
+            )
         {
             return Err(LinkError::Gap(gap).of(name));
         }
-        check_size(&new, route, &own).map_err(|error| error.of(name))?;
-        new.is_open =
-            check_resumption(name, &new, &own, other.as_ref()).map_err(|error| error.of(name))?;
-        new.seen = own.index;
-        let needs_receiver = other.is_some() || !is_resize(&new, &own);
+        check_size(&new, route, &sender_ends).map_err(|error| error.of(name))?;
+        new.is_open = check_resumption(name, &new, &sender_ends, receiver_ends.as_ref())
+            .map_err(|error| error.of(name))?;
+        new.seen = sender_ends.index;
+        let needs_receiver = receiver_ends.is_some() || !is_resize(&new, &sender_ends);
         if wanted.retry_not_found_ms.is_some() {
             self.features
                 .use_feature_soon(Feature::Progress, deadline)
@@ -153,13 +165,13 @@ impl Links {
         wanted: &SetLink,
         route: Option<Route>,
     ) -> Result<(LinkTarget, Option<String>), ApiError> {
-        let (directory, had) = (self.cluster.directory(), route.map(|route| route.receiver));
+        let (directory, existing) = (self.cluster.directory(), route.map(|route| route.receiver));
         let other_receiver = || {
             refusal(LinkRefusal::OtherReceiver {
                 link: name.link.into(),
             })
         };
-        let to = match (&wanted.to, &wanted.url, had) {
+        let to = match (&wanted.to, &wanted.url, existing) {
             (_, Some(_), Some(Receiver::Fsm(_))) => return Err(other_receiver()),
             (Some(to), ..) => to.clone(),
             (_, Some(_), _) | (.., Some(Receiver::Hook { .. })) => {
@@ -185,7 +197,7 @@ impl Links {
                 error.with_hint("specify the receiving fsm with --to, or a webhook with --url")
             );
         };
-        match had.is_none_or(|previous| previous == Receiver::Fsm(receiver.group)) {
+        match existing.is_none_or(|previous| previous == Receiver::Fsm(receiver.group)) {
             true => Ok((LinkTarget::Fsm(receiver.group), Some(to))),
             false => Err(other_receiver()),
         }
@@ -240,18 +252,21 @@ impl Links {
             window_of: Some(new.link.clone()),
             ..LinkEnds::of(new.sender)
         };
-        let mut own = self.reader.request_ends(request, deadline).await?;
-        let other = match new.target {
+        let mut sender_ends = self.reader.request_ends(request, deadline).await?;
+        let receiver_ends = match new.target {
             LinkTarget::Fsm(receiver)
                 if new.resumption == Resumption::Exact || new.expected == Some(0) =>
             {
-                let compare = own.window.take().map(|window| (name.sender(), window));
+                let compare = sender_ends
+                    .window
+                    .take()
+                    .map(|window| (name.sender(), window));
                 let request = LinkEnds {
                     compare,
                     window_of: Some(new.link.clone()),
                     ..LinkEnds::of(receiver)
                 };
-                match is_resize(new, &own) {
+                match is_resize(new, &sender_ends) {
                     // Do not require a reply: a queue most needs to grow while its receiver is down.
                     true => self
                         .reader
@@ -263,7 +278,7 @@ impl Links {
             }
             _ => None,
         };
-        Ok((own, other))
+        Ok((sender_ends, receiver_ends))
     }
 
     /// Writes the route, and waits until the sender has opened or held the link. Returns the generation.
@@ -329,16 +344,21 @@ fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
 
 /// Returns true if a queue without a route may belong to a restored copy. Even an empty queue would carry the copy's
 /// later messages.
-fn may_be_copy(name: LinkName<'_>, new: &NewLink, own: &Ends, other: Option<&Ends>) -> bool {
-    let is_known = other.is_some_and(|ends| ends.incoming(&name.sender()).is_some());
-    let resends = new.resumption == Resumption::Resend && own.backlog(name.link) > 0;
-    resends || (own.outgoing.contains_key(name.link) && !is_known)
+fn may_be_copy(
+    name: LinkName<'_>,
+    new: &NewLink,
+    sender_ends: &Ends,
+    receiver_ends: Option<&Ends>,
+) -> bool {
+    let is_known = receiver_ends.is_some_and(|ends| ends.incoming(&name.sender()).is_some());
+    let resends = new.resumption == Resumption::Resend && sender_ends.backlog(name.link) > 0;
+    resends || (sender_ends.outgoing.contains_key(name.link) && !is_known)
 }
 
 /// Returns true if a request only resizes a queue that matches its route and is not held.
-fn is_resize(new: &NewLink, own: &Ends) -> bool {
+fn is_resize(new: &NewLink, sender_ends: &Ends) -> bool {
     new.resumption == Resumption::Exact
-        && own.outgoing.get(&new.link).is_some_and(|queue| {
+        && sender_ends.outgoing.get(&new.link).is_some_and(|queue| {
             !queue.is_held()
                 && new.expected == Some(queue.generation)
                 && new
@@ -348,15 +368,19 @@ fn is_resize(new: &NewLink, own: &Ends) -> bool {
 }
 
 /// Refuses to shrink a queue below its contents, because the quota counts the configured size.
-fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), LinkError> {
-    let Some(queue) = own.outgoing.get(&new.link) else {
+fn check_size(new: &NewLink, route: Option<Route>, sender_ends: &Ends) -> Result<(), LinkError> {
+    let Some(queue) = sender_ends.outgoing.get(&new.link) else {
         return Ok(());
     };
-    let had = route.map(|route| route.queue_bytes);
-    let bytes = new.queue_bytes.or(had).unwrap_or(DEFAULT_QUEUE_BYTES);
-    let answers = own.answer_bytes.get(&new.link).copied().unwrap_or(0);
+    let existing = route.map(|route| route.queue_bytes);
+    let bytes = new.queue_bytes.or(existing).unwrap_or(DEFAULT_QUEUE_BYTES);
+    let answers = sender_ends
+        .answer_bytes
+        .get(&new.link)
+        .copied()
+        .unwrap_or(0);
     let used = queue.bytes.saturating_add(answers);
-    match bytes < used.min(had.unwrap_or(queue.queue_bytes)) {
+    match bytes < used.min(existing.unwrap_or(queue.queue_bytes)) {
         true => Err(LinkError::TooSmall { bytes, used }),
         false => Ok(()),
     }
@@ -366,8 +390,8 @@ fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), Lin
 /// use memory.
 fn check_capacity(
     name: LinkName<'_>,
-    own: &Ends,
-    other: Option<(&str, &Ends)>,
+    sender_ends: &Ends,
+    receiver_ends: Option<(&str, &Ends)>,
 ) -> Result<(), LinkError> {
     let too_many = |fsm: &str, most| {
         Err(LinkError::TooMany {
@@ -375,10 +399,12 @@ fn check_capacity(
             most,
         })
     };
-    if own.names().count() >= MAX_OUTGOING_LINKS && !own.names().any(|link| link == name.link) {
+    if sender_ends.names().count() >= MAX_OUTGOING_LINKS
+        && !sender_ends.names().any(|link| link == name.link)
+    {
         return too_many(name.fsm, MAX_OUTGOING_LINKS);
     }
-    match other {
+    match receiver_ends {
         Some((to, ends))
             if ends.incoming.len() >= MAX_INCOMING_LINKS
                 && ends.incoming(&name.sender()).is_none() =>
@@ -393,10 +419,10 @@ fn check_capacity(
 fn check_resumption(
     name: LinkName<'_>,
     new: &NewLink,
-    own: &Ends,
-    other: Option<&Ends>,
+    sender_ends: &Ends,
+    receiver_ends: Option<&Ends>,
 ) -> Result<bool, LinkError> {
-    let Some(queue) = own.outgoing.get(name.link) else {
+    let Some(queue) = sender_ends.outgoing.get(name.link) else {
         return Ok(false);
     };
     let (is_hook, backlog) = (matches!(new.target, LinkTarget::Hook { .. }), queue.backlog);
@@ -406,14 +432,14 @@ fn check_resumption(
     if new.resumption != Resumption::Exact {
         return Ok(false);
     }
-    let end = other.and_then(|ends| ends.incoming(&name.sender()));
-    let is_taken = other.is_none()
+    let end = receiver_ends.and_then(|ends| ends.incoming(&name.sender()));
+    let is_accepted = receiver_ends.is_none()
         || end.is_some_and(|end| !end.is_held && end.generation >= queue.generation);
     match queue.state {
-        // Messages are flowing, so the two reads do not form a consistent cut and cannot be compared.
-        LinkState::Open if is_taken => Ok(new.expected == Some(queue.generation)),
+        // Messages are flowing, and the two ends were read at different times, so they cannot be compared.
+        LinkState::Open if is_accepted => Ok(new.expected == Some(queue.generation)),
         LinkState::Opening { .. } => Ok(false),
-        _ if other.is_some_and(|ends| ends.continues) => Ok(false),
+        _ if receiver_ends.is_some_and(|ends| ends.continues) => Ok(false),
         _ => Err(LinkError::Inexact(ResumeRisk::of(queue, end))),
     }
 }
@@ -421,10 +447,10 @@ fn check_resumption(
 /// Returns whether a generation chosen at the sender's index `seen` is open (true), held (false) or undecided (`None`).
 fn has_opened(ends: &Ends, link: &str, generation: u64, seen: Index) -> Option<bool> {
     let queue = ends.outgoing.get(link)?;
-    let has_followed = queue.generation >= generation;
+    let has_generation = queue.generation >= generation;
     match queue.state {
-        LinkState::Open if has_followed => Some(true),
-        LinkState::Held { since, .. } if has_followed || since > seen => Some(false),
+        LinkState::Open if has_generation => Some(true),
+        LinkState::Held { since, .. } if has_generation || since > seen => Some(false),
         _ => None,
     }
 }
@@ -447,33 +473,39 @@ mod tests {
     }
 
     fn resume(
-        own: &Ends,
+        sender_ends: &Ends,
         (is_held, continues): (bool, bool),
         resumption: Resumption,
     ) -> Option<bool> {
-        let mut other = Ends {
+        let mut receiver_ends = Ends {
             continues,
             ..ends()
         };
-        (other.incoming[0].sender, other.incoming[0].is_held) = (NAME.sender(), is_held);
+        (
+            receiver_ends.incoming[0].sender,
+            receiver_ends.incoming[0].is_held,
+        ) = (NAME.sender(), is_held);
         let new = NewLink {
             resumption,
             expected: Some(8),
             ..NewLink::new(GroupId(1), NAME.link, LinkTarget::Fsm(GroupId(2)))
         };
-        check_resumption(NAME, &new, own, Some(&other)).ok()
+        check_resumption(NAME, &new, sender_ends, Some(&receiver_ends)).ok()
     }
 
     #[test]
     fn a_link_that_either_end_holds_goes_on_only_exactly_or_by_force() {
-        for (own, is_held) in [(ends(), false), (open_sender(), true)] {
-            assert_eq!(resume(&own, (is_held, false), Resumption::Exact), None);
+        for (sender_ends, is_held) in [(ends(), false), (open_sender(), true)] {
             assert_eq!(
-                resume(&own, (is_held, true), Resumption::Exact),
+                resume(&sender_ends, (is_held, false), Resumption::Exact),
+                None
+            );
+            assert_eq!(
+                resume(&sender_ends, (is_held, true), Resumption::Exact),
                 Some(false)
             );
             assert_eq!(
-                resume(&own, (is_held, false), Resumption::Resend),
+                resume(&sender_ends, (is_held, false), Resumption::Resend),
                 Some(false)
             );
         }
@@ -485,13 +517,13 @@ mod tests {
 
     #[test]
     fn an_empty_queue_that_its_receiver_does_not_know_may_be_a_copy() {
-        let (mut own, mut other) = (ends(), ends());
-        own.outgoing.get_mut(NAME.link).unwrap().backlog = 0;
-        other.incoming[0].sender = NAME.sender();
+        let (mut sender_ends, mut receiver_ends) = (ends(), ends());
+        sender_ends.outgoing.get_mut(NAME.link).unwrap().backlog = 0;
+        receiver_ends.incoming[0].sender = NAME.sender();
         let mut new = NewLink::new(GroupId(1), NAME.link, LinkTarget::Fsm(GroupId(2)));
         for resumption in [Resumption::Exact, Resumption::Resend, Resumption::GiveUp] {
             new.resumption = resumption;
-            let judge = |name| may_be_copy(name, &new, &own, Some(&other));
+            let judge = |name| may_be_copy(name, &new, &sender_ends, Some(&receiver_ends));
             assert!(judge(LinkName::new("copy", NAME.link)));
             assert!(!judge(LinkName::new("copy", "new")));
             assert!(!judge(NAME));
@@ -508,21 +540,26 @@ mod tests {
 
     #[test]
     fn ends_without_a_route_count_toward_the_limit_and_can_be_linked_again() {
-        let mut own = ends();
-        own.answers
+        let mut sender_ends = ends();
+        sender_ends
+            .answers
             .extend((2..MAX_OUTGOING_LINKS).map(|number| (number.to_string(), (1, 1))));
-        assert!(check_capacity(LinkName::new("bank", "new"), &own, None).is_err());
-        assert!(check_capacity(NAME, &own, None).is_ok());
+        assert!(check_capacity(LinkName::new("bank", "new"), &sender_ends, None).is_err());
+        assert!(check_capacity(NAME, &sender_ends, None).is_ok());
     }
 
     #[test]
     fn a_queue_does_not_shrink_below_its_backlog_and_answers() {
         for (answers, bytes, fits) in [(100, 1000, true), (100, 999, false), (500, 1024, true)] {
-            let mut own = ends();
-            own.answer_bytes.insert(NAME.link.into(), answers);
+            let mut sender_ends = ends();
+            sender_ends.answer_bytes.insert(NAME.link.into(), answers);
             let mut new = NewLink::new(GroupId(1), NAME.link, LinkTarget::Fsm(GroupId(2)));
             new.queue_bytes = Some(bytes);
-            assert_eq!(check_size(&new, None, &own).is_ok(), fits, "{bytes}");
+            assert_eq!(
+                check_size(&new, None, &sender_ends).is_ok(),
+                fits,
+                "{bytes}"
+            );
         }
     }
 

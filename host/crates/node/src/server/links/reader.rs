@@ -40,7 +40,7 @@ pub(super) fn short_deadline(deadline: Instant) -> Instant {
     halfway(deadline).min(Instant::now() + READ_TIMEOUT)
 }
 
-/// Shows links, and changes no route.
+/// Lists links and closes empty queues, without changing the cluster directory.
 #[derive(Debug)]
 pub(crate) struct LinkReader {
     cluster: Arc<ClusterView>,
@@ -90,15 +90,15 @@ impl LinkReader {
         let others = receivers
             .chain(senders)
             .filter_map(|name| Some((name.clone(), directory.fsm(name)?.group)));
-        let mut asked = self.ends_of_each(others.collect(), short_deadline(deadline));
-        while let Some((other, _, ends)) = asked.next().await {
-            join(&mut all, &other, &ends);
+        let mut responses = self.ends_of_each(others.collect(), short_deadline(deadline));
+        while let Some((other, _, ends)) = responses.next().await {
+            merge_other_end(&mut all, &other, &ends);
         }
         (all, failure)
     }
 
-    /// Closes a link if it is empty. The sender's log decides, because a command may send a message right after any
-    /// read.
+    /// Closes a link if it is empty. The check happens when the sender applies the log entry, because a command may
+    /// send a message right after any read.
     pub(super) async fn close_if_empty(
         &self,
         name: LinkName<'_>,
@@ -163,17 +163,17 @@ impl LinkReader {
         deadline: Instant,
     ) -> Result<(), ApiError> {
         let directory = self.cluster.directory();
-        let own = self.ends(group, short_deadline(deadline)).await;
+        let fsm_ends = self.ends(group, short_deadline(deadline)).await;
         // An unrecoverable fsm can be removed once it has no routes.
         let routed = directory.links_of(group).map(|(link, _)| link);
-        for link in routed.chain(own.iter().flat_map(Ends::names)) {
-            check_empty(LinkName::new(fsm, link), &own)?;
+        for link in routed.chain(fsm_ends.iter().flat_map(Ends::names)) {
+            check_empty(LinkName::new(fsm, link), &fsm_ends)?;
         }
         let senders = directory
             .links_to(group)
             .filter_map(|(sender, _)| Some((directory.fsm_of(sender)?.0.to_owned(), sender)));
-        let mut asked = self.ends_of_each(senders.collect(), halfway(deadline));
-        while let Some((name, sender, ends)) = asked.next().await {
+        let mut responses = self.ends_of_each(senders.collect(), halfway(deadline));
+        while let Some((name, sender, ends)) = responses.next().await {
             for (_, link) in directory.links_to(group).filter(|link| link.0 == sender) {
                 check_empty(LinkName::new(&name, link), &ends)?;
             }
@@ -223,8 +223,8 @@ impl LinkReader {
             .await
     }
 
-    /// Asks the leader of a group for its ends. This node's directory must be current, since it decides if there can be
-    /// any.
+    /// Asks the leader of a group for its ends. This node's directory must be current, because the request is skipped
+    /// unless the directory shows that the feature `messages` is in use.
     pub(super) async fn request_ends(
         &self,
         request: request::LinkEnds,
@@ -316,7 +316,7 @@ fn show_unknown(all: &mut FsmLinks, failure: &Failure) {
 
 /// Merges the ends of the fsm `other` into a listing. An idle sender does not learn that its receiver holds a link, and
 /// a receiver never learns that its sender does.
-fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
+fn merge_other_end(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
     for link in all
         .outgoing
         .iter_mut()
@@ -371,7 +371,7 @@ mod tests {
         (from.name, from.from, from.state) = ("savings".into(), to.to.clone(), LinkState::Open);
         let mut all = FsmLinks::default();
         (all.fsm, all.outgoing, all.incoming) = ("acme/shop".into(), vec![to], vec![from]);
-        join(&mut all, "acme/bank", bank);
+        merge_other_end(&mut all, "acme/bank", bank);
         all
     }
 

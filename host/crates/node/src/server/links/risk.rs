@@ -8,7 +8,7 @@ use std::fmt;
 
 use crate::server::relays::ends::{ReceivingEnd, SendingEnd};
 
-/// The difference, in messages, between two ends that do not form a consistent cut.
+/// The difference, in messages, between a sender and a receiver whose states disagree.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ResumeRisk {
     /// The receiver is a hook, or does not know the link.

@@ -45,7 +45,7 @@ pub(crate) struct Mover {
     replicas: Arc<Replicas>,
     reporter: Arc<LoadReporter>,
     clock: Clock,
-    /// The placer, with the term of group 0 that it is for. The first survey of a term makes it.
+    /// The placer, with the term of group 0 that it is for. It is created by the first survey of each term.
     placer: Mutex<Option<(u64, Placer)>>,
     surveyed: Notify,
 }
@@ -70,8 +70,9 @@ impl Mover {
         count: u8,
     ) -> Result<Vec<Vec<NodeId>>, Failure> {
         loop {
-            let chosen = self
-                .with(|placer, directory| placer.choose(self.clock.now(), directory, names, count));
+            let chosen = self.with_placer(|placer, directory| {
+                placer.choose(self.clock.now(), directory, names, count)
+            });
             match chosen {
                 Some(chosen) => return Ok(chosen),
                 None => self.survey().await?,
@@ -93,7 +94,8 @@ impl Mover {
         let turns = async {
             loop {
                 let directory = self.cluster.workers.watch(GroupId::SYSTEM);
-                let moves = self.with(|placer, directory| placer.turn(self.clock.now(), directory));
+                let moves =
+                    self.with_placer(|placer, directory| placer.turn(self.clock.now(), directory));
                 let directory = directory.filter(|_| moves.is_some());
                 join_all(moves.iter().flatten().map(|command| self.propose(command))).await;
                 sleep(TURN_PAUSE).await;
@@ -108,7 +110,7 @@ impl Mover {
 
     /// The moves that have made no progress for `grace`, with the reasons. Empty unless this node leads group 0.
     pub(crate) fn stalled_moves(&self, grace: Duration) -> Vec<(GroupId, String)> {
-        let stalled = self.with(|placer, _| placer.stalled(grace));
+        let stalled = self.with_placer(|placer, _| placer.stalled(grace));
         stalled
             .into_iter()
             .flatten()
@@ -153,7 +155,7 @@ impl Mover {
     /// Collects the nodes' reports and passes them to this term's placer.
     async fn survey(&self) -> Result<(), Failure> {
         let (system, term) = (GroupId::SYSTEM, self.term()?);
-        if self.with(|_, _| ()).is_none() {
+        if self.with_placer(|_, _| ()).is_none() {
             // A new placer must see the moves that the previous leader began.
             let deadline = Instant::now() + DIRECTORY_TIMEOUT;
             self.replicas
@@ -190,7 +192,7 @@ impl Mover {
     }
 
     /// Calls this term's placer, if any. A placer from an earlier term has missed reports and is dropped.
-    fn with<T>(&self, decide: impl FnOnce(&mut Placer, &DirectoryState) -> T) -> Option<T> {
+    fn with_placer<T>(&self, decide: impl FnOnce(&mut Placer, &DirectoryState) -> T) -> Option<T> {
         let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
         placer.take_if(|(term, _)| self.term().ok() != Some(*term));
         Some(decide(&mut placer.as_mut()?.1, &self.cluster.directory()))

@@ -110,6 +110,7 @@ impl LoadReporter {
         }
     }
 
+    /// Returns a counter for each moving fsm, which increases while the move makes progress on this node.
     fn progress(&self) -> Vec<(GroupId, u64)> {
         let mut guard = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
         let ((before, moving), directory) = (&mut *guard, self.cluster.directory());
@@ -127,7 +128,8 @@ impl LoadReporter {
                 .workers
                 .get(*group)
                 .map_or(0, |status| status.applied);
-            // Commands that a voter applies do not advance the move, once the voter has caught up.
+            // Applied entries count as progress only on an incoming replica, or on one that has not reached the latest
+            // membership change. Otherwise ordinary commands would hide a stalled move.
             let applied = match fsm.coming().contains(&self.cluster.node) {
                 true => applied,
                 false if applied < fsm.members.as_ref()?.index => applied,
@@ -162,7 +164,7 @@ impl LoadReporter {
                 .get(group)
                 .map(|status| need_of(&status))
             {
-                // A replica that has lost its instance still needs what it had.
+                // A replica without a running instance reports no memory, so keep its previous requirement.
                 Some(need) if need.memory == 0 && needs.contains_key(&group) => None,
                 Some(need) if !Space::SMALL_REPLICA.covers(need) => needs.insert(group, need),
                 _ => needs.remove(&group),

@@ -76,7 +76,7 @@ impl RollbackCopier {
             let upgrades = upgrades
                 .filter_map(|(group, _)| Some((*group, movable_upgrade(&directory, *group)?)));
             let missing = BTreeMap::from_iter(
-                upgrades.filter(|(group, upgrade)| self.lacks(*group, upgrade.index)),
+                upgrades.filter(|(group, upgrade)| self.needs_copy(*group, upgrade.index)),
             );
             retries.retain(|group, _| missing.contains_key(group));
             for (group, upgrade) in missing {
@@ -92,7 +92,7 @@ impl RollbackCopier {
     }
 
     /// Whether to fetch the rollback data. A replica that has yet to apply the upgrade may produce it itself.
-    fn lacks(&self, group: GroupId, upgrade: Index) -> bool {
+    fn needs_copy(&self, group: GroupId, upgrade: Index) -> bool {
         applied(&self.cluster, group) >= upgrade
             && self.artifacts.kept.get(group, upgrade).is_none()
             && !self.artifacts.log.low_on_space()
@@ -190,7 +190,8 @@ impl RollbackCopier {
     }
 }
 
-/// The upgrade whose rollback data follows the replicas of an fsm. An fsm on all nodes moves only while a node leaves.
+/// Returns the upgrade, if any, whose rollback data must be copied to the fsm's new replicas. For an fsm that runs on
+/// all nodes, that is necessary only while a node is leaving the cluster.
 pub(in crate::server) fn movable_upgrade(
     directory: &DirectoryState,
     group: GroupId,
@@ -237,7 +238,8 @@ pub(in crate::server) fn serve_state(
     let snapshot = kept
         .get(group, upgrade)
         .context("this node has no rollback data")?;
-    // A move would otherwise wait for a damaged copy, which the receiver rejects again and again.
+    // Verify the data in the background. A replica move would otherwise wait for a damaged copy, which the receiver
+    // rejects again and again.
     let (checked, inbox) = (Arc::clone(kept), parts.inbox.clone());
     spawn_blocking(move || checked.remove_damaged(group, &inbox));
     let reader = kept.files.open(group, snapshot.last, &snapshot.digest)?;

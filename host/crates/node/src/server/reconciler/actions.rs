@@ -112,8 +112,8 @@ impl Executor {
                     }
                 }
                 self.rollback_guard.check(group, &change.changes).await?;
-                let copies = &self.local_verifier;
-                if copies.verify_before(group, &change.changes).await? {
+                let verifier = &self.local_verifier;
+                if verifier.verify_before(group, &change.changes).await? {
                     // Verification can be slow, so let the reconciler check that the change is still needed.
                     return Ok(());
                 }
@@ -129,10 +129,10 @@ impl Executor {
                 );
                 let _guard = self.relays.drain(group, Instant::now() + FULL_DRAIN).await;
                 let (to, deadline) = (Some(to), Instant::now() + STEP_TIMEOUT);
-                let handed =
+                let transferred =
                     self.inbox
                         .request(deadline, |waiter| Event::Transfer { group, to, waiter });
-                handed.await
+                transferred.await
             }
             ReconcileTask::Retire(group) => {
                 let retired = self.replicas.host_entry(group, Body::Retire, deadline);
@@ -201,8 +201,8 @@ impl Executor {
 
     /// Returns whether a peer's replica is stalled, or `None` if that is unknown.
     async fn is_stuck_replica(&self, group: GroupId, node: NodeId) -> Option<bool> {
-        let named = self.peers.introduction(node)?.features;
-        if node == self.cluster.node || !named.contains(Feature::Placement.name()) {
+        let peer_features = self.peers.introduction(node)?.features;
+        if node == self.cluster.node || !peer_features.contains(Feature::Placement.name()) {
             return None;
         }
         let report = request_report(&self.peers, node).await?;
@@ -223,8 +223,11 @@ impl Executor {
             Err(failure) if failure.code() == Code::Conflict && change.expect.is_some() => failure,
             ended => return ended,
         };
-        let soon = Instant::now() + FIRST_COMMIT_TIMEOUT;
-        let point = self.replicas.read_point(group, ReadMode::Index, soon).await;
+        let commit_deadline = Instant::now() + FIRST_COMMIT_TIMEOUT;
+        let point = self
+            .replicas
+            .read_point(group, ReadMode::Index, commit_deadline)
+            .await;
         if point.is_err() {
             return Err(refusal);
         }

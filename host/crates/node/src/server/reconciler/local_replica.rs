@@ -28,7 +28,7 @@ use crate::server::replicas::{Replicas, is_stuck_replica};
 use crate::server::rpc::Failure;
 
 /// How long a successful verification is cached. A rejected change is retried several times a second.
-const TRUST_PERIOD: Duration = Duration::from_secs(600);
+const VERIFICATION_TTL: Duration = Duration::from_secs(600);
 
 /// The timeout for the checkpoint that links the current table files.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -48,7 +48,7 @@ const BUSY_DISK_FACTOR: u32 = 8;
 /// The maximum number of concurrent reads. A read cannot be interrupted, so a hung read occupies a thread.
 const MAX_READS: usize = 16;
 
-/// This node's copies of the groups that it leads.
+/// Verifies this node's copies of the groups that it leads.
 #[derive(Debug)]
 pub(super) struct LocalReplicaVerifier {
     cluster: Arc<ClusterView>,
@@ -56,7 +56,7 @@ pub(super) struct LocalReplicaVerifier {
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     artifacts: Arc<ArtifactStore>,
-    /// The configuration index and time of each successful verification within the last [`TRUST_PERIOD`].
+    /// The configuration index and time of each successful verification within the last [`VERIFICATION_TTL`].
     verified_groups: Mutex<BTreeMap<GroupId, (Index, Instant)>>,
     reads: Arc<Semaphore>,
 }
@@ -86,7 +86,7 @@ impl LocalReplicaVerifier {
         let is_placed = directory
             .fsm_of(group)
             .is_some_and(|(_, fsm)| fsm.replica_set().is_some());
-        let is_given_up = |node: NodeId| {
+        let is_unusable_copy = |node: NodeId| {
             // The learner of a cancelled move may have received nothing, so it could repair nothing either.
             let mut learners = raft
                 .peers
@@ -96,7 +96,7 @@ impl LocalReplicaVerifier {
                 is_placed && learners.any(|peer| peer.id.node == node && peer.matched == 0);
             is_empty || (!self.peers.reaches(node) && !directory.members.runs_fsms(node))
         };
-        if !leaves_few_copies(&configuration, changes, is_given_up) {
+        if !leaves_few_copies(&configuration, changes, is_unusable_copy) {
             return Ok(false);
         }
         let verified = self.verified_groups().get(&group).map(|entry| entry.0);
@@ -128,7 +128,7 @@ impl LocalReplicaVerifier {
             return Ok(());
         };
         let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
-        let stops = async {
+        let becomes_stuck = async {
             worker
                 .wait_for(|status| is_stuck_replica(status))
                 .await
@@ -136,11 +136,12 @@ impl LocalReplicaVerifier {
         };
         let taken = tokio::select! {
             taken = self.replicas.host_entry(group, Body::Checkpoint, deadline) => taken,
-            _ = stops => Err(unverified("the replica is stuck")),
+            _ = becomes_stuck => Err(unverified("the replica is stuck")),
         };
         let index = match taken {
             Ok(entered) => entered.index,
-            // The guest cannot be saved, so a restart would use the existing snapshot.
+            // The entry was applied, but the plugin failed to save its state. A restart would use the existing
+            // snapshot, so that is the snapshot to verify.
             Err(failure) if failure.index.is_some() => return Ok(()),
             Err(failure) => return Err(failure),
         };
@@ -188,7 +189,7 @@ impl LocalReplicaVerifier {
             return Ok(());
         };
         if group == GroupId::SYSTEM {
-            // The directory is built into the program.
+            // Group 0 runs a built-in state machine, which has no plugin file.
             return Ok(());
         }
         let artifacts = Arc::clone(&self.artifacts);
@@ -225,7 +226,7 @@ impl LocalReplicaVerifier {
             .get(group)
             .map_or(0, |status| need_of(&status).disk);
         let limit = READ_TIMEOUT + disk_time(bytes) * BUSY_DISK_FACTOR;
-        let late = || {
+        let timeout_error = || {
             unverified(&format!(
                 "cannot read the {file} within {} s; check the disk",
                 limit.as_secs()
@@ -233,7 +234,7 @@ impl LocalReplicaVerifier {
         };
         with_timeout(limit, &self.reads, read)
             .await
-            .ok_or_else(late)
+            .ok_or_else(timeout_error)
     }
 
     async fn status(&self, group: GroupId) -> Result<GroupStatus, Failure> {
@@ -246,7 +247,7 @@ impl LocalReplicaVerifier {
             .verified_groups
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        verified_groups.retain(|_, (_, at)| at.elapsed() < TRUST_PERIOD);
+        verified_groups.retain(|_, (_, at)| at.elapsed() < VERIFICATION_TTL);
         verified_groups
     }
 }

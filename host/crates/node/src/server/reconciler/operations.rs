@@ -47,7 +47,7 @@ impl OperationProposer {
         }
     }
 
-    /// Makes one attempt. The reconciler learns the result from the member's mark.
+    /// Makes one attempt to propose `entry`. The reconciler later reads the result from the fsm's status.
     pub(super) async fn propose(
         &self,
         group: GroupId,
@@ -67,7 +67,8 @@ impl OperationProposer {
                 .await
                 .map(drop);
         };
-        // The member's log would refuse too, but only after the transfer and a freeze.
+        // Refuse a restore early if tables are being converted. Applying the entry would refuse it too, but only after
+        // the upload had been transferred and the fsm had stopped serving.
         if self.cluster.workers.pending_migration(group).is_some() {
             return self.refuse(id, group, Obstacle::SchemaChange).await;
         }

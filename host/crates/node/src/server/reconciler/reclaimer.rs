@@ -33,7 +33,7 @@ const MAX_CONCURRENT_CHECKPOINTS: usize = 4;
 /// The maximum number of checkpoint attempts after one compaction.
 const MAX_ATTEMPTS: u32 = 60;
 
-/// Has workers compact their tables, and requests checkpoints afterwards.
+/// Tells the fsms to compact their tables, and requests checkpoints afterwards.
 #[derive(Debug)]
 pub(crate) struct Reclaimer {
     cluster: Arc<ClusterView>,
@@ -85,17 +85,18 @@ impl Reclaimer {
         mut compaction: Pending,
     ) -> Option<(GroupId, Pending)> {
         let name = self.cluster.directory().fsm_of(group)?.0.to_owned();
-        let applies = self.cluster.workers.get(group)?.state == WorkerState::Running;
+        let is_running = self.cluster.workers.get(group)?.state == WorkerState::Running;
         let files = self.artifacts.files.clone();
         let snapshots = on_disk(move || files.list(group)).await.unwrap_or_default();
         let newer = snapshots
             .iter()
             .filter(|snapshot| snapshot.last.index > compaction.index)
             .count();
+        // Once `keep` newer snapshots exist, all snapshots from before the compaction have been deleted.
         if newer as u64 >= self.keep || compaction.attempts == MAX_ATTEMPTS {
             return None;
         }
-        if applies {
+        if is_running {
             compaction.attempts += 1;
             let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
             if let Err(error) = self

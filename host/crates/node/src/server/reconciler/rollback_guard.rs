@@ -24,7 +24,8 @@ use crate::server::rpc::Failure;
 /// The tracing target. It keeps this module's former path, because operators' log filters depend on it.
 const LOG_TARGET: &str = "coracle_node::server::steward::rollback_guard";
 
-/// How long a removal waits for a copy that receives nothing, besides the time to verify the state.
+/// How long a removal waits while the copying of rollback data makes no progress, in addition to the time to verify the
+/// state.
 const COPY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long a wait is remembered after the reconciler last requested the removal.
@@ -41,6 +42,7 @@ pub(super) struct RollbackGuard {
 
 #[derive(Debug)]
 struct Wait {
+    /// The bytes of state that this node has received for the group. `received_at` is when the count last changed.
     received: u64,
     received_at: Instant,
     requested_at: Instant,
@@ -57,7 +59,7 @@ impl RollbackGuard {
         }
     }
 
-    /// Fails while these changes of the leader would delete rollback data that the leader is about to copy.
+    /// Fails while the membership `changes` would delete rollback data that this node, the leader, has not copied yet.
     pub(super) async fn check(&self, group: GroupId, changes: &[Change]) -> Result<(), Failure> {
         let directory = self.cluster.directory();
         let (Some(upgrade), Some((name, fsm))) =
@@ -70,6 +72,8 @@ impl RollbackGuard {
             .filter(|change| matches!(change, Change::Remove(_)));
         let removed = Vec::from_iter(removals.map(|change| change.node()));
         let mut staying = Vec::from_iter(fsm.present().voters);
+        // Never delay a change that repairs a group with an unreachable voter: availability matters more than the
+        // rollback option.
         let restores_voters =
             removed.len() < changes.len() || removed.iter().any(|node| !self.peers.reaches(*node));
         let is_repair = restores_voters && staying.iter().any(|node| !self.peers.reaches(*node));

@@ -1,7 +1,8 @@
 //! Withholds the vote and the leadership from a new replica until it has applied enough of the log.
 //!
 //! Consensus knows only what a replica has stored. A new replica stores a short log long before it has compiled the
-//! plugins and applied the entries. The successor waits as a learner, so that a drain cannot make it the leader either.
+//! plugins and applied the entries. The new replica, called the *successor*, waits as a non-voting learner, so that
+//! draining a node cannot make it the leader either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -83,12 +84,12 @@ impl SuccessorGuard {
         group: GroupId,
         node: NodeId,
     ) -> Result<(), Failure> {
-        let Some(own) = self.cluster.workers.get(group) else {
+        let Some(local_status) = self.cluster.workers.get(group) else {
             return Ok(());
         };
         // Do not wait if the local replica is not running: it may be unable to supply the file or a snapshot, so the
         // learner might never catch up.
-        if own.state != WorkerState::Running
+        if local_status.state != WorkerState::Running
             || node == self.cluster.node
             || self.is_older_release(node)
         {
@@ -96,7 +97,7 @@ impl SuccessorGuard {
         }
         let attachments = self.artifacts.log.attachments_of(group);
         let last = attachments
-            .range(..=own.applied)
+            .range(..=local_status.applied)
             .rfind(|(_, attachment)| match attachment {
                 Attachment::Image(_) => true,
                 Attachment::Plugin(plugin) => !self.cluster.directory().wants_plugin(plugin),
@@ -115,21 +116,21 @@ impl SuccessorGuard {
     /// routine moves wait. A move that repairs the group proceeds at once.
     pub(super) async fn check(&self, group: GroupId, node: NodeId) -> Result<(), Failure> {
         let directory = self.cluster.directory();
-        let (Some((name, fsm)), Some(own)) =
+        let (Some((name, fsm)), Some(local_status)) =
             (directory.fsm_of(group), self.cluster.workers.get(group))
         else {
             return Ok(());
         };
         let (voters, wanted) = (fsm.present().voters, directory.wanted(fsm).voters);
         let is_routine_move = !voters.is_subset(&wanted)
-            && own.state == WorkerState::Running
+            && local_status.state == WorkerState::Running
             && self.eligibility.reasons().is_empty()
             && voters.iter().all(|voter| self.peers.reaches(*voter));
         if !is_routine_move || self.is_older_release(node) {
             return Ok(());
         }
-        let applied = self.poll_applied(group, node, own.applied).await;
-        if applied >= own.applied {
+        let applied = self.poll_applied(group, node, local_status.applied).await;
+        if applied >= local_status.applied {
             self.waits().remove(&(group, node));
         } else if !self.needs_repair(group, &voters, node).await {
             let is_stuck = self
@@ -178,7 +179,8 @@ impl SuccessorGuard {
         }
     }
 
-    /// Whether a voter other than the leader and its successor is stuck or unfit.
+    /// Whether a voter other than the leader and its successor is stuck, or its node is unfit to lead for a reason
+    /// other than a drain.
     async fn needs_repair(
         &self,
         group: GroupId,

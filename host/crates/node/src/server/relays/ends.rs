@@ -26,9 +26,9 @@ pub(crate) struct Ends {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) answer_bytes: BTreeMap<String, u64>,
     pub(crate) last_errors: BTreeMap<String, String>,
-    /// The window of the queue that the request has named.
+    /// If the request for this summary named a queue: the range of its unacknowledged messages.
     pub(crate) window: Option<Span>,
-    /// Whether the end which the request has named continues its window.
+    /// If the request included a sender's range of messages: whether the receiving end is consistent with that range.
     pub(crate) continues: bool,
     /// What the fsm remembers of removed links with the name in the request. Older releases omit and ignore this.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! Performs the actions of outbox relays, within the shares of their tenants.
+//! Performs the actions of outbox relays, subject to their tenants' rate limits.
 //!
 //! A *link* is a queue on which an fsm sends messages to one receiver. A *route* is a link's record in the cluster
 //! directory (the replicated metadata). An *outbox relay* runs on an fsm's leader and delivers the messages that the
@@ -101,12 +101,12 @@ impl RelayExecutor {
         let deadline = Instant::now() + ENTRY_TIMEOUT;
         match action {
             Action::Propose { ticket, entry } => {
-                let entered = self
+                let proposed = self
                     .propose_here(request::ProposeLink { group, entry }, deadline)
                     .await;
                 Completion::Proposed(
                     ticket,
-                    entered
+                    proposed
                         .map(drop)
                         .map_err(|failure| error_at("sender", &failure)),
                 )
@@ -121,11 +121,12 @@ impl RelayExecutor {
                 )
             }
             Action::Request { ticket, message } => {
-                let has_left = AtomicBool::new(false);
-                let request = self.request(group, &routes, ticket.link(), &message, &has_left);
+                let may_have_been_sent = AtomicBool::new(false);
+                let request =
+                    self.request(group, &routes, ticket.link(), &message, &may_have_been_sent);
                 let cancelled = async {
                     let is_draining = draining.wait_for(|is_draining| *is_draining).await.is_ok();
-                    is_draining && !has_left.load(Ordering::Relaxed)
+                    is_draining && !may_have_been_sent.load(Ordering::Relaxed)
                 };
                 let tried = tokio::select! {
                     biased;
@@ -142,7 +143,7 @@ impl RelayExecutor {
     /// Removes those `routes` whose queues the sender has permanently closed.
     ///
     /// An unlink closes the queue before it removes the route, and may be interrupted in between. The link then carries
-    /// nothing, but its ends disagree, which would prevent backups from finding a cut.
+    /// nothing, but its ends disagree, which would prevent backups from capturing a consistent state of both fsms.
     pub(super) async fn finish_removals(
         self: Arc<Self>,
         sender: GroupId,
@@ -168,14 +169,15 @@ impl RelayExecutor {
         route: Route,
     ) -> Result<(), Failure> {
         let deadline = Instant::now() + ENTRY_TIMEOUT;
-        // The sender's log decides: this entry leaves a queue unless the generation is closed.
+        // Test whether the link is permanently closed by trying to open it. If the sender has no queue after this
+        // entry, the link was closed, and its route can be removed.
         let entry = LinkEntry::Open {
             link: link.to_owned(),
             route,
         };
         let group = sender;
-        let entered = self.propose_here(request::ProposeLink { group, entry }, deadline);
-        let index = entered.await?.index;
+        let proposed = self.propose_here(request::ProposeLink { group, entry }, deadline);
+        let index = proposed.await?.index;
         let view = self.fsms.links(sender).ok_or(FailureKind::NotHosted)?;
         if view.index < index || view.links.outgoing(link).is_some() {
             return Ok(());
@@ -270,7 +272,8 @@ impl RelayExecutor {
         })
     }
 
-    /// Fails if a host entry would have no effect, or would find no state and so cause its link to be held.
+    /// Fails unless this node leads the fsm and the fsm is running. Otherwise a link entry would have no effect, or
+    /// would reach an fsm without state and cause the link to be held (suspended).
     fn check_running(&self, group: GroupId) -> Result<(), Failure> {
         self.replicas.check_leads(group)?;
         self.replicas.check_serving(group)?;
@@ -296,22 +299,23 @@ impl RelayExecutor {
             .unwrap_or(usize::MAX)
     }
 
-    /// Sends a message to a hook. An error means that nothing was sent. Sets `has_left` before sending the first byte.
+    /// Sends a message to a hook. An error means that nothing was sent. Sets `may_have_been_sent` before sending the
+    /// first byte.
     async fn request(
         &self,
         group: GroupId,
         routes: &Routes,
         link: &str,
         message: &Queued,
-        has_left: &AtomicBool,
+        may_have_been_sent: &AtomicBool,
     ) -> Result<Attempt, Failure> {
         let deadline = Instant::now() + HOOK_ADMISSION_TIMEOUT;
         // An isolated node would not learn that a host was removed from the allowlist.
-        let in_touch = self
+        let quorum_contact = self
             .cluster
             .changes
             .wait_for(deadline, || self.cluster.contact.is_recent().then_some(()));
-        in_touch.await.ok_or(FailureKind::NoLeader)?;
+        quorum_contact.await.ok_or(FailureKind::NoLeader)?;
         let usage = &self.cluster.usage;
         while Instant::now() < deadline
             && !usage.with(|shares, now, directory| shares.has_tokens(now, directory, group))
@@ -335,7 +339,7 @@ impl RelayExecutor {
             return Err(route_changed());
         }
         let latest = || {
-            has_left.store(true, Ordering::Relaxed);
+            may_have_been_sent.store(true, Ordering::Relaxed);
             self.cluster.directory()
         };
         let tried = self.hooks.request(&directory, group, link, message, latest);

@@ -18,18 +18,18 @@ const MAX_PAUSES: usize = 64;
 pub(super) struct Pauses(BTreeMap<u64, Instant>);
 
 impl Pauses {
-    /// Starts a pause, or ends it if `length` is zero. Returns the time at which the last pause expires.
+    /// Starts a pause, or ends it if `duration` is zero. Returns the time at which the last pause expires.
     pub(super) fn set(
         &mut self,
         now: Instant,
         id: u64,
-        length: Duration,
+        duration: Duration,
     ) -> Result<Instant, FailureKind> {
         self.0.retain(|other_id, end| *other_id != id && *end > now);
         if self.0.len() >= MAX_PAUSES {
             return Err(FailureKind::Busy);
         }
-        self.0.insert(id, now + length);
+        self.0.insert(id, now + duration);
         Ok(self.0.values().copied().fold(now, Ord::max))
     }
 }

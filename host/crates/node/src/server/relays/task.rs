@@ -93,11 +93,12 @@ struct Poller {
     fsms: Arc<Fsms>,
     executor: Arc<RelayExecutor>,
     alarm: Alarm,
+    /// The last directory entry written by `coracle recover`. Routes are unreliable until that entry is applied.
     forced_until: Index,
     worker: watch::Receiver<Arc<WorkerStatus>>,
     polled: watch::Sender<()>,
     /// The directory index from which the routes were computed.
-    routes_at: Option<Index>,
+    routes_index: Option<Index>,
     /// True while [`RelayExecutor::finish_removals`] is running.
     is_removing: bool,
     /// The actions in flight. The outbox relay limits their number per link.
@@ -134,7 +135,7 @@ impl RelayTask {
             worker: relays.cluster.workers.watch(group)?,
             polled: watch::Sender::new(()),
             forced_until: relays.forced_until,
-            routes_at: None,
+            routes_index: None,
             is_removing: false,
             actions: JoinSet::new(),
         };
@@ -150,15 +151,15 @@ impl RelayTask {
         self.shared.wake.notify_one();
     }
 
-    /// Starts or ends a pause immediately. The future waits until the outbox relay is quiet, and returns `None` if it
-    /// has stopped.
+    /// Starts or ends a pause immediately. The future waits until the outbox relay has no log entry in flight, and
+    /// returns `None` if it has stopped.
     pub(super) fn pause(
         &self,
         id: u64,
-        length: Duration,
+        duration: Duration,
     ) -> Result<impl Future<Output = Option<()>> + use<>, FailureKind> {
         let mut state = self.shared.state();
-        let until = state.pauses.set(self.shared.clock.now(), id, length)?;
+        let until = state.pauses.set(self.shared.clock.now(), id, duration)?;
         state.relay.pause(until);
         self.wake();
         let (shared, mut polled) = (Arc::clone(&self.shared), self.polled.clone());
@@ -259,7 +260,8 @@ impl Poller {
 
     /// Starts the actions that are due, and returns the time until the outbox relay's next deadline.
     fn poll(&mut self) -> Option<Duration> {
-        // A worker publishes before it answers, so this has the effect of each completed proposal.
+        // The fsm publishes its link state before it answers a proposal, so this view reflects every completed
+        // proposal.
         let view = self.fsms.links(self.group)?;
         let (index, directory) = self.cluster.latest_directory();
         if index < self.forced_until {
@@ -267,7 +269,7 @@ impl Poller {
         }
         let (now, time) = (self.shared.clock.now(), self.cluster.time.now());
         let state = &mut *self.shared.state();
-        if self.routes_at.replace(index) != Some(index) {
+        if self.routes_index.replace(index) != Some(index) {
             state.routes = Arc::new(directory.routes(self.group));
         }
         for action in state.relay.poll(now, time, &view, &state.routes) {

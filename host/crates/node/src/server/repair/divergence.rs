@@ -186,12 +186,12 @@ impl Divergence {
         ruling: ChainVerdict,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let follows = match ruling.finding {
+        let consequence = match ruling.finding {
             Finding::Right | Finding::Reinstated => "may continue",
             Finding::Outvoted(_) => "is outvoted",
             Finding::Undecided => "must stop its replica",
         };
-        warn!(%group, index = ruling.index, "the replicas of an fsm have diverged, and {node} {follows}");
+        warn!(%group, index = ruling.index, "the replicas of an fsm have diverged, and {node} {consequence}");
         match node == self.node {
             true => self.apply_verdict_here(group, ruling, deadline).await,
             false => {
@@ -246,12 +246,14 @@ impl Divergence {
         deadline: Instant,
     ) -> Result<Trusted, ApiError> {
         let group = self.router.group_of(&name, deadline).await?;
-        let outvoted = self.choose(group, NodeId(trust.node), deadline).await?;
+        let outvoted = self
+            .make_authoritative(group, NodeId(trust.node), deadline)
+            .await?;
         Ok(Trusted { outvoted })
     }
 
     /// Makes the state of `chosen` authoritative, and returns the nodes that discard theirs. Works without a leader.
-    async fn choose(
+    async fn make_authoritative(
         &self,
         group: GroupId,
         chosen: NodeId,
@@ -272,10 +274,10 @@ impl Divergence {
         let verdicts = divergence::trust(chosen, &configuration, &reports);
         let verdicts =
             verdicts.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
-        for (before, (node, ruling)) in verdicts.iter().enumerate() {
+        for (sent_count, (node, ruling)) in verdicts.iter().enumerate() {
             let sent = self.send_verdict(*node, group, *ruling, deadline).await;
             sent.map_err(|failure| {
-                if before > 0 {
+                if sent_count > 0 {
                     failure.in_doubt()
                 } else {
                     failure

@@ -93,35 +93,36 @@ impl Skips {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         self.replicas.check_leads(group)?;
-        self.check_stands(group, index)?;
-        // A full disk may be the reason for the skip.
+        self.check_stalled_at(group, index)?;
+        // `force` tolerates a failure to record the hold, because a full disk may be the very reason for the skip.
         if let Err(failure) = self.record_hold(group, index).await
             && !force
         {
             return Err(failure);
         }
-        self.check_all(group, index, force, deadline).await?;
+        self.check_all_stalled(group, index, force, deadline)
+            .await?;
         // The local replica may have resumed while the peers were being asked.
-        self.check_stands(group, index)?;
+        self.check_stalled_at(group, index)?;
         let skipped = self.inbox.request(deadline, |waiter| Event::Skip {
             group,
             index,
             waiter,
         });
         let skipped = skipped.await?;
-        let goes_on = || {
+        let has_resumed = || {
             let status = self.cluster.workers.get(group)?;
             (status.applied >= index).then_some(())
         };
-        let went_on = self.cluster.changes.wait_for(deadline, goes_on).await;
-        went_on.ok_or(FailureKind::Unfinished)?;
+        let resumed = self.cluster.changes.wait_for(deadline, has_resumed).await;
+        resumed.ok_or(FailureKind::Unfinished)?;
         Ok(skipped)
     }
 
     /// Fails unless the local replica is stalled at `index` and cannot have applied it before a restart. A restarted
     /// replica reapplies the entries after its snapshot, and may stall on one that succeeded before.
     async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
-        self.check_stands(group, index)?;
+        self.check_stalled_at(group, index)?;
         let inherited = self.inbox.inspect(move |node| node.inherited(group)).await;
         if index <= inherited.flatten().ok_or(FailureKind::NotHosted)? {
             let nodes = vec![self.node.0];
@@ -143,7 +144,7 @@ impl Skips {
             waiter,
         });
         // If the replica has just resumed, report that: even a forced skip must not drop an applied entry.
-        let refused = |failure| self.check_stands(group, index).err().unwrap_or(failure);
+        let refused = |failure| self.check_stalled_at(group, index).err().unwrap_or(failure);
         held.await.map_err(refused)?;
         self.record_hold(group, index).await
     }
@@ -201,14 +202,15 @@ impl Skips {
         }
     }
 
-    /// A busy log always has an uncommitted end, so this gives the entry a moment to commit.
+    /// Returns true if `entry` is committed after a short wait. Without the wait, the last entry of a busy log would
+    /// never be found committed.
     async fn has_committed(&self, group: GroupId, entry: LogId) -> bool {
         sleep(RELEASE_INTERVAL).await;
         let status = self.inbox.status(group).await;
         status.is_some_and(|status| status.raft.commit >= entry.index)
     }
 
-    fn check_stands(&self, group: GroupId, index: Index) -> Result<(), Failure> {
+    fn check_stalled_at(&self, group: GroupId, index: Index) -> Result<(), Failure> {
         let status = self
             .cluster
             .workers
@@ -226,7 +228,7 @@ impl Skips {
         }
     }
 
-    async fn check_all(
+    async fn check_all_stalled(
         &self,
         group: GroupId,
         index: Index,
@@ -241,13 +243,13 @@ impl Skips {
             own => own?,
         }
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
-        let mut asked = JoinSet::new();
+        let mut requests = JoinSet::new();
         for node in self.other_replicas(group).await? {
             let peers = Arc::clone(&self.peers);
             let is_stuck = request::IsStuck { group, index };
-            asked.spawn(async move { (node.0, peers.request(node, is_stuck, deadline).await) });
+            requests.spawn(async move { (node.0, peers.request(node, is_stuck, deadline).await) });
         }
-        for (node, answer) in asked.join_all().await {
+        for (node, answer) in requests.join_all().await {
             match answer.map_err(|failure| failure.why) {
                 Ok(()) => {}
                 Err(FailureKind::NotStuck { applied, .. }) if applied >= index => passed.push(node),

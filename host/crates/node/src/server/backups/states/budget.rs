@@ -17,11 +17,12 @@ use crate::backup::pieces::Kind;
 /// The extra time after the deadline in which a step can report its own error. Also the keepalive interval.
 const DEADLINE_GRACE: Duration = Duration::from_millis(250);
 
+/// The response body: a stream of encoded chunks of snapshots, keepalives and errors.
 pub(super) type Pieces = BoxStream<'static, Bytes>;
 
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
-    asked: Instant,
+    client_deadline: Instant,
     bytes: Arc<AtomicU64>,
     /// The sizes of the snapshots that are copied from other nodes.
     copies: Arc<Mutex<BTreeMap<GroupId, u64>>>,
@@ -29,7 +30,7 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn deadline(&self) -> Instant {
-        self.asked + time_for_bytes(self.bytes.load(Ordering::Relaxed))
+        self.client_deadline + time_for_bytes(self.bytes.load(Ordering::Relaxed))
     }
 
     /// Extends the deadline for a transfer of `bytes`.
@@ -44,23 +45,23 @@ impl Budget {
         copies.values().copied().fold(0, u64::saturating_add)
     }
 
-    /// Returns the pieces from `open`, preceded by keepalives if the deadline was extended beyond `asked`.
+    /// Returns the pieces from `open`, preceded by keepalives if the deadline was extended beyond `client_deadline`.
     ///
-    /// No keepalive is sent before `asked`, because older command lines do not know that kind of piece.
+    /// No keepalive is sent before `client_deadline`, because older versions of the CLI cannot decode keepalives.
     pub(super) async fn answer<F>(
-        asked: Instant,
+        client_deadline: Instant,
         open: impl FnOnce(Self) -> F,
     ) -> Result<Pieces, ApiError>
     where
         F: Future<Output = Result<Pieces, ApiError>> + Send + 'static,
     {
         let budget = Self {
-            asked,
+            client_deadline,
             bytes: Arc::default(),
             copies: Arc::default(),
         };
         let mut opening = open(budget.clone()).boxed();
-        if let Ok(opened) = timeout_at(asked + DEADLINE_GRACE, &mut opening).await {
+        if let Ok(opened) = timeout_at(client_deadline + DEADLINE_GRACE, &mut opening).await {
             return opened;
         }
         budget.check()?;
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn copies_add_up_but_a_second_try_does_not() {
         let budget = Budget {
-            asked: Instant::now(),
+            client_deadline: Instant::now(),
             bytes: Arc::default(),
             copies: Arc::default(),
         };

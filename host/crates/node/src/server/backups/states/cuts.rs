@@ -1,4 +1,5 @@
-//! Attempts a consistent cut of linked fsms. Pausing their outbox relays makes success likely; a check ensures safety.
+//! Takes snapshots of linked fsms that can be restored together. Message delivery is paused meanwhile, which usually
+//! makes the snapshots consistent. They are checked afterwards, and the request fails if they are not.
 //!
 //! A *cut* is a set of states of fsms that exchange messages. It is *consistent* if restoring the states together
 //! neither loses nor duplicates a message. An *outbox relay* runs on an fsm's leader and delivers the messages that the
@@ -48,10 +49,10 @@ impl States {
     ) -> Result<Pieces, ApiError> {
         let count = fsms.len();
         if count > MAX_CUT_FSMS || BTreeSet::from_iter(&fsms).len() < count {
-            let words = format!(
+            let message = format!(
                 "a cut takes at most {MAX_CUT_FSMS} fsms, each once, and {count} are named"
             );
-            return Err(ApiError::new(Code::BadRequest, words));
+            return Err(ApiError::new(Code::BadRequest, message));
         }
         Budget::answer(deadline, |budget| {
             Arc::clone(self).checked_cut(fsms, budget)
@@ -72,7 +73,7 @@ impl States {
         let restores = self.wait_for_restores(&groups, budget.deadline()).await?;
         let routed = self.links_of(&groups, &budget).await?;
         let all = self.open_paused(&fsms, &groups, &budget).await?;
-        let conflict = |words: String| ApiError::new(Code::Conflict, words);
+        let conflict = |message: String| ApiError::new(Code::Conflict, message);
         if routed != self.links_of(&groups, &budget).await? {
             return Err(conflict("a link was changed meanwhile".into()));
         }
@@ -93,10 +94,10 @@ impl States {
         }
         let mut head = Vec::new();
         for mut link in routed {
-            let is_within = link
+            let has_both_ends = link
                 .ends()
                 .is_some_and(|ends| ends.iter().all(|fsm| states.contains_key(*fsm)));
-            link.is_open = is_within
+            link.is_open = has_both_ends
                 && continues(&link, &states).map_err(|error| conflict(error.to_string()))?;
             if link.is_open {
                 let json = serde_json::to_vec(&link).expect("invariant: the value is serializable");
@@ -104,11 +105,11 @@ impl States {
             }
         }
         head.push(Kind::End.encode(&[]));
-        let each = stream::iter(files).flat_map(move |(group, opened)| {
+        let state_streams = stream::iter(files).flat_map(move |(group, opened)| {
             self.stream(group, opened)
                 .unwrap_or_else(|error| failed(&error))
         });
-        Ok(stream::iter(head).chain(each).boxed())
+        Ok(stream::iter(head).chain(state_streams).boxed())
     }
 
     async fn links_of(
@@ -129,13 +130,15 @@ impl States {
         groups: &[GroupId],
         budget: &Budget,
     ) -> Result<Vec<Opened>, ApiError> {
-        let at_most = MAX_PAUSE.min(PAUSE_PER_BATCH * groups.len().div_ceil(MAX_PAUSING) as u32);
-        // An outbox relay that stays busy must not use up the other outbox relays' pause. The check may pass anyway.
-        let by = budget.deadline().min(Instant::now() + at_most / 2);
-        let (mut pauses, mut takes) = (Vec::new(), Vec::new());
+        let pause_duration =
+            MAX_PAUSE.min(PAUSE_PER_BATCH * groups.len().div_ceil(MAX_PAUSING) as u32);
+        // Wait at most half of the pause for a busy relay, or the other relays would resume before the snapshots are
+        // taken. The snapshots may be consistent even if one relay was not paused.
+        let pause_deadline = budget.deadline().min(Instant::now() + pause_duration / 2);
+        let (mut pauses, mut snapshot_tasks) = (Vec::new(), Vec::new());
         for (at, (fsm, &group)) in fsms.iter().zip(groups).enumerate() {
-            pauses.push(self.relays.pause(group, at_most, by));
-            takes.push(async move {
+            pauses.push(self.relays.pause(group, pause_duration, pause_deadline));
+            snapshot_tasks.push(async move {
                 let taken = self.current((fsm, group), false, budget).await;
                 taken.map(|snapshot| (at, snapshot))
             });
@@ -145,15 +148,15 @@ impl States {
             .collect()
             .await;
         // Checkpoints must not queue behind a large fsm or a copy, or the pause would expire first.
-        let all: BTreeMap<usize, SnapshotLocation> = stream::iter(takes)
+        let all: BTreeMap<usize, SnapshotLocation> = stream::iter(snapshot_tasks)
             .buffer_unordered(MAX_WRITING)
             .try_collect()
             .await?;
-        let mut opens = Vec::new();
+        let mut open_tasks = Vec::new();
         for (at, taken) in all {
-            opens.push(self.open_or_fetch((&fsms[at], groups[at]), taken, budget));
+            open_tasks.push(self.open_or_fetch((&fsms[at], groups[at]), taken, budget));
         }
-        stream::iter(opens)
+        stream::iter(open_tasks)
             .buffered(MAX_FETCHING)
             .try_collect()
             .await

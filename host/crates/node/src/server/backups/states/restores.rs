@@ -56,7 +56,8 @@ pub(super) fn last_restores(directory: &DirectoryState, groups: &[GroupId]) -> L
 fn pending_restore<'a>(directory: &'a DirectoryState, groups: &[GroupId]) -> Option<&'a Operation> {
     groups.iter().find_map(|&group| {
         let operation = directory.lock_of(group)?;
-        // A single fsm can be saved while the restore waits for another member. A cut also needs the restored routes.
+        // A single fsm can be saved as soon as its own part of the restore is done. Several linked fsms must wait for
+        // the whole restore, because their links are restored too.
         let is_done =
             groups.len() == 1 && matches!(operation.member(group)?.state, MemberState::Done(_));
         (is_restore(operation) && !is_done).then_some(operation)

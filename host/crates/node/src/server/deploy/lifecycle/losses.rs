@@ -1,6 +1,7 @@
 //! Protects the backups of an fsm that is removed while it is unavailable.
 //!
-//! After the removal, scheduled backups are complete without the fsm, and would displace the backup that restores it.
+//! After the removal, scheduled backups succeed again but no longer contain the fsm. Pruning would then eventually
+//! delete the last backup from which the fsm can be restored.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

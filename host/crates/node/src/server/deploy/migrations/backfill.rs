@@ -105,7 +105,7 @@ impl Backfills {
     /// keys and values.
     async fn drive(self: Arc<Self>, group: GroupId, operation: Operation) {
         let (migrations, id, plugin) = (&self.migrations, operation.id, operation.plugin);
-        let _held = migrations
+        let _plugin_guard = migrations
             .artifacts
             .uses
             .hold(Attachment::Plugin(plugin))
@@ -114,7 +114,8 @@ impl Backfills {
             return;
         };
         let (code, deadline) = (failure.code(), Instant::now() + HISTORY_TIMEOUT);
-        // A probation does not repeat an aborted rollback, so a rollback waits for disk space.
+        // Return without aborting, so that the operation is retried. This includes a rollback on a full disk, because
+        // an automatic rollback is not started again once it has been aborted.
         if is_transient(&failure) || (operation.is_rollback && code == Code::DiskFull) {
             return debug!(%group, id, ?code, "a table conversion was interrupted");
         }
@@ -138,7 +139,7 @@ impl Backfills {
     ) -> Result<(), Failure> {
         let intent = Intent::decode(&operation.request)?;
         let schema = self.migrations.schema(operation.plugin).await?;
-        // Any other plugin builds its indexes within the switch.
+        // Only a plugin that declares its tables needs steps. Other plugins build their indexes during the switch.
         if schema.is_some_and(|schema| schema.tables.is_some()) {
             if self
                 .cluster
@@ -155,17 +156,23 @@ impl Backfills {
                 failure = self.supervise(group, operation) => return Err(failure),
             }
         }
-        // In a later term, another leader may have cancelled the operation after the check below.
+        // Allow the switch only in the current term. Otherwise another leader could cancel the operation between the
+        // check below and the proposal.
         let (this, id, term) = (
             Arc::clone(self),
             operation.id,
             self.cluster.leaders.term(group),
         );
-        let switch = move |runs, seen, deadline| async move {
+        let switch = move |current_spec, commit_index, deadline| async move {
             this.check_pending(group, id)?;
             intent.check(&this.cluster.directory(), group)?;
             this.migrations
-                .switch((group, term), intent, (runs, seen), deadline)
+                .switch(
+                    (group, term),
+                    intent,
+                    (current_spec, commit_index),
+                    deadline,
+                )
                 .await
         };
         let (name, deadline) = (
@@ -245,7 +252,8 @@ impl Backfills {
 
     fn check_pending(&self, group: GroupId, id: Index) -> Result<(), Failure> {
         self.migrations.replicas.check_leads(group)?;
-        // A replica that is reloading its state reports no operation either.
+        // A replica that is reloading its state reports no operation, which must not be mistaken for the operation's
+        // end.
         self.cluster
             .workers
             .get(group)

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::server::deploy::revisions::Revisions;
 use crate::server::rpc::Failure;
 
-/// The request of an operation. Logs and snapshots store it in postcard.
+/// The request of an operation. Logs and snapshots store it in the `postcard` binary format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Intent {
     pub(crate) change: Change,
@@ -63,9 +63,9 @@ impl Intent {
 
     /// Whether the pending operation does all that this upgrade asks for, including its probation.
     pub(super) fn joins(&self, pending: &Operation) -> bool {
-        let has_terms = self.change == Change::Upgrade { probation: None }
+        let has_same_probation = self.change == Change::Upgrade { probation: None }
             || Self::decode(&pending.request).is_ok_and(|first| first.change == self.change);
-        !pending.is_rollback && pending.plugin == self.plugin && has_terms
+        !pending.is_rollback && pending.plugin == self.plugin && has_same_probation
     }
 
     /// Refuses a rollback that the history no longer allows.
@@ -93,10 +93,10 @@ impl Intent {
     pub(super) fn into_switch(
         self,
         revisions: &Revisions,
-        runs: MachineSpec,
+        current_spec: MachineSpec,
         seen: Index,
     ) -> (Revision, Body) {
-        let (plugin, from) = (self.plugin, runs.plugin);
+        let (plugin, from) = (self.plugin, current_spec.plugin);
         let draft = |kind| revisions.draft(kind, self.by, (from, plugin), seen);
         match self.change {
             Change::Upgrade { probation } => {
@@ -105,7 +105,13 @@ impl Intent {
                     probation,
                     ..draft(RevisionKind::Upgrade)
                 };
-                (revision, Body::Activate(MachineSpec { plugin, ..runs }))
+                (
+                    revision,
+                    Body::Activate(MachineSpec {
+                        plugin,
+                        ..current_spec
+                    }),
+                )
             }
             Change::Rollback {
                 fields,

@@ -221,8 +221,8 @@ fn aborted(directory: &DirectoryState, operation: &Operation, reason: &str) -> A
     aborted
 }
 
-/// Lists the recent plugin switches. Without a history, the running plugin and the newest snapshot stand in for the
-/// last one.
+/// Lists the recent plugin switches. Without a history, the running plugin and the newest snapshot are reported as the
+/// last switch.
 fn switches(
     directory: &DirectoryState,
     group: GroupId,

@@ -30,16 +30,19 @@ impl Plans {
         plugin: Digest,
         deadline: Instant,
     ) -> Result<UpgradePlan, Failure> {
-        let (group, runs) = self.current(name, deadline).await?;
+        let (group, current_spec) = self.current(name, deadline).await?;
         let (directory, mut plan) = (self.cluster.directory(), UpgradePlan::default());
         directory
             .check_upgrade(name, plugin)
             .map_err(FailureKind::Directory)?;
         (plan.from, plan.to) = (
-            plugin_name(&directory, runs.plugin),
+            plugin_name(&directory, current_spec.plugin),
             plugin_name(&directory, plugin),
         );
-        let (old, new) = (self.schema(runs.plugin).await?, self.schema(plugin).await?);
+        let (old, new) = (
+            self.schema(current_spec.plugin).await?,
+            self.schema(plugin).await?,
+        );
         let analysis = UpgradeAnalysis {
             old: old.as_deref(),
             new: new.as_deref(),
@@ -77,7 +80,7 @@ impl Plans {
             "the rollback was not tested: this plan only compares the declared schemas".to_owned(),
         );
         plan.way_back_by_replay =
-            (runs.plugin != plugin).then(|| analysis.replay(directory.is_linked(group)));
+            (current_spec.plugin != plugin).then(|| analysis.replay(directory.is_linked(group)));
         Ok(plan)
     }
 
@@ -97,7 +100,10 @@ impl Plans {
             return Ok(Some(declared.unwrap_or_default()));
         }
         let started = self.with_state_copy(group, deadline, move |mut relay| relay.forward(plugin));
-        Ok(started.await.ok().map(|handover| handover.catalog))
+        Ok(started
+            .await
+            .ok()
+            .map(|state_changes| state_changes.catalog))
     }
 
     /// Refuses a plugin of release 0.3.0 that would serve calls with an incomplete index. The feature `schema-changes`
@@ -143,14 +149,15 @@ impl Plans {
                 },
             );
         let is_certain = match started.await {
-            Ok(handover) if !handover.catalog.has_filling_index() => return Ok(()),
+            Ok(state_changes) if !state_changes.catalog.has_filling_index() => return Ok(()),
             // The switch fails in the same way, and reports why.
             Err(RoundTripError::Failed(call)) if call.step == Step::Restore => return Ok(()),
             started => started.is_ok(),
         };
         let used = self.features.use_feature(Feature::SchemaChanges, deadline);
         used.await.map_err(|failure| {
-            // A probation gives up after a conflict, although the missing node may return.
+            // Enabling the feature can fail because a node is down. Report that to a rollback as `Unavailable`, which
+            // is retried, because an automatic rollback gives up after a `Conflict`.
             let code = if is_certain && !is_rollback {
                 failure.code()
             } else {

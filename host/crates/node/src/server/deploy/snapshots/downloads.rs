@@ -32,7 +32,7 @@ const IDLE_TIME: Duration = Duration::from_secs(300);
 type Copies = BTreeMap<(GroupId, Index), StandaloneCopy>;
 
 /// A file's description and its reader.
-type Found = (SnapshotInfo, Box<dyn SnapshotReader>);
+type OpenCopy = (SnapshotInfo, Box<dyn SnapshotReader>);
 
 #[derive(Debug)]
 struct StandaloneCopy {
@@ -64,13 +64,13 @@ impl Downloads {
         })
     }
 
-    /// Opens the existing copy for `place`, if any. `source` is the digest of its snapshot, if that still exists.
+    /// Opens the existing copy for `key`, if any. `source` is the digest of its snapshot, if that still exists.
     pub(super) async fn kept(
         &self,
-        place: (GroupId, Index),
+        key: (GroupId, Index),
         source: Option<DigestHex>,
-    ) -> Result<Option<Found>, Failure> {
-        let (info, file) = match self.copies().get_mut(&place) {
+    ) -> Result<Option<OpenCopy>, Failure> {
+        let (info, file) = match self.copies().get_mut(&key) {
             Some(copy) if source.is_none_or(|digest| digest == copy.source) => {
                 copy.last_used = Instant::now();
                 (copy.info.clone(), copy.file.try_clone())
@@ -90,12 +90,12 @@ impl Downloads {
     pub(super) async fn open_or_create(
         self: &Arc<Self>,
         snapshot: SnapshotInfo,
-    ) -> Result<Found, Failure> {
-        let (place, source) = (
+    ) -> Result<OpenCopy, Failure> {
+        let (key, source) = (
             (GroupId(snapshot.group), snapshot.index),
             Some(snapshot.digest),
         );
-        if let Some(found) = self.kept(place, source).await? {
+        if let Some(found) = self.kept(key, source).await? {
             return Ok(found);
         }
         let last = LogId {
@@ -104,26 +104,26 @@ impl Downloads {
         };
         let (artifacts, digest) = (Arc::clone(&self.artifacts), Digest(snapshot.digest.0));
         // Open the files before waiting for the lock, so that a checkpoint cannot delete them.
-        let whole = blocking(move || {
+        let flat_snapshot = blocking(move || {
             FlatSnapshot::of(
-                artifacts.files.layers(place.0, last, &digest)?,
+                artifacts.files.layers(key.0, last, &digest)?,
                 artifacts.plugins.engine.store(),
             )
         });
-        let whole = whole
+        let flat_snapshot = flat_snapshot
             .await
             .map_err(|reason| Failure::not_applied(Code::NotFound, reason))?;
-        let turn = Arc::clone(&self.writing).lock_owned().await;
-        if let Some(found) = self.kept(place, source).await? {
+        let write_guard = Arc::clone(&self.writing).lock_owned().await;
+        if let Some(found) = self.kept(key, source).await? {
             return Ok(found);
         }
-        self.free_space(whole.bytes)?;
+        self.free_space(flat_snapshot.bytes)?;
         let this = Arc::clone(self);
         let written = tokio::spawn(async move {
-            let _turn = turn;
-            if let Err(reason) = this.write(whole, snapshot).await {
+            let _write_guard = write_guard;
+            if let Err(reason) = this.write(flat_snapshot, snapshot).await {
                 return Err(
-                    match this.transfers.detect_damage(place.0, (last, digest)).await {
+                    match this.transfers.detect_damage(key.0, (last, digest)).await {
                         true => Failure::not_applied(
                             Code::Unavailable,
                             format!(
@@ -135,7 +135,7 @@ impl Downloads {
                     },
                 );
             }
-            this.kept(place, source).await
+            this.kept(key, source).await
         });
         let found = written
             .await
@@ -154,7 +154,7 @@ impl Downloads {
                 .min_by_key(|entry| entry.1.last_used)
                 .map(|entry| *entry.0);
             match oldest.filter(|_| room.is_err() || copies.len() >= MAX_COPIES) {
-                Some(place) => copies.remove(&place),
+                Some(key) => copies.remove(&key),
                 None => return Ok(room?),
             };
         }
@@ -162,14 +162,14 @@ impl Downloads {
 
     async fn write(
         self: &Arc<Self>,
-        whole: FlatSnapshot,
+        flat_snapshot: FlatSnapshot,
         mut info: SnapshotInfo,
     ) -> Result<(), String> {
-        let (place, source) = ((GroupId(info.group), info.index), info.digest);
+        let (key, source) = ((GroupId(info.group), info.index), info.digest);
         let folder = self.folder.clone();
         let copy = blocking(move || {
             let mut file = tempfile::tempfile_in(folder)?;
-            info.digest = DigestHex(whole.write(&mut file)?.0);
+            info.digest = DigestHex(flat_snapshot.write(&mut file)?.0);
             info.bytes = file.metadata()?.len();
             let last_used = Instant::now();
             anyhow::Ok(StandaloneCopy {
@@ -180,20 +180,20 @@ impl Downloads {
             })
         });
         let (copy, this) = (copy.await?, Arc::downgrade(self));
-        self.copies().insert(place, copy);
+        self.copies().insert(key, copy);
         tokio::spawn(async move {
-            while let Some(left) = this.upgrade().and_then(|downloads| downloads.expire(place)) {
-                sleep(left).await;
+            while let Some(remaining) = this.upgrade().and_then(|downloads| downloads.expire(key)) {
+                sleep(remaining).await;
             }
         });
         Ok(())
     }
 
-    /// Removes expired copies, and returns the remaining lifetime of the copy for `place`.
-    fn expire(&self, place: (GroupId, Index)) -> Option<Duration> {
+    /// Removes expired copies, and returns the remaining lifetime of the copy for `key`.
+    fn expire(&self, key: (GroupId, Index)) -> Option<Duration> {
         let mut copies = self.copies();
         copies.retain(|_, copy| copy.last_used.elapsed() < IDLE_TIME);
-        Some(IDLE_TIME.saturating_sub(copies.get(&place)?.last_used.elapsed()))
+        Some(IDLE_TIME.saturating_sub(copies.get(&key)?.last_used.elapsed()))
     }
 
     fn copies(&self) -> MutexGuard<'_, Copies> {

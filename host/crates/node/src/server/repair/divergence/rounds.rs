@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_proto::{GroupId, Index};
 
-/// The number of inactive rounds after which a group is idle. The second compares what the first saw applied.
+/// The number of inactive rounds after which a group is idle. Two are needed, because each round compares the entries
+/// that the previous round saw applied.
 const ROUNDS_UNTIL_IDLE: u8 = 2;
 
 /// The interval, in rounds, between checks of idle groups. A replica may have restarted unnoticed and diverged.

@@ -31,8 +31,8 @@ impl Divergence {
         let (index, mut pause) = (header.last.index, FIRST_PAUSE);
         loop {
             let mut found = self.confirm_at(index, source, header).await;
-            // Without an image, the chain itself covers the state. A busy fsm remembers only the heads at round
-            // indexes.
+            // A busy fsm remembers only the heads at multiples of `CHAIN_INTERVAL`, so try the next such index. That is
+            // valid only for a snapshot without a memory image, whose state is hashed into the chain itself.
             if header.image.is_none() && found == (Confirmation::Pending { is_disputed: false }) {
                 found = self
                     .confirm_at(index.next_multiple_of(CHAIN_INTERVAL), source, header)
