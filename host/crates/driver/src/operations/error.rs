@@ -75,6 +75,8 @@ pub enum Obstacle {
     /// An error that the member's leader has seen. Only nodes interpret `detail`.
     #[error("{message}")]
     Rejected { message: String, detail: Vec<u8> },
-    #[error("the fsm has been used: replace its state explicitly, or restore under another name")]
+    #[error(
+        "the fsm may already contain data: overwrite it with `--replace`, or restore under another name"
+    )]
     NotFresh,
 }
